@@ -8,7 +8,7 @@ import time
 
 import pytest
 from broker import Management, path
-from manual import blocks, sections
+from manual import code_blocks, sections
 from single import ROOT
 from waiting import wait_for
 
@@ -32,7 +32,7 @@ LONGEST_PAUSE = 10
 def programs(start, cluster, name, tmp_path):
     """Starts the consumer, and a publisher of `count` messages."""
     def program(section, language, file, count):
-        [source] = blocks(GUIDE[section], language)
+        [source] = code_blocks(GUIDE[section], language)
         ports = [address.split(":")[1] for address in cluster.addresses]
         source = re.sub(r"\b567([234])\b", lambda found: ports[int(found[1]) - 2], source).replace("orders", name)
         (tmp_path / file).write_text(source.replace("< 1000", f"< {count}"))

@@ -5,13 +5,13 @@ import time
 
 import pytest
 from broker import Broker, bodies, get, path
-from manual import blocks, sections
+from manual import code_blocks, sections
 from single import BINARY
 from waiting import waiter
 
 RECIPES = sections("work-queues")["Recipes"]
-POLICIES = dict(zip(["order", "fairness", "rate"], blocks(RECIPES, "sh"), strict=True))
-PROGRAMS = dict(zip(["pika", "celery"], blocks(RECIPES, "python"), strict=True))
+POLICIES = dict(zip(["order", "fairness", "rate"], code_blocks(RECIPES, "sh"), strict=True))
+PROGRAMS = dict(zip(["pika", "celery"], code_blocks(RECIPES, "python"), strict=True))
 # Celery with typical settings: the worker itself waits for a countdown, and prefetches several tasks.
 PLAIN_CELERY = PROGRAMS["celery"].replace("(base=DelayedTask)", "").replace("multiplier=1", "multiplier=8")
 JOBS = [f"{customer} {step}" for customer in ("ada", "bob") for step in range(3)]
@@ -43,7 +43,7 @@ def retry_in_full_group(customer):
 """
 # The commands and the program of each recipe against duplicates.
 DUPLICATES = sections("work-queues")["Recipes against duplicates"]
-PIPELINE, RECURRING, OUTBOX = zip(blocks(DUPLICATES, "sh"), blocks(DUPLICATES, "python"), strict=True)
+PIPELINE, RECURRING, OUTBOX = zip(code_blocks(DUPLICATES, "sh"), code_blocks(DUPLICATES, "python"), strict=True)
 # Reports each confirmed publish, and kills the program right after the one with the body CRASH.
 PUBLISHES = """
 import os, signal

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from chaos_run import Run
 from conftest import command
-from manual import blocks
+from manual import code_blocks
 from single import ROOT
 
 LONG = pytest.mark.long
@@ -36,16 +36,17 @@ def run_shop(directory, options, library, publisher, consumer="acknowledges"):
     return run, missing - never_sent
 
 
-def findings(run, kind):
+def all_findings(run, kind):
     return [finding for client in run.clients.values() for finding in client["findings"] if finding["kind"] == kind]
 
 
 @for_each_library("amqp091-go")
 def test_a_correct_program_passes(tmp_path, library):
     # A robust connection of aio-pika has one address.
-    ignored = "--ignore single_address" if library == "aio-pika" else ""
+    ignore_option = "--ignore single_address" if library == "aio-pika" else ""
     with ThreadPoolExecutor() as pool:
-        runs = list(pool.map(lambda seed: run_shop(tmp_path, f"--seed {seed} {ignored}", library, "resends"), [1, 2]))
+        runs = list(
+            pool.map(lambda seed: run_shop(tmp_path, f"--seed {seed} {ignore_option}", library, "resends"), [1, 2]))
     for run, missing in runs:
         assert (run.status, run.findings, missing) == (0, {}, 0)
         [queue] = run.review["queues"]
@@ -56,11 +57,13 @@ def test_a_correct_program_passes(tmp_path, library):
 @pytest.mark.parametrize("publisher", ["logs_failures", pytest.param("ignores_confirms", marks=LONG)])
 def test_each_message_that_was_not_resent_is_counted(tmp_path, library, publisher):
     run, missing = run_shop(tmp_path, "--faults lose-acks,lose-confirms --calm 1 --seed 1", library, publisher)
-    found = findings(run, "not_resent")
+    found = all_findings(run, "not_resent")
     # The last fault may occur as the publisher exits. The review then cannot tell whether it would have resent.
-    late = re.search(r"Whether it lost (\d+) [^:]*: they had not been sent again", " ".join(run.output.split()))
-    lost = sum(finding["messages"] for finding in found)
-    assert 0 < lost <= missing <= lost + int(late[1] if late else 0) and run.status == 1
+    unresolved_match = re.search(
+        r"Whether it lost (\d+) [^:]*: they had not been sent again", " ".join(run.output.split()))
+    lost_count = sum(finding["messages"] for finding in found)
+    assert 0 < lost_count <= missing <= lost_count + int(
+        unresolved_match[1] if unresolved_match else 0) and run.status == 1
     assert run.review["queues"][0]["stored"] < run.review["queues"][0]["published"]
     assert found[0]["call"].startswith(f"In {library}, ")
 
@@ -68,7 +71,7 @@ def test_each_message_that_was_not_resent_is_counted(tmp_path, library, publishe
 @for_each_library("Bunny")
 def test_a_consumer_that_never_acknowledges_is_reported(tmp_path, library):
     run, missing = run_shop(tmp_path, "--faults reset --calm 5 --seed 1", library, "resends", "never_acknowledges")
-    [finding] = findings(run, "never_acknowledged")
+    [finding] = all_findings(run, "never_acknowledged")
     assert finding["messages"] == run.review["queues"][0]["left"] > missing > 0 and run.status == 1
 
 
@@ -103,7 +106,7 @@ def test_auto_delete_work_queue_gets_a_note_but_no_finding(tmp_path):
 @pytest.mark.parametrize("seed", [1, 2])
 def test_celery_with_the_settings_of_the_manual_passes(tmp_path, seed):
     guide = (ROOT / "docs/work-queues.md").read_text().split("### With Celery")[1]
-    source = blocks(guide, "python")[0].split("if __name__")[0]
+    source = code_blocks(guide, "python")[0].split("if __name__")[0]
     (tmp_path / "shop.py").write_text(
         "import os\n" + source.replace('"amqp://127.0.0.1:5672"', 'os.environ["AMQP_URLS"].split(",")'))
     publisher = "import shop, time\nfor step in range(250):\n  shop.work.delay('ada', step)\n  time.sleep(0.1)"

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from chaos_run import Run
 from conftest import command
-from manual import blocks, sections
+from manual import code_blocks, sections
 
 REPORTED_BUGS = ["no_reconnection", "single_address", "no_confirms", "no_heartbeat", "automatic_acknowledgement",
             "no_prefetch", "no_resubscription", "unroutable"]
@@ -41,7 +41,7 @@ def test_the_programs_of_the_manual_get_no_finding(tmp_path, language, file):
     guide = sections("applications")
     for section, kind, name in [("Publish with confirms and reconnect", language, file),
                                 ("Consume and reconnect", "python", "receive.py")]:
-        (tmp_path / name).write_text(blocks(guide[section], kind)[0].replace("< 1000", "< 1000000000"))
+        (tmp_path / name).write_text(code_blocks(guide[section], kind)[0].replace("< 1000", "< 1000000000"))
     ports = " ".join(f'-e "s/{port}/$(({port} + WARREN_PORT_OFFSET))/"' for port in (5672, 5673, 5674))
     go = ["env", "GO111MODULE=off", "GOPATH=/usr/share/gocode", "go", "run", file]
     publisher = shlex.join(go if language == "go" else map(str, command(tmp_path / file)))
@@ -58,9 +58,9 @@ def test_the_programs_of_the_manual_get_no_finding(tmp_path, language, file):
     pytest.param("pika.exceptions.AMQPError", "no_reconnection", marks=pytest.mark.long)])
 def test_manual_example_passes_only_with_its_confirms_and_retries(tmp_path, removed, finding):
     text = sections("failure-testing")["Test your own application"]
-    source = blocks(text, "python")[0]
+    source = code_blocks(text, "python")[0]
     (tmp_path / "test_orders.py").write_text(source.replace(removed, "()") if removed else source)
-    options, words = re.fullmatch(r"warren chaos run (.*) -- (.*)\n?", blocks(text, "sh")[0]).groups()
+    options, words = re.fullmatch(r"warren chaos run (.*) -- (.*)\n?", code_blocks(text, "sh")[0]).groups()
     run = Run(tmp_path, options, *words.split())
     assert run.status == run.review["command_exit_code"] == (1 if removed else 0)
     assert list(run.findings.values()) == ([[finding]] if removed else [])

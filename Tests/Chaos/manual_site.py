@@ -10,8 +10,8 @@ import ssl
 import subprocess
 
 import pika
-from manual import blocks, sections
-from namespaces import ETC, Machines, inside
+from manual import code_blocks, sections
+from namespaces import NETNS_CONFIG_DIRECTORY, Machines, in_namespace
 from single import BINARY, ROOT
 
 WORKSTATION = 5
@@ -47,10 +47,10 @@ class NamedMachines(Machines):
             lines = ["127.0.0.1 localhost"] + [
                 f"{'127.0.1.1' if other == machine else self.address(other)} warren-{other}.example.com"
                 for other in self.numbers]
-            (ETC / self.name(machine) / "hosts").write_text("\n".join(lines) + "\n")
+            (NETNS_CONFIG_DIRECTORY / self.name(machine) / "hosts").write_text("\n".join(lines) + "\n")
 
 
-class Site:
+class Deployment:
     """Four machines on which the package has started a single node, and a workstation."""
 
     def __init__(self, directory):
@@ -88,8 +88,9 @@ class Site:
         """Runs each block on the machines that its first line names."""
         for script in scripts:
             hosts = re.match(r"# On (.*)", script)[1]
-            named = [int(number) for number in re.findall(r"warren-(\d)", hosts)]
-            for machine in named or {"your workstation": [WORKSTATION], "every node": self.nodes}[hosts.split(",")[0]]:
+            node_numbers = [int(number) for number in re.findall(r"warren-(\d)", hosts)]
+            for machine in node_numbers or {
+                    "your workstation": [WORKSTATION], "every node": self.nodes}[hosts.split(",")[0]]:
                 self.shell(machine, script)
 
     def install(self, machine):
@@ -107,8 +108,8 @@ class Site:
     def set_up(self):
         """Follows the first section of the clustering guide."""
         text = sections("clustering")["Set up three nodes with TLS"]
-        self.create_certificates, self.install_certificates, *rest = blocks(text, "sh")
-        [self.configuration] = blocks(text, "ini")
+        self.create_certificates, self.install_certificates, *rest = code_blocks(text, "sh")
+        [self.configuration] = code_blocks(text, "ini")
         self.run(self.create_certificates)
         for node in self.nodes:
             self.install(node)
@@ -123,11 +124,11 @@ class Site:
         self.install(4)
         self.copy_certificates(4)
         self.shell(4, self.install_certificates)
-        [line] = blocks(sections("clustering")["Add a node"], "text")
-        kept = [one for one in self.configuration.splitlines() if f"nodes.{without} " not in one]
+        [line] = code_blocks(sections("clustering")["Add a node"], "text")
+        kept_lines = [one for one in self.configuration.splitlines() if f"nodes.{without} " not in one]
         self.nodes = [node for node in (1, 2, 3, 4) if node != without]
         for node in self.nodes:
-            self.configure(node, "\n".join([*kept, line]))
+            self.configure(node, "\n".join([*kept_lines, line]))
 
     def kill(self, *machines):
         for machine in machines:
@@ -136,7 +137,7 @@ class Site:
     def connect(self, node):
         """Connects as the guide's application does."""
         context = ssl.create_default_context(cafile=self.path(WORKSTATION, "home/ca.pem"))
-        with inside(self.machines.name(WORKSTATION)):
+        with in_namespace(self.machines.name(WORKSTATION)):
             return pika.BlockingConnection(pika.ConnectionParameters(
                 self.machines.address(node), 5671, "shop", pika.PlainCredentials("shop", "choose-another-password"),
                 ssl_options=pika.SSLOptions(context, f"warren-{node}.example.com")))

@@ -16,7 +16,7 @@ OWN_OFFSET = OFFSET + 60
 UID = 64123 if os.geteuid() == 0 else os.geteuid()
 
 
-def finish(process, status):
+def await_command(process, status):
     """Waits for the command, checks its exit status unless `status` is None, and returns its output."""
     with process:
         try:
@@ -46,7 +46,7 @@ class User:
 
     def warren(self, *arguments, status=0, env=None):
         note_costly_poll()
-        return finish(self.start(*arguments, env=env), status)
+        return await_command(self.start(*arguments, env=env), status)
 
     def start_sudo(self, *arguments, env=None):
         """Starts a command in the way that sudo does."""
@@ -56,7 +56,7 @@ class User:
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def sudo(self, *arguments, env=None):
-        return finish(self.start_sudo(*arguments, env=env), 0)
+        return await_command(self.start_sudo(*arguments, env=env), 0)
 
     def load(self):
         return json.loads(self.warren("local", "load", "--format", "json"))

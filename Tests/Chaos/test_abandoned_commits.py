@@ -7,7 +7,7 @@ import time
 import pika
 import pytest
 from amqp10_wire import ACCEPTED, Wire, composite, encode
-from channels import confirming, count
+from channels import confirming, message_count
 from local_cluster import OFFSET, amqp_port, ask, connect, run, wait_for
 from proton import Described, ulong
 from socket_client import open_socket
@@ -70,13 +70,13 @@ def test_pending_commit_completes_after_its_client_disconnects(queue, commit):
             # The client disconnects during its commit. The queue stays unavailable for longer than the close timeout.
             time.sleep(1)
             client.close()
-            wait_for(lambda: count(watcher, queue), seconds=4, what="the other job")
+            wait_for(lambda: message_count(watcher, queue), seconds=4, what="the other job")
             time.sleep(6)
-            assert count(watcher, queue) == 1
+            assert message_count(watcher, queue) == 1
         finally:
             run("Cluster/node", 3, "resume")
-        wait_for(lambda: count(watcher, results) == 1, what="the result")
+        wait_for(lambda: message_count(watcher, results) == 1, what="the result")
         wait_for(lambda: ask(f"queues/%2F/{queue}")["messages_unacknowledged"] == 0, what="the acknowledgement")
         _, properties, body = watcher.basic_get(queue, auto_ack=True)
-        assert (body, properties.headers.get("x-delivery-count"), count(watcher, queue)) == (b"held", 1, 0)
+        assert (body, properties.headers.get("x-delivery-count"), message_count(watcher, queue)) == (b"held", 1, 0)
         watcher.queue_delete(results)

@@ -13,11 +13,11 @@ def declare(name, queue):
     assert exchange(1, f"bindings/%2F/e/amq.topic/q/{name}", json.dumps({"routing_key": name}).encode())[0] == 201
 
 
-def length(name):
+def queue_length(name):
     return ask(f"queues/%2F/{name}", 1).get("messages")
 
 
-def post(name):
+def publish_over_http(name):
     message = {"routing_key": name, "payload": "posted", "properties": {}}
     return exchange(1, "exchanges/%2F/amq.default/publish", json.dumps(message).encode())[0]
 
@@ -48,7 +48,7 @@ def test_an_alarm_blocks_only_the_publishers_to_its_nodes_queues(new_cluster, mo
     run("Cluster/node", 4, "start", "--no-wait", env={"WARREN_DISK_FREE_LIMIT_ABSOLUTE": "1PB"})
     wait_for(lambda: all(map(alarmed, (1, 2, 3))), what="the alarm")
 
-    assert (post("expiring"), post("held-letters")) == (200, 503)
+    assert (publish_over_http("expiring"), publish_over_http("held-letters")) == (200, 503)
     sent = {}
     for free, unaffected, held, publisher in clients:
         # A transfer of AMQP 1.0 that is in flight is still stored.
@@ -58,7 +58,7 @@ def test_an_alarm_blocks_only_the_publishers_to_its_nodes_queues(new_cluster, mo
             publisher.send(held, b"during")
             sent[held] += 1
         publish(unaffected, free, b"one", b"two")
-    assert length("held-letters") == 0
+    assert queue_length("held-letters") == 0
 
     with connect(1) as connection:
         notifications = []
@@ -66,10 +66,10 @@ def test_an_alarm_blocks_only_the_publishers_to_its_nodes_queues(new_cluster, mo
         connection.add_on_connection_unblocked_callback(lambda *_: notifications.append("unblocked"))
         connection.channel().basic_publish("", "held-moved", b"waits")
         wait_for(lambda: connection.process_data_events() or notifications, what="connection.blocked")
-        assert length("held-moved") == 0
+        assert queue_length("held-moved") == 0
         assert exchange(1, "queues/quorum/%2F/held-moved/replicas/delete", replica, "DELETE")[0] < 300
         wait_for(lambda: connection.process_data_events() or "unblocked" in notifications, what="connection.unblocked")
-        wait_for(lambda: length("held-moved") == 1, what="the message for the moved queue")
+        wait_for(lambda: queue_length("held-moved") == 1, what="the message for the moved queue")
 
     run("Cluster/node", 4, "kill")
     for _, unaffected, _, publisher in clients:
@@ -77,7 +77,7 @@ def test_an_alarm_blocks_only_the_publishers_to_its_nodes_queues(new_cluster, mo
         publisher.stream.close()
         unaffected.stream.close()
     sent["held-letters"] = 1
-    wait_for(lambda: {name: length(name) for name in sent} == sent, what="each message, once")
+    wait_for(lambda: {name: queue_length(name) for name in sent} == sent, what="each message, once")
 
     check_that_a_memory_alarm_stops_shovels()
 
@@ -88,6 +88,6 @@ def check_that_a_memory_alarm_stops_shovels():
     shovel = {"src-uri": "amqp://", "src-queue": "free-0", "dest-uri": "amqp://", "dest-queue": "held-letters"}
     assert exchange(1, "parameters/shovel/%2F/s", json.dumps({"value": shovel}).encode(), "PUT")[0] < 300
     wait_for(lambda: [one.get("blocked_status") for one in ask("shovels", 1)] == ["blocked"], what="a blocked shovel")
-    assert length("held-letters") == 1
+    assert queue_length("held-letters") == 1
     run("Cluster/node", 4, "kill")
-    wait_for(lambda: length("held-letters") == 3, what="the shovel's messages")
+    wait_for(lambda: queue_length("held-letters") == 3, what="the shovel's messages")

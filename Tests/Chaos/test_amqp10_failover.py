@@ -3,7 +3,7 @@ import json
 import threading
 
 import pytest
-from amqp10 import data, queue_address
+from amqp10 import data_message, queue_address
 from local_cluster import OFFSET, ask, exchange, run, wait_for
 from proton.handlers import MessagingHandler
 from proton.reactor import Container
@@ -48,7 +48,7 @@ class Traffic(MessagingHandler):
                 receiver.flow(self.CREDIT)
         for _ in range(2 * self.CREDIT):
             if self.is_sending and self.sender.credit and self.sent - len(self.received) < self.BACKLOG:
-                self.sender.send(data(b"%d" % self.sent))
+                self.sender.send(data_message(b"%d" % self.sent))
                 self.sent += 1
         event.container.schedule(0.01, self)
 
@@ -72,9 +72,10 @@ class Traffic(MessagingHandler):
 
     def await_progress(self):
         """Waits until each link has moved more messages than its credit allowed before."""
-        accepted, transfers = self.accepted + 50, {name: count + self.CREDIT for name, count in self.granted.items()}
+        target_count, transfers = self.accepted + 50, {
+            name: count + self.CREDIT for name, count in self.granted.items()}
         wait_for(
-            lambda: self.faults or self.accepted > accepted and all(self.transfers[n] > transfers[n] for n in "ab"),
+            lambda: self.faults or self.accepted > target_count and all(self.transfers[n] > transfers[n] for n in "ab"),
             what="traffic on every link")
         assert not self.faults
 

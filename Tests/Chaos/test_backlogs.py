@@ -29,8 +29,8 @@ def limited_cluster(request, tmp_path):
 
 def bytes_received(node):
     """The bytes that a node has received on its current peer links."""
-    own = next(each for each in ask("nodes", node) if each["id"] == node)
-    return sum(link["recv_bytes"] for link in own["cluster_links"])
+    node_info = next(each for each in ask("nodes", node) if each["id"] == node)
+    return sum(link["recv_bytes"] for link in node_info["cluster_links"])
 
 
 def is_up_to_date(node):
@@ -54,12 +54,12 @@ def test_drained_queues_release_their_memory(limited_cluster):
 def test_former_leader_is_sent_only_the_missing_entries(alone):
     declare(1, "q")
     publish(1, "q", 100, size=MIB)
-    killed = leader("q")
-    run("Cluster/node", killed, "kill")
-    publish(killed % 3 + 1, "q", 20, size=MIB)
-    run("Cluster/node", killed, "start")
-    wait_for(lambda: is_up_to_date(killed), what="the node")
-    assert 20 * MIB < bytes_received(killed) < 24 * MIB
+    killed_node = leader("q")
+    run("Cluster/node", killed_node, "kill")
+    publish(killed_node % 3 + 1, "q", 20, size=MIB)
+    run("Cluster/node", killed_node, "start")
+    wait_for(lambda: is_up_to_date(killed_node), what="the node")
+    assert 20 * MIB < bytes_received(killed_node) < 24 * MIB
 
 
 def test_sending_snapshots_of_many_queues_takes_bounded_memory_and_traffic(limited_cluster):

@@ -34,7 +34,7 @@ def memory_mib(node, kind):
     return next(int(line.split()[1]) for line in lines if line.startswith(kind)) // 1024
 
 
-def confirming(node):
+def confirming_channel(node):
     channel = connect(node, heartbeat=0, blocked_connection_timeout=20).channel()
     channel.confirm_delivery()
     return channel
@@ -45,7 +45,7 @@ def fill(channel, queue):
         channel.basic_publish("", queue, b"%04d" % number + bytes(MIB), PERSISTENT)
 
 
-def ready(channel, queue):
+def ready_count(channel, queue):
     return channel.queue_declare(queue, passive=True).method.message_count
 
 
@@ -62,7 +62,7 @@ def set_policy(queue, definition):
     pytest.param({"x-max-length": 1_000_000}, 2, id="limited-2"),
 ])
 def test_a_slow_consumer_is_sent_each_message_once(limited_cluster, arguments, node):
-    channel = confirming(1)
+    channel = confirming_channel(1)
     channel.queue_declare("backlog", durable=True, arguments=arguments)
     fill(channel, "backlog")
     received = []
@@ -74,7 +74,7 @@ def test_a_slow_consumer_is_sent_each_message_once(limited_cluster, arguments, n
     slow = connect(node, heartbeat=0).channel()
     slow.basic_consume("backlog", take)
     # The slow consumer reads nothing while the same amount of data passes through the same nodes to another consumer.
-    other = confirming(node)
+    other = confirming_channel(node)
     channel.queue_declare("other", durable=True)
     for _ in range(MESSAGES):
         channel.basic_publish("", "other", bytes(MIB), PERSISTENT)
@@ -86,7 +86,7 @@ def test_a_slow_consumer_is_sent_each_message_once(limited_cluster, arguments, n
 @pytest.mark.parametrize("auto_ack", [False, True])
 @pytest.mark.long
 def test_a_consumer_that_never_reads_leaves_the_backlog_to_others(limited_cluster, auto_ack):
-    channel = confirming(1)
+    channel = confirming_channel(1)
     channel.queue_declare("backlog", durable=True)
     fill(channel, "backlog")
     stalled, healthy = [], []
@@ -107,7 +107,7 @@ def test_a_consumer_that_never_reads_leaves_the_backlog_to_others(limited_cluste
 @pytest.mark.parametrize("node, prefetch", [(1, 0), (2, 0), (2, 1)])
 @pytest.mark.long
 def test_many_consumers_on_an_unread_connection_take_bounded_memory(limited_cluster, node, prefetch):
-    channel = confirming(1)
+    channel = confirming_channel(1)
     queues = [f"q{number}" for number in range(60)]
     for queue in queues:
         channel.queue_declare(queue, durable=True)
@@ -122,7 +122,7 @@ def test_many_consumers_on_an_unread_connection_take_bounded_memory(limited_clus
     for consumer, queue in zip(consumers, queues, strict=True):
         consumer._impl.basic_consume(queue, lambda *delivery: received.append(len(delivery[3])))
     stalled._flush_output()
-    wait_for(lambda: sum(ready(channel, queue) for queue in queues) == 0, what="the assignment of all messages")
+    wait_for(lambda: sum(ready_count(channel, queue) for queue in queues) == 0, what="the assignment of all messages")
     channel.queue_declare("other", durable=True)
     for _ in range(100):
         channel.basic_publish("", "other", bytes(MIB), PERSISTENT)
@@ -130,7 +130,7 @@ def test_many_consumers_on_an_unread_connection_take_bounded_memory(limited_clus
 
 
 def test_large_dead_letters_after_a_small_one_wait_for_a_full_target_in_bounded_memory(limited_cluster):
-    channel = confirming(1)
+    channel = confirming_channel(1)
     channel.queue_declare("dead", durable=True)
     set_policy("dead", {"max-length": 0, "overflow": "reject-publish"})
     channel.queue_declare(
@@ -139,16 +139,16 @@ def test_large_dead_letters_after_a_small_one_wait_for_a_full_target_in_bounded_
     channel.basic_reject(channel.basic_get("source")[0].delivery_tag, requeue=False)
     fill(channel, "source")
     set_policy("source", {"max-length": 0})
-    wait_for(lambda: ready(channel, "source") == 0, what="the death of all messages")
+    wait_for(lambda: ready_count(channel, "source") == 0, what="the death of all messages")
     # Publishing still works, so there is no memory alarm.
     channel.queue_declare("other", durable=True)
     fill(channel, "other")
     set_policy("dead", {"max-length": 1_000_000})
-    wait_for(lambda: ready(channel, "dead") == MESSAGES + 1, 120, "all dead letters")
+    wait_for(lambda: ready_count(channel, "dead") == MESSAGES + 1, 120, "all dead letters")
 
 
 def test_full_work_and_retry_queues_that_dead_letter_to_each_other_do_not_deadlock(limited_cluster):
-    channel = confirming(1)
+    channel = confirming_channel(1)
     for name, target, more in [("work", "retry", {}), ("retry", "work", {"x-message-ttl": 50})]:
         channel.queue_declare(name, durable=True, arguments={
             "x-max-length": 200, "x-overflow": "reject-publish", "x-dead-letter-exchange": "",

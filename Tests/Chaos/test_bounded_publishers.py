@@ -50,7 +50,7 @@ def bind_queues(channel, count):
     return names
 
 
-def counts(channel, names):
+def distinct_message_counts(channel, names):
     return {channel.queue_declare(name, passive=True).method.message_count for name in names}
 
 
@@ -60,7 +60,7 @@ def test_large_message_to_many_queues_takes_bounded_memory(limited_cluster):
         names = bind_queues(channel, 60)
         channel.confirm_delivery()
         channel.basic_publish("amq.fanout", "", bytes(8 * MIB))
-        assert counts(channel, names) == {1}
+        assert distinct_message_counts(channel, names) == {1}
     assert_bounded()
 
 
@@ -73,15 +73,15 @@ def test_transaction_to_many_queues_takes_bounded_memory(limited_cluster):
         for _ in range(80):
             channel.basic_publish("amq.fanout", "", bytes(100_000))
         channel.tx_commit()
-        assert counts(channel, names) == {80}
+        assert distinct_message_counts(channel, names) == {80}
     assert_bounded()
 
 
 def test_transactions_beyond_their_memory_quota_are_refused(limited_cluster):
     first, second = (connect(1, heartbeat=0, blocked_connection_timeout=30) for _ in range(2))
-    kept, refused = first.channel(), second.channel()
-    kept.queue_declare("q", durable=True)
-    for channel in (kept, refused):
+    kept_channel, refused_channel = first.channel(), second.channel()
+    kept_channel.queue_declare("q", durable=True)
+    for channel in (kept_channel, refused_channel):
         channel.tx_select()
 
     def fill(channel):
@@ -89,11 +89,11 @@ def test_transactions_beyond_their_memory_quota_are_refused(limited_cluster):
             channel.basic_publish("", "q", bytes(MIB))
         channel.queue_declare("q", passive=True)
 
-    fill(kept)
+    fill(kept_channel)
     with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="406.*share of the memory limit"):
-        fill(refused)
-    kept.tx_commit()
-    assert counts(kept, ["q"]) == {150}
+        fill(refused_channel)
+    kept_channel.tx_commit()
+    assert distinct_message_counts(kept_channel, ["q"]) == {150}
     assert_bounded()
 
 

@@ -28,10 +28,10 @@ def connect(name, **options):
 
 
 def test_a_reset_hits_only_the_chosen_client(user):
-    chosen, other = connect("chosen"), connect("other")
+    target_connection, other = connect("chosen"), connect("other")
     assert user.warren("chaos", "reset", "--client", "CHOSEN") == "Reset chosen on node 1.\n"
     with pytest.raises(pika.exceptions.StreamLostError, match="reset"):
-        chosen.basic_get("chosen")
+        target_connection.basic_get("chosen")
     other.basic_publish("", "other", b"x" * 3_000_000)
     assert other.basic_get("other")[2] == b"x" * 3_000_000
     assert "no client named 'nobody'" in user.warren("chaos", "reset", "--client", "nobody", status=1)

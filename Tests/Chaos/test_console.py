@@ -5,7 +5,7 @@ import urllib.parse
 import pytest
 from selenium.webdriver.common.by import By
 
-from browsing import AUDIT
+from browsing import AUDIT_SCRIPT
 from local_cluster import ask, connect, exchange, run, wait_for
 
 pytest_plugins = ["browsing"]
@@ -55,7 +55,7 @@ def test_the_banner_shows_the_remaining_fault_tolerance_on_every_page(queue, pag
         "warren-3@127.0.0.3 is down or unreachable. No fault tolerance is left"))
     for scheme in ("light", "dark"):
         page.prefer(scheme)
-        assert page.script(AUDIT) == []
+        assert page.script(AUDIT_SCRIPT) == []
 
     run("Cluster/node", 2, "kill")
     page.reload()
@@ -65,7 +65,7 @@ def test_the_banner_shows_the_remaining_fault_tolerance_on_every_page(queue, pag
     assert [link.get_attribute("href") for link in links] == [page.address(2), page.address(3)]
     page.go("nodes")
     page.until(lambda: page.column("Nodes", "State")[1:] == ["unreachable"] * 2)
-    assert page.script(AUDIT) == []
+    assert page.script(AUDIT_SCRIPT) == []
     run("Cluster/up")
     page.until(lambda: page.text("#health .calm").startswith("All 3 nodes are up."))
 
@@ -96,18 +96,18 @@ def test_the_banner_names_drained_nodes(cluster, page):
             exchange(node, "maintenance/revive", b"{}")
 
 
-def test_the_banner_names_a_queue_without_a_leader(make, page):
+def test_the_banner_names_a_queue_without_a_leader(create_object, page):
     arguments = {"x-quorum-initial-group-size": 1, "x-queue-leader-locator": "client-local", "x-queue-type": "quorum"}
-    make("queues/%2F/%3Cb%3Esingle", {"durable": True, "arguments": arguments})
+    create_object("queues/%2F/%3Cb%3Esingle", {"durable": True, "arguments": arguments})
     page.log_in(2)
     page.until(lambda: "can tolerate no failure." in page.text("#health .troubled"))
     run("Cluster/node", 1, "kill")
     page.until(lambda: "no leader: " in page.text("#health .grave") and "<b>single" in page.text("#health"))
 
 
-def test_dropped_messages_and_failed_shovels_are_reported_and_no_column_is_cut_off(make, page):
+def test_dropped_messages_and_failed_shovels_are_reported_and_no_column_is_cut_off(create_object, page):
     name = "orders.europe.fulfilment.priority"
-    make(f"queues/%2F/{name}", {"durable": True, "arguments": {"x-max-length": 2}})
+    create_object(f"queues/%2F/{name}", {"durable": True, "arguments": {"x-max-length": 2}})
     with connect(2) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
@@ -115,14 +115,14 @@ def test_dropped_messages_and_failed_shovels_are_reported_and_no_column_is_cut_o
             channel.basic_publish("", name, b"x")
     page.log_in()
     page.until(lambda: "dropped messages" in page.text("#health") and f"{name} (5)" in page.text("#health .troubled"))
-    make(f"parameters/shovel/%2F/{name}", {"value": {
+    create_object(f"parameters/shovel/%2F/{name}", {"value": {
         "src-uri": "amqp://", "src-queue": name, "dest-uri": "amqp://127.0.0.1:1", "dest-queue": name}})
     page.until(lambda: "1 shovel" in page.text("#health .troubled"))
     for width in (1280, 390):
         page.resize(width)
         for place in ("queues", "shovels"):
             page.go(place)
-            assert name in page.text("table") and page.script(AUDIT) == [], (place, width)
+            assert name in page.text("table") and page.script(AUDIT_SCRIPT) == [], (place, width)
 
 
 def test_keyboard_shortcuts_navigate(queue, page):
@@ -137,19 +137,20 @@ def test_keyboard_shortcuts_navigate(queue, page):
 def test_every_page_passes_the_ui_audit(queue, page, width):
     page.resize(width)
     page.log_in()
-    loaded = page.script("return performance.getEntries().map(entry => [entry.name, entry.encodedBodySize ?? 0])")
-    size = sum(size for name, size in loaded if "/api/" not in name)
+    loaded_resources = page.script(
+        "return performance.getEntries().map(entry => [entry.name, entry.encodedBodySize ?? 0])")
+    size = sum(size for name, size in loaded_resources if "/api/" not in name)
     assert 100_000 < size < 203_000
     with connect(1, client_properties={"connection_name": queue}) as connection:
         connection.channel().basic_consume(queue, lambda *_: None)
-        own = next(one["name"] for one in ask("connections") if one.get("user_provided_name") == queue)
+        connection_name = next(one["name"] for one in ask("connections") if one.get("user_provided_name") == queue)
         for name in PAGES + [
                 "nodes", "definitions", f"queues/%2F/{queue}", "exchanges/%2F/amq.topic", "nodes/warren-2@127.0.0.2",
-                "shovels", "federation", "clients/" + urllib.parse.quote(own)]:
+                "shovels", "federation", "clients/" + urllib.parse.quote(connection_name)]:
             page.go(name)
             for scheme in ("light", "dark"):
                 page.prefer(scheme)
-                assert page.script(AUDIT) == [], (name, scheme)
+                assert page.script(AUDIT_SCRIPT) == [], (name, scheme)
             connection.process_data_events()
     assert page.errors() == []
 
@@ -175,32 +176,32 @@ def test_pages_work_for_non_administrators(queue, page, tag):
     assert exchange(1, f"users/{queue}", method="DELETE")[0] == 204
 
 
-def test_the_banner_counts_failed_links(make, page):
-    make("vhosts/failing")
-    make("parameters/shovel/failing/s", {"value": {
+def test_the_banner_counts_failed_links(create_object, page):
+    create_object("vhosts/failing")
+    create_object("parameters/shovel/failing/s", {"value": {
         "src-uri": "amqp:///failing", "src-queue": "a", "dest-uri": "amqp:///failing", "dest-exchange": "missing"}})
     page.log_in(2, "shovels")
     page.until(lambda: "Failed, and moving no messages: 1 shovel." in page.text("#health .troubled"))
 
 
-def test_shovels_and_upstreams_are_managed(make, page):
-    make("vhosts/links")
-    make("vhosts/links-upstream")
-    stored = {"vhost": "links", "component": "federation-upstream", "name": "<b>old",
+def test_shovels_and_upstreams_are_managed(create_object, page):
+    create_object("vhosts/links")
+    create_object("vhosts/links-upstream")
+    parameter = {"vhost": "links", "component": "federation-upstream", "name": "<b>old",
               "value": {"uri": "amqp://guest:guest@/links-upstream"}}
     # This is how release 0.1.0 stored an imported upstream.
-    kept = urllib.parse.quote("internal_kept_parameter_federation-upstream/links/%3Cb%3Eold", safe="")
-    make("global-parameters/" + kept, {"value": stored})
-    make("exchanges/links/events", {"type": "fanout"})
-    make("policies/links/federated", {"pattern": "^events$", "definition": {"federation-upstream-set": "all"}})
-    make("exchanges/links-upstream/events", {"type": "fanout"})
+    parameter_name = urllib.parse.quote("internal_kept_parameter_federation-upstream/links/%3Cb%3Eold", safe="")
+    create_object("global-parameters/" + parameter_name, {"value": parameter})
+    create_object("exchanges/links/events", {"type": "fanout"})
+    create_object("policies/links/federated", {"pattern": "^events$", "definition": {"federation-upstream-set": "all"}})
+    create_object("exchanges/links-upstream/events", {"type": "fanout"})
 
     page.log_in(2, "shovels")
     assert page.send("New shovel", name="<i>s", vhost="links", src="a", dest="b") == "Shovel <i>s was saved."
     for button, state in [("Pause", "running"), ("Resume", "paused"), ("Restart", "running")]:
         page.until(lambda state=state: page.column("Shovels", "State") == [state])
         page.press(f"{button} shovel <i>s")
-    assert page.column("Shovels", "Name") == ["<i>s"] and page.script(AUDIT) == []
+    assert page.column("Shovels", "Name") == ["<i>s"] and page.script(AUDIT_SCRIPT) == []
     page.press("Delete shovel <i>s", confirms=True)
     wait_for(lambda: ask("shovels/links") == [], what="no shovel")
 
@@ -209,4 +210,4 @@ def test_shovels_and_upstreams_are_managed(make, page):
     page.until(lambda: page.column("Links", "State") == ["running"])
     page.until(lambda: "Paused" not in page.text("#health"))
     assert page.column("Links", "Upstream") == ["<b>old"] and "guest:guest" not in page.text()
-    assert page.script(AUDIT) == [] and page.errors() == []
+    assert page.script(AUDIT_SCRIPT) == [] and page.errors() == []

@@ -33,24 +33,25 @@ def has_policy_mark(name, node):
     return any(f"policy '{name}' was set" in mark["text"] for mark in ask("warren/marks", node))
 
 
-def test_a_policy_that_is_set_right_after_a_start_is_marked(make):
+def test_a_policy_that_is_set_right_after_a_start_is_marked(create_object):
     # Nodes take samples at multiples of five seconds. The policy has to be set before the first sample.
     wait_for(lambda: time.time() % 5 < 2)
     run("Cluster/up", "--fresh")
-    make("policies/%2F/early", {"pattern": "^early$", "definition": {"max-length": 100}})
+    create_object("policies/%2F/early", {"pattern": "^early$", "definition": {"max-length": 100}})
     wait_for(lambda: all(has_policy_mark("early", node) for node in NODES), what="a policy mark on every node")
 
 
-def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, page):
+def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, create_object, page):
     with connect(2) as connection:
         channel = confirming(connection)
         for _ in range(37):
             channel.basic_publish("", queue, b"x")
-    make(f"policies/%2F/{queue}", {"pattern": f"^{queue}$", "definition": {"max-length": 100}})
+    create_object(f"policies/%2F/{queue}", {"pattern": f"^{queue}$", "definition": {"max-length": 100}})
     page.log_in(1, f"queues/%2F/{queue}")
-    agreed = page.until(lambda: set.intersection(*(times_with(37, queue, node) for node in NODES)))
-    known = {(time.strftime("%H:%M:%S", time.localtime(millis / 1000)), "Ready 37") for millis in agreed}
-    page.until(lambda: known <= page.script(READ_CHART, CHART).items())
+    common_times = page.until(lambda: set.intersection(*(times_with(37, queue, node) for node in NODES)))
+    expected_readings = {
+        (time.strftime("%H:%M:%S", time.localtime(millis / 1000)), "Ready 37") for millis in common_times}
+    page.until(lambda: expected_readings <= page.script(READ_CHART, CHART).items())
     page.until(lambda: "Ready 37" in page.text(CHART + " .legend"))
 
     assert page.text(CHART + " figcaption") == "Queued messages"
@@ -69,7 +70,7 @@ def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, pa
     run("Cluster/node", 1, "kill")
     run("Cluster/node", 1, "start")
     page.reload()
-    page.until(lambda: known <= page.script(READ_CHART, CHART).items())
+    page.until(lambda: expected_readings <= page.script(READ_CHART, CHART).items())
     page.until(lambda: page.find(CHART + " .happening.restart") and page.find(".marks .policy"))
     assert page.errors() == []
 
@@ -116,11 +117,11 @@ def test_charts_show_a_past_range(cluster, page):
     page.press("Earlier")
     page.until(lambda: page.text(".past").startswith("Showing "))
     assert positions() and all(0 <= x <= 100 for x in positions())
-    shown = page.text(".past"), positions()
+    initial_view = page.text(".past"), positions()
     page.press("Earlier")
-    page.until(lambda: page.text(".past") != shown[0])
+    page.until(lambda: page.text(".past") != initial_view[0])
     page.press("Later")
-    page.until(lambda: (page.text(".past"), positions()) == shown)
+    page.until(lambda: (page.text(".past"), positions()) == initial_view)
     page.press("Now")
     page.until(lambda: not page.text(".past"))
     page.press("10 min")

@@ -26,16 +26,16 @@ def milliseconds(text):
 
 def test_failover_queue_count_matches_the_node_logs(queue, page):
     victim = leader(queue)
-    gone = f"{queue}-gone"
+    deleted_queue = f"{queue}-gone"
     declaration = b'{"arguments": {"x-queue-leader-locator": "client-local"}}'
-    assert exchange(victim, f"queues/%2F/{gone}", declaration, "PUT")[0] == 201
-    make_leader(victim, queue, gone)
+    assert exchange(victim, f"queues/%2F/{deleted_queue}", declaration, "PUT")[0] == 201
+    make_leader(victim, queue, deleted_queue)
     others = [node for node in (1, 2, 3) if node != victim]
     logs = {path: path.stat().st_size for path in (CLUSTER / f"node-{node}/log" for node in others)}
     kill(victim)
-    wait_for(lambda: leader(queue) != victim and leader(gone) != victim, what="other leaders")
-    assert exchange(others[0], f"queues/%2F/{gone}", method="DELETE")[0] == 204
-    wait_for(lambda: exchange(others[1], f"queues/%2F/{gone}")[0] == 404, what="the deletion at both nodes")
+    wait_for(lambda: leader(queue) != victim and leader(deleted_queue) != victim, what="other leaders")
+    assert exchange(others[0], f"queues/%2F/{deleted_queue}", method="DELETE")[0] == 204
+    wait_for(lambda: exchange(others[1], f"queues/%2F/{deleted_queue}")[0] == 404, what="the deletion at both nodes")
 
     def logged():
         """The number of queues that elected a successor to the victim. Each node logs the elections that it won."""
@@ -87,8 +87,8 @@ def test_a_failover_includes_detection_and_survives_deletion_and_a_rolling_resta
 
     run("Cluster/rolling-restart")
     for node in (1, 2, 3):
-        kept = wait_for(lambda node=node: recorded(node), what=f"the failover at node {node}")
-        assert kept["unavailable_microseconds"] == failover["unavailable_microseconds"]
+        failover_record = wait_for(lambda node=node: recorded(node), what=f"the failover at node {node}")
+        assert failover_record["unavailable_microseconds"] == failover["unavailable_microseconds"]
     page.log_in(3, "events")
     row = next(row for row in page.rows("Failovers") if row["Slowest queue"] == name)
     assert row["Cause"] == "it sent no heartbeats" and re.fullmatch(r"[\d.]+ m?s", row["Detection"])

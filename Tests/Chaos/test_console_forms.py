@@ -9,7 +9,7 @@ pytest_plugins = ["browsing"]
 
 
 def test_policy_form_validates_keys_and_an_edit_keeps_the_other_keys(cluster, page):
-    own = "policies/%2F/console-form"
+    policy_path = "policies/%2F/console-form"
     page.resize(390)
     page.log_in(1, "policies")
     page.fill("Policy", name="console-form", pattern="^nothing$")
@@ -27,19 +27,19 @@ def test_policy_form_validates_keys_and_an_edit_keeps_the_other_keys(cluster, pa
     page.press("overflow", "Policy")
     page.type("reject-publish")
     assert page.send("Policy", name="console-form", pattern="^nothing$").startswith("Policy console-form was saved.")
-    assert ask(own, 1)["definition"] == {"max-length": 10, "overflow": "reject-publish"}
+    assert ask(policy_path, 1)["definition"] == {"max-length": 10, "overflow": "reject-publish"}
     page.press("Edit policy console-form")
     page.press("Remove this entry", "Policy")
     assert page.send("Policy").startswith("Policy console-form was saved.")
-    assert ask(own, 1)["definition"] == {"overflow": "reject-publish"}
+    assert ask(policy_path, 1)["definition"] == {"overflow": "reject-publish"}
 
     page.press("Delete policy console-form", confirms=True)
     page.until(lambda: page.text("#notice") == "The policy was deleted.")
     assert page.is_in_viewport(page.find("#notice"))
 
 
-def test_a_headers_exchange_is_bound_and_published_to(queue, make, page):
-    make(f"exchanges/%2F/{queue}", {"type": "headers"})
+def test_a_headers_exchange_is_bound_and_published_to(queue, create_object, page):
+    create_object(f"exchanges/%2F/{queue}", {"type": "headers"})
     page.log_in(1, f"exchanges?q={queue}")
     page.click_link(queue)
     page.until(lambda: page.text("h1") == queue)
@@ -53,29 +53,30 @@ def test_a_headers_exchange_is_bound_and_published_to(queue, make, page):
     assert "not routed to any queue" in page.send("Publish", payload="{}")
     page.press("Add to Headers", "Publish")
     page.type("size\t3\tn")
-    given = {
+    form_values = {
         "content_type": "application/json", "content_encoding": "identity", "priority": 4, "expiration": "600000",
         "message_id": "m", "correlation_id": "c", "reply_to": "r", "timestamp": 1700000000, "type": "t",
         "user_id": "guest", "app_id": "a", "cluster_id": "i"}
-    for name, value in given.items():
+    for name, value in form_values.items():
         page.press(name, "Publish")
         page.type(str(value))
     assert page.send("Publish") == "The message was published."
     with connect(1) as connection:
         _, properties, body = connection.channel().basic_get(queue, auto_ack=True)
-    assert ({name: getattr(properties, name) for name in given}, properties.headers["size"], body) == (given, 3, b"{}")
+    assert ({name: getattr(properties, name) for name in form_values}, properties.headers["size"], body) == (
+        form_values, 3, b"{}")
 
     page.press(f"Unbind {queue} from {queue}", confirms=True)
     page.until(lambda: page.rows("Bindings") == [])
 
 
-def test_definitions_are_exported_previewed_and_imported(make, page, tmp_path):
+def test_definitions_are_exported_previewed_and_imported(create_object, page, tmp_path):
     host = "console-definitions"
-    make(f"vhosts/{host}")
-    make(f"permissions/{host}/guest", {"configure": ".*", "write": ".*", "read": ".*"})
-    make(f"queues/{host}/old", {"arguments": {"x-max-length": 5}})
-    make(f"exchanges/{host}/same", {"type": "topic"})
-    make(f"policies/{host}/cap", {"pattern": "^none", "definition": {"max-length": 5}})
+    create_object(f"vhosts/{host}")
+    create_object(f"permissions/{host}/guest", {"configure": ".*", "write": ".*", "read": ".*"})
+    create_object(f"queues/{host}/old", {"arguments": {"x-max-length": 5}})
+    create_object(f"exchanges/{host}/same", {"type": "topic"})
+    create_object(f"policies/{host}/cap", {"pattern": "^none", "definition": {"max-length": 5}})
     page.browser.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
     page.log_in(1, "definitions")
     file = tmp_path / page.send("Export").removeprefix("Exported to ").removesuffix(".")
@@ -91,9 +92,9 @@ def test_definitions_are_exported_previewed_and_imported(make, page, tmp_path):
     document["queues"].append({"name": "new", "durable": True})
     document["bindings"].append(
         {"source": "same", "destination": "new", "destination_type": "queue", "routing_key": "#"})
-    changed = tmp_path / "changed.json"
-    changed.write_text("// as people keep it\n" + json.dumps(document))
-    page.fill("Import", file=str(changed), vhost=host)
+    changed_file = tmp_path / "changed.json"
+    changed_file.write_text("// as people keep it\n" + json.dumps(document))
+    page.fill("Import", file=str(changed_file), vhost=host)
     page.until(lambda: {row["Object"]: row["Effect"] for row in page.rows("Changes")} == {
         "policy cap": "will be updated", "queue new": "will be added",
         "binding same to new with key #": "will be added", "queue old": "differs, but will not be changed"})

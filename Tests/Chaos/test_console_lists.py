@@ -5,7 +5,7 @@ from local_cluster import connect, exchange
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import Select
-from traffic import PAUSE, Publisher
+from traffic import PUBLISH_INTERVAL, Publisher
 
 pytest_plugins = ["browsing"]
 
@@ -26,9 +26,9 @@ import("./console/live.js").then(async ({ refreshPage }) => {
 """
 
 
-def test_filter_and_page_survive_back_navigation_and_reload(make, page):
+def test_filter_and_page_survive_back_navigation_and_reload(create_object, page):
     host = "console lists"
-    make("vhosts/console%20lists")
+    create_object("vhosts/console%20lists")
     names = [f"mail-{number:02}" for number in range(55)]
     document = {
         "queues": [{"name": name, "durable": True} for name in [*names, "email"]],
@@ -75,7 +75,7 @@ def test_connection_is_found_by_its_client_provided_name(cluster, page):
 
 
 def test_no_click_and_no_selection_is_lost_under_load(queue, page):
-    publisher = Publisher(2, queue, "p", PAUSE)
+    publisher = Publisher(2, queue, "p", PUBLISH_INTERVAL)
     page.log_in(1, f"queues?q={queue}")
     link = page.until(lambda: page.browser.find_element(By.LINK_TEXT, queue))
     page.browser.execute_async_script(REFRESH_CONTINUOUSLY, queue)

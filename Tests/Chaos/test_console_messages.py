@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pika
 import pytest
-from browsing import AUDIT
-from channels import bodies
+from browsing import AUDIT_SCRIPT
+from channels import drain_bodies
 from local_cluster import ask, connect, wait_for
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
@@ -37,7 +37,7 @@ def reject(queue, number, requeue=False):
 
 def drain(queue):
     with connect(1) as connection:
-        return bodies(connection.channel(), queue)
+        return drain_bodies(connection.channel(), queue)
 
 
 def await_count(queue, number, field="messages"):
@@ -58,7 +58,7 @@ def confirm(page, button, notice):
     page.script("document.getElementById('notice').click()")
 
 
-def audit(page, name):
+def assert_page_passes_audit(page, name):
     folder = os.environ.get("WARREN_SCREENSHOTS")
     for width, scheme in [(390, "light"), (1280, "dark")] * bool(folder) + [(390, "dark"), (1280, "light")]:
         page.resize(width)
@@ -68,7 +68,7 @@ def audit(page, name):
         if folder:
             Path(folder).mkdir(parents=True, exist_ok=True)
             page.browser.save_screenshot(f"{folder}/messages-{name}-{width}-{scheme}.png")
-        assert page.script(AUDIT) == [], (name, width, scheme)
+        assert page.script(AUDIT_SCRIPT) == [], (name, width, scheme)
     assert page.errors() == []
 
 
@@ -84,10 +84,10 @@ def test_messages_are_paged_searched_selected_and_deleted(queue, page):
     await_rows(page, [orders[11], *orders[110:]])
     page.find(".message button").send_keys(" ")
     page.type(Keys.DOWN * 2 + " ")
-    audit(page, "list")
+    assert_page_passes_audit(page, "list")
     page.press("Delete …")
     page.until(lambda: "2 messages will be deleted." in page.text("dialog"))
-    audit(page, "confirmation")
+    assert_page_passes_audit(page, "confirmation")
     await_count(queue, 120)
     confirm(page, "Delete 2 messages", "2 messages were deleted.")
     await_rows(page, [orders[110], *orders[112:]])
@@ -104,10 +104,10 @@ def test_messages_are_paged_searched_selected_and_deleted(queue, page):
     assert drain(queue) == [b"order 0", b"order 1", b"order 2", b"after the dry run"]
 
 
-def test_dead_letters_are_shown_verbatim_and_redriven(queue, make, page, tmp_path):
+def test_dead_letters_are_shown_verbatim_and_redriven(queue, create_object, page, tmp_path):
     orders, mails = f"{queue}-orders", f"{queue}-mails"
     for source in (orders, mails):
-        make(f"queues/%2F/{source}",
+        create_object(f"queues/%2F/{source}",
              {"durable": True, "arguments": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}})
     sent = [b'{"id":%d,"price":1.10,"tags":[],"note":"\\",{"}' % BIG_INT, MARKUP.encode(), b"\xff\xfe<b>"]
     publish(orders, [(body, {MARKUP: MARKUP, "big": BIG_INT}) for body in sent])
@@ -124,7 +124,7 @@ def test_dead_letters_are_shown_verbatim_and_redriven(queue, make, page, tmp_pat
     assert page.text(".opened [key=big] dd") == str(BIG_INT)
     assert [(row["Queue"], row["Reason"], row["Count"]) for row in page.rows("x-death")] == [(orders, "rejected", "1")]
     assert "ff fe 3c 62 3e" in page.text() and not page.browser.find_elements(By.CSS_SELECTOR, ".messages :is(img, b)")
-    audit(page, "details")
+    assert_page_passes_audit(page, "details")
 
     page.browser.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
     file = tmp_path / f"{queue}-ready.jsonl"
@@ -136,7 +136,7 @@ def test_dead_letters_are_shown_verbatim_and_redriven(queue, make, page, tmp_pat
     page.click(By.CSS_SELECTOR, ".browser > details > summary")
     page.until(lambda: [(row["Origin"], row["Reason"], row["Messages"]) for row in page.rows("Origins")]
                == [(orders, "rejected", "3"), (mails, "expired", "1")])
-    audit(page, "origins")
+    assert_page_passes_audit(page, "origins")
     page.press(f"Redrive rejected to {orders}")
     confirm(page, "Redrive 3 messages", "3 messages were redriven.")
     await_rows(page, [r"mail\u202e"])
@@ -144,9 +144,9 @@ def test_dead_letters_are_shown_verbatim_and_redriven(queue, make, page, tmp_pat
 
 
 @pytest.mark.long
-def test_parked_messages_are_announced_and_can_be_made_ready_and_moved(queue, make, page):
+def test_parked_messages_are_announced_and_can_be_made_ready_and_moved(queue, create_object, page):
     jobs = f"{queue}-jobs"
-    make(f"queues/%2F/{jobs}", {"durable": True, "arguments": {
+    create_object(f"queues/%2F/{jobs}", {"durable": True, "arguments": {
         "x-queue-type": "quorum", "x-delivery-limit": 0, "x-delivery-limit-action": "park"}})
     publish(jobs, [(b"first", None), (b"second", None), (b"third", None)])
     reject(jobs, 2, requeue=True)
@@ -154,7 +154,7 @@ def test_parked_messages_are_announced_and_can_be_made_ready_and_moved(queue, ma
     page.log_in(1, f"queues/%2F/{jobs}")
     page.until(lambda: "2 messages are parked." in page.text("main [key=parked]"))
     page.until(lambda: f"{jobs} (2)" in page.text("#health .troubled [key=parked]"))
-    audit(page, "queue")
+    assert_page_passes_audit(page, "queue")
     page.press("Delete")
     assert page.browser.switch_to.alert.text == f"Delete {jobs} and its 3 messages (2 parked)?"
     page.browser.switch_to.alert.dismiss()

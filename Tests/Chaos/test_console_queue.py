@@ -42,13 +42,13 @@ def test_a_consumer_that_does_not_acknowledge_is_named_and_can_be_closed(queue, 
         connection.sleep(30)
 
 
-def test_queue_list_has_the_same_diagnosis_as_each_queue(queue, make):
+def test_queue_list_has_the_same_diagnosis_as_each_queue(queue, create_object):
     names = [f"{queue}-{number}" for number in range(5)]
     with connect(2) as connection:
         channel = connection.channel()
         channel.basic_qos(prefetch_count=2)
         for name in names:
-            make(f"queues/%2F/{name}")
+            create_object(f"queues/%2F/{name}")
             publish(name, *[b"x"] * 12)
             channel.basic_consume(name, lambda *_: None)
         listing = f"queues?page=1&name={queue}&diagnosis=true&columns=diagnosis.cause"
@@ -72,8 +72,8 @@ def test_a_long_routing_key_leaves_room_for_the_body(queue, page):
     assert page.find(".message button").size["width"] > 400
 
 
-def test_diagnosis_names_the_policy_that_drops_messages(queue, make, page):
-    make("policies/%2F/console-cap", {"pattern": f"^{queue}$", "definition": {"max-length": 2}, "priority": 9})
+def test_diagnosis_names_the_policy_that_drops_messages(queue, create_object, page):
+    create_object("policies/%2F/console-cap", {"pattern": f"^{queue}$", "definition": {"max-length": 2}, "priority": 9})
     page.log_in(1, f"queues/%2F/{queue}")
     page.until(lambda: "max-length: 2" in page.text("[key='Effective policy']"))
 

@@ -8,7 +8,7 @@ import pytest
 from cluster_state import alarmed, leader
 from local_cluster import NODES, ask, ensure_up, exchange, is_healthy, run, wait_for
 from local_mqtt import store_leader
-from protocols import PROTOCOLS, Ended, is_silent, publish
+from protocols import PROTOCOLS, EndedByServer, is_silent, publish
 
 pytest_plugins = ["protocols"]
 
@@ -19,7 +19,7 @@ websockets_are_long = pytest.mark.parametrize("protocol", [
 
 
 @pytest.fixture(scope="module")
-def running():
+def fresh_cluster_afterwards():
     """Replaces the cluster afterwards, because other tests do not expect the MQTT store that these tests create."""
     ensure_up()
     yield
@@ -27,7 +27,7 @@ def running():
 
 
 @pytest.fixture
-def queue(running, protocol, log_in):
+def queue(fresh_cluster_afterwards, protocol, log_in):
     """Like the shared fixture, but it starts the cluster only once for each test."""
     wait_for(is_healthy, what="a healthy cluster")
     name = f"contract-{uuid.uuid4().hex[:8]}"
@@ -42,8 +42,8 @@ def queue(running, protocol, log_in):
 
 
 @pytest.fixture
-def log_in(dial, protocol):
-    return lambda node: dial(protocol.local_port(node)).log_in()
+def log_in(open_client, protocol):
+    return lambda node: open_client(protocol.local_port(node)).log_in()
 
 
 @websockets_are_long
@@ -53,23 +53,23 @@ def test_clients_of_other_nodes_lose_nothing_when_the_leader_is_killed(queue, lo
     consumer.subscribe(queue, prefetch=50)
     bodies = [b"%d" % number for number in range(600)]
     publish(publisher, queue, *bodies[:200])
-    held = [consumer.receive() for _ in range(50)]
+    unacked = [consumer.receive() for _ in range(50)]
     # These publishes are certain to be unconfirmed when the leader dies.
     run("Cluster/node", victim, "pause")
     for body in bodies[200:400]:
         publisher.send(queue, body)
     run("Cluster/node", victim, "kill")
     publish(publisher, queue, *bodies[400:])
-    for delivery in held:
+    for delivery in unacked:
         consumer.acknowledge(delivery)
-    received = [delivery.body for delivery in held]
+    received = [delivery.body for delivery in unacked]
     while len(received) < len(bodies):
         delivery = consumer.receive()
         consumer.acknowledge(delivery)
         received.append(delivery.body)
     assert received == bodies
-    survivor, left = leader(queue), len(bodies) if protocol.is_stream or protocol.is_mqtt else 0
-    wait_for(lambda: ask(f"queues/%2F/{queue}", survivor).get("messages") == left, what="the queue's length")
+    survivor, remaining_count = leader(queue), len(bodies) if protocol.is_stream or protocol.is_mqtt else 0
+    wait_for(lambda: ask(f"queues/%2F/{queue}", survivor).get("messages") == remaining_count, what="the queue's length")
 
 
 @websockets_are_long
@@ -108,11 +108,12 @@ def test_drained_node_disconnects_and_refuses_clients_until_revived(queue, log_i
     try:
         # The request is answered when the clients have left.
         with ThreadPoolExecutor() as background:
-            drained = background.submit(exchange, 3, "maintenance/drain", b"{}")
-            with pytest.raises(Ended, match=protocol.reason("CONNECTION_FORCED", "closed", "code 0x(8B|98|9C)")):
+            drain_future = background.submit(exchange, 3, "maintenance/drain", b"{}")
+            with pytest.raises(
+                    EndedByServer, match=protocol.reason("CONNECTION_FORCED", "closed", "code 0x(8B|98|9C)")):
                 client.receive()
             client.stream.close()
-        assert drained.result()[0] < 300
+        assert drain_future.result()[0] < 300
         with pytest.raises(ConnectionRefusedError):
             log_in(3)
         successor = log_in(1)

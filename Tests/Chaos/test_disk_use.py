@@ -9,7 +9,7 @@ import shutil
 import subprocess
 
 import pytest
-from channels import bodies, confirming
+from channels import confirming, drain_bodies
 from cluster_state import alarmed, log_of
 from conftest import discard_cluster
 from local_cluster import CLUSTER, ask, connect, http_port, run, wait_for
@@ -142,7 +142,7 @@ def test_consumers_continue_on_a_full_btrfs(request, tmp_path):
             wait_for(lambda: (DATA / "segment-0000000003").exists(), what="the preallocated segments")
             subprocess.run(["dd", "if=/dev/zero", f"of={DATA}/.ballast", "bs=64K", "conv=fsync"], check=False)
             wait_for(lambda: alarmed(1), what="the alarm")
-            assert bodies(channel, "q") == BODIES * 10
+            assert drain_bodies(channel, "q") == BODIES * 10
         assert "stores nothing until space is freed" not in log_of(1)
     finally:
         discard_cluster(request)

@@ -5,7 +5,7 @@ import pytest
 
 from channels import publish_and_close
 from cluster_state import after, log_of
-from data_directories import await_unused_incarnation, data, restore_copy, stop_and_copy
+from data_directories import await_unused_incarnation, data_path, restore_copy, stop_and_copy
 from last_node import recover
 from local_cluster import NODES, ask, connect, run, wait_for
 from traffic import count, declare, drain, publish
@@ -40,14 +40,14 @@ def test_forced_recovery_keeps_the_newest_metadata_even_from_a_learner(new_clust
             run("Cluster/node", node, "kill", check=False)
         for node in nodes:
             await_unused_incarnation(node)
-            shutil.rmtree(data(node))
-            shutil.copytree(f"{data(node)}.copy", data(node))
+            shutil.rmtree(data_path(node))
+            shutil.copytree(f"{data_path(node)}.copy", data_path(node))
             recover("--older-copy", "--unsafe", "--yes", node=node)
         start_all(nodes)
         for queue, bodies in fill(1, "orders", 6).items():
             assert drain(queue) == bodies
         assert {queue["name"] for queue in ask("queues", 1)} >= set(payroll)
-    assert not any((data(node) / "next-start").exists() for node in nodes)
+    assert not any((data_path(node) / "next-start").exists() for node in nodes)
 
 
 def test_forced_recovery_requested_by_an_earlier_release_completes(alone):
@@ -63,8 +63,8 @@ def test_forced_recovery_requested_by_an_earlier_release_completes(alone):
         await_unused_incarnation(node)
         restore_copy(node)
         # Without the file `stamp`, the node cannot detect that its directory is a copy.
-        (data(node) / "stamp").unlink()
-        (data(node) / "next-start").write_text("accept older-copy\n")
+        (data_path(node) / "stamp").unlink()
+        (data_path(node) / "next-start").write_text("accept older-copy\n")
     log_offset = len(log_of(1))
     start_all(NODES)
     after(1, log_offset, "a forced recovery has begun epoch 1")

@@ -12,7 +12,7 @@ from cluster_state import leader as leader_of
 from local_cluster import NODES, ask, connect, ensure_up, run, wait_for, warren
 
 
-def length(channel, queue):
+def queue_length(channel, queue):
     return channel.queue_declare(queue, passive=True).method.message_count
 
 
@@ -33,7 +33,7 @@ def test_commit_completes_after_its_client_disconnects(queue):
             stream = worker._impl._transport._sock
             stream.sendall(pika.frame.Method(channel.channel_number, pika.spec.Tx.Commit()).marshal())
             stream.shutdown(socket.SHUT_RDWR)
-            wait_for(lambda done=done: length(watcher, result) == done)
+            wait_for(lambda done=done: queue_length(watcher, result) == done)
             wait_for(lambda: ask(f"queues/%2F/{queue}")["messages"] == 0, what="the acknowledgement")
         watcher.queue_delete(result)
 
@@ -68,16 +68,16 @@ def test_dead_letters_arrive_once_and_in_order_through_kills(queue, count, kills
                 channel.basic_publish("", source, b"%d" % number, pika.BasicProperties(expiration="0"))
             pid = int(run("Cluster/node", victim, "pid").stdout)
             channel.tx_commit()
-            wait_for(lambda kill=kill, channel=channel: length(channel, queue) > kill * per_kill)
+            wait_for(lambda kill=kill, channel=channel: queue_length(channel, queue) > kill * per_kill)
             os.kill(pid, signal.SIGKILL)
-            wait_for(lambda kill=kill, channel=channel: length(channel, queue) >= (kill + 1) * per_kill)
+            wait_for(lambda kill=kill, channel=channel: queue_length(channel, queue) >= (kill + 1) * per_kill)
         wait_for(lambda victim=victim: run("Cluster/node", victim, "pid", check=False).returncode)
         run("Cluster/node", victim, "start")
     wait_for(lambda: (found := ask(f"queues/%2F/{source}")).get("messages") == found.get("messages_dlx") == 0)
     with connect(1) as connection:
         channel = connection.channel()
         channel.queue_delete(source)
-        assert length(channel, queue) == count
+        assert queue_length(channel, queue) == count
         deliveries = channel.consume(queue, auto_ack=True)
         assert [int(next(deliveries)[2]) for _ in range(count)] == list(range(count))
 
@@ -90,30 +90,31 @@ def test_move_delivers_once_and_in_order_when_its_node_is_killed(queue, count, k
         channel.queue_declare(source, durable=True)
         for number in range(count):
             channel.basic_publish("", source, b"%d" % number)
-        wait_for(lambda: length(channel, source) == count)
+        wait_for(lambda: queue_length(channel, source) == count)
     for kill in range(kills):
         # The killed node runs the move. It also has the source's leader, the destination's leader, or just a replica.
         victim = [leader_of(source), leader_of(queue), NODES[kill // 3 % len(NODES)]][kill % 3]
         pid = int(run("Cluster/node", victim, "pid").stdout)
         with connect(victim % len(NODES) + 1) as connection, ThreadPoolExecutor() as pool:
             channel = connection.channel()
-            watched = [source, queue][kill % 2]
-            before = length(channel, watched)
+            watched_queue = [source, queue][kill % 2]
+            before = queue_length(channel, watched_queue)
             request = json.dumps({"destination": queue, "count": count // kills}).encode()
             running = pool.submit(ask, f"queues/%2F/{source}/messages/move", victim, request)
-            while length(channel, watched) == before and not running.done():
+            while queue_length(channel, watched_queue) == before and not running.done():
                 pass
             os.kill(pid, signal.SIGKILL)
             page = f"queues/%2F/{source}/messages?count=1"
             wait_for(lambda channel=channel, page=page, victim=victim: (
-                ask(page, victim % len(NODES) + 1)["total"] == length(channel, source) == count - length(channel, queue)
+                ask(page, victim % len(NODES) + 1)["total"] == queue_length(channel, source)
+                == count - queue_length(channel, queue)
             ), 30, "the end of the move")
         run("Cluster/node", victim, "kill", check=False)
         ensure_up()
     warren("queue", "move", source, "--to", queue, "--all")
     with connect(1) as connection:
         channel = connection.channel()
-        assert (channel.queue_delete(source).method.message_count, length(channel, queue)) == (0, count)
+        assert (channel.queue_delete(source).method.message_count, queue_length(channel, queue)) == (0, count)
         deliveries = channel.consume(queue, auto_ack=True)
         assert [int(next(deliveries)[2]) for _ in range(count)] == list(range(count))
 
@@ -124,11 +125,12 @@ def test_a_consumer_that_does_not_read_loses_its_groups_after_the_timeout(queue)
         channel = confirming(connection)
         arguments = {"x-group-by": "header:key", "x-consumer-timeout": 1_000}
         channel.queue_declare(name, durable=True, arguments=arguments)
-        stalled = connect(1)
-        stalled.channel().basic_consume(name, lambda *_: None, auto_ack=True)
+        stalled_connection = connect(1)
+        stalled_connection.channel().basic_consume(name, lambda *_: None, auto_ack=True)
         for number in range(200):
             channel.basic_publish("", name, bytes(100_000), pika.BasicProperties(headers={"key": number % 5}))
         channel.basic_consume(name, lambda *_: None, auto_ack=True)
-        wait_for(lambda: connection.process_data_events(0.1) or length(channel, name) == 0, what="the other consumer")
+        wait_for(
+            lambda: connection.process_data_events(0.1) or queue_length(channel, name) == 0, what="the other consumer")
         channel.queue_delete(name)
-        stalled._impl._transport._sock.close()
+        stalled_connection._impl._transport._sock.close()

@@ -10,7 +10,7 @@ from channels import PERSISTENT, confirming
 from cluster_state import await_metadata_leader
 from fault_scripts import start
 from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
-from machine import FAKETIME, needs_root, wrong_clock
+from machine import FAKETIME, needs_root, skewed_clock_environment
 from traffic import drain
 
 pytestmark = needs_root
@@ -22,12 +22,12 @@ def leader_and_followers():
     return leader, *[node for node in NODES if node != leader]
 
 
-def cut(node, other, seconds):
-    """Cuts the link between two nodes for `seconds`, or until `heal` is called."""
+def cut_link(node, other, seconds):
+    """Cuts the link between two nodes for `seconds`, or until `heal_link` is called."""
     return start("Chaos/partition", node, "--from", other, "--for", seconds)[0]
 
 
-def heal(process):
+def heal_link(process):
     run("Chaos/heal")
     process.communicate(timeout=20)
 
@@ -43,7 +43,7 @@ def test_node_with_stale_metadata_confirms_no_message_that_is_lost(queue, mandat
     near.queue_declare(queue, durable=True)
     near.exchange_declare(bound, "direct", durable=True)
     # Publishes to the deleted queue wait until the node learns of the deletion.
-    process = cut(cut_off, leader, 8)
+    process = cut_link(cut_off, leader, 8)
     confirmed = {queue: [], bound: []}
     try:
         other = connect(third).channel()
@@ -64,7 +64,7 @@ def test_node_with_stale_metadata_confirms_no_message_that_is_lost(queue, mandat
                 except (pika.exceptions.NackError, pika.exceptions.UnroutableError):
                     pass
     finally:
-        heal(process)
+        heal_link(process)
     for target in (queue, bound):
         assert set(confirmed[target]) <= set(drain(target, third))
         other.queue_delete(target)
@@ -75,13 +75,13 @@ def test_temporary_queues_survive_a_cut_link_to_the_metadata_leader(queue):
     """The node is cut off from the metadata leader, but the third node receives its heartbeats throughout."""
     leader, cut_off, _ = leader_and_followers()
     channel = connect(cut_off).channel()
-    own = f"{queue}-own"
-    channel.queue_declare(own, exclusive=True)
-    channel.basic_publish("", own, b"x")
+    exclusive_queue = f"{queue}-own"
+    channel.queue_declare(exclusive_queue, exclusive=True)
+    channel.basic_publish("", exclusive_queue, b"x")
     temporary = connect(cut_off).channel()
     temporary.queue_declare(f"{queue}-left", durable=True, auto_delete=True)
     temporary.basic_consume(f"{queue}-left", lambda *_: None)
-    process = cut(cut_off, leader, 60)
+    process = cut_link(cut_off, leader, 60)
     try:
         # If the node were declared unreachable, its temporary queues would be deleted after a few seconds.
         end = time.monotonic() + 12
@@ -89,11 +89,11 @@ def test_temporary_queues_survive_a_cut_link_to_the_metadata_leader(queue):
             channel.connection.process_data_events(0.2)
             temporary.connection.process_data_events(0.2)
     finally:
-        heal(process)
+        heal_link(process)
     # This declaration is ordered after any metadata change that the other nodes have made meanwhile.
     after = f"{queue}-after"
     channel.queue_declare(after, exclusive=True)
-    assert channel.basic_get(own, auto_ack=True)[2] == b"x"
+    assert channel.basic_get(exclusive_queue, auto_ack=True)[2] == b"x"
     assert temporary.queue_declare(f"{queue}-left", passive=True).method.consumer_count == 1
 
 
@@ -207,15 +207,15 @@ def test_node_loss_counts_one_failed_delivery_per_consumer(queue):
 @pytest.mark.skipif(not os.path.exists(FAKETIME), reason="libfaketime is not installed")
 def test_leader_with_a_fast_clock_expires_no_messages(queue):
     """The message TTL is 15 minutes, and a node whose clock is 20 minutes ahead becomes the queue's leader."""
-    skewed, name = 3, f"{queue}-mortal"
-    run("Cluster/node", skewed, "stop")
-    run("Cluster/node", skewed, "start", env=wrong_clock("+20m"))
+    skewed_node, name = 3, f"{queue}-mortal"
+    run("Cluster/node", skewed_node, "stop")
+    run("Cluster/node", skewed_node, "start", env=skewed_clock_environment("+20m"))
     try:
         channel = confirming(connect(1))
         channel.queue_declare(name, durable=True, arguments={"x-message-ttl": 900_000})
         for number in range(100):
             channel.basic_publish("", name, b"%d" % number, PERSISTENT)
-        member = next(node["name"] for node in ask("nodes") if node["id"] == skewed)
+        member = next(node["name"] for node in ask("nodes") if node["id"] == skewed_node)
         status, _ = exchange(2, f"queues/quorum/%2f/{name}/transfer", json.dumps({"node": member}).encode())
         assert status // 100 == 2
         wait_for(lambda: ask(f"queues/%2f/{name}").get("leader") == member, what="the new leader")
@@ -225,8 +225,8 @@ def test_leader_with_a_fast_clock_expires_no_messages(queue):
         assert f"The clock of {member} is 1" in run("Cluster/status", check=False).stdout
         channel.queue_delete(name)
     finally:
-        run("Cluster/node", skewed, "stop")
-        run("Cluster/node", skewed, "start")
+        run("Cluster/node", skewed_node, "stop")
+        run("Cluster/node", skewed_node, "start")
 
 
 @pytest.mark.parametrize("lease", ["expires", "auto-delete"])
@@ -236,38 +236,39 @@ def test_queue_due_for_deletion_refuses_clients_or_is_not_deleted(queue, lease):
     A new client must either be refused, or keep the queue and its messages.
     """
     leader, cut_off, _ = leader_and_followers()
-    own = f"{queue}-{lease}"
+    exclusive_queue = f"{queue}-{lease}"
     channel = connect(cut_off).channel()
     arguments = {"x-queue-leader-locator": "client-local"}
     if lease == "expires":
         arguments["x-expires"] = 1_500
-    channel.queue_declare(own, durable=True, auto_delete=lease != "expires", arguments=arguments)
+    channel.queue_declare(exclusive_queue, durable=True, auto_delete=lease != "expires", arguments=arguments)
     if lease != "expires":
-        tag = channel.basic_consume(own, lambda *_: None)
-    process = cut(cut_off, leader, 8)
+        tag = channel.basic_consume(exclusive_queue, lambda *_: None)
+    process = cut_link(cut_off, leader, 8)
     try:
         if lease == "expires":
             channel.connection.sleep(2.5)
         else:
             channel.basic_cancel(tag)
-        late = confirming(connect(cut_off, blocked_connection_timeout=30))
+        late_channel = confirming(connect(cut_off, blocked_connection_timeout=30))
         got, cancelled = [], []
-        late.add_on_cancel_callback(cancelled.append)
-        stored = 0
+        late_channel.add_on_cancel_callback(cancelled.append)
+        stored_count = 0
         try:
-            late.basic_consume(own, lambda *delivery: got.append(delivery), auto_ack=True)
+            late_channel.basic_consume(exclusive_queue, lambda *delivery: got.append(delivery), auto_ack=True)
             for _ in range(10):
-                late.basic_publish("", own, b"x", PERSISTENT, mandatory=True)
-                stored += 1
+                late_channel.basic_publish("", exclusive_queue, b"x", PERSISTENT, mandatory=True)
+                stored_count += 1
         except (pika.exceptions.AMQPError, pika.exceptions.UnroutableError, pika.exceptions.NackError):
             pass
     finally:
-        heal(process)
-    if stored:
-        wait_for(lambda: late.connection.process_data_events(0.05) or len(got) == stored, what="the messages")
+        heal_link(process)
+    if stored_count:
+        wait_for(
+            lambda: late_channel.connection.process_data_events(0.05) or len(got) == stored_count, what="the messages")
         # These changes are ordered after any metadata change that the node has requested meanwhile.
         other = connect(cut_off).channel()
-        other.queue_declare(f"{own}-other", durable=True)
-        other.queue_delete(f"{own}-other")
-        late.connection.process_data_events(0.2)
+        other.queue_declare(f"{exclusive_queue}-other", durable=True)
+        other.queue_delete(f"{exclusive_queue}-other")
+        late_channel.connection.process_data_events(0.2)
         assert not cancelled

@@ -18,7 +18,7 @@ def samples(node, path, *keys):
     return {one["timestamp"]: one["sample"] for one in found.get("samples", [])}
 
 
-def newest(node, path, *keys):
+def newest_sample(node, path, *keys):
     return next(iter(samples(node, path, *keys).values()), None)
 
 
@@ -36,7 +36,7 @@ def test_every_node_has_the_samples_of_all_objects(queue):
     publish(channel, 7, "mistyped", queue)
     for _ in range(10):
         channel.basic_ack(channel.basic_get(queue)[0].delivery_tag)
-    own = next(one["name"] for one in ask("connections") if one.get("user_provided_name") == queue)
+    connection_name = next(one["name"] for one in ask("connections") if one.get("user_provided_name") == queue)
     expected = [
         (f"queues/%2F/{queue}", ["messages_ready_details"], 20),
         (f"queues/%2F/{queue}", ["message_stats", "publish_details"], 30),
@@ -47,11 +47,11 @@ def test_every_node_has_the_samples_of_all_objects(queue):
     ]
     for node in NODES:
         wait_for(
-            lambda node=node: all(newest(node, path, *keys) == number for path, keys, number in expected), 60,
+            lambda node=node: all(newest_sample(node, path, *keys) == number for path, keys, number in expected), 60,
             f"the samples at node {node}")
-        assert newest(node, f"connections/{urllib.parse.quote(own)}", "recv_oct_details") > 37_000
-        assert newest(node, "overview", "queue_totals", "messages_details") >= 20
-        assert newest(node, "overview", "message_stats", "drop_unroutable_details") >= 7
+        assert newest_sample(node, f"connections/{urllib.parse.quote(connection_name)}", "recv_oct_details") > 37_000
+        assert newest_sample(node, "overview", "queue_totals", "messages_details") >= 20
+        assert newest_sample(node, "overview", "message_stats", "drop_unroutable_details") >= 7
         assert all(one["mem_used_details"]["samples"][0]["sample"] > 0 for one in ask(f"nodes?{RANGES}", node))
     page = ask(f"queues?page=1&name={queue}&columns=messages_details&{RANGES}")
     assert [list(item) for item in page["items"]] == [["messages_details"]]
@@ -62,26 +62,26 @@ def test_every_node_has_the_samples_of_all_objects(queue):
 
 def test_restarted_leader_fetches_its_old_and_missed_samples(queue):
     path, metric = f"queues/%2F/{queue}", ("message_stats", "publish_details")
-    lost = leader(queue)
-    other = lost % 3 + 1
+    lost_node = leader(queue)
+    other = lost_node % 3 + 1
     connection = connect(other)
     channel = confirming(connection)
     publish(channel, 25, queue)
-    wait_for(lambda: newest(other, path, *metric) == 25, 60, "the first samples")
+    wait_for(lambda: newest_sample(other, path, *metric) == 25, 60, "the first samples")
     policy = {"pattern": f"^{queue}$", "definition": {"max-length": 1000}}
     assert exchange(other, f"policies/%2F/{queue}", json.dumps(policy).encode(), "PUT")[0] == 201
-    run("Chaos/kill-node", lost)
+    run("Chaos/kill-node", lost_node)
     publish(channel, 15, queue)
-    wait_for(lambda: newest(other, path, *metric) == 40, 60, "the next leader's samples")
+    wait_for(lambda: newest_sample(other, path, *metric) == 40, 60, "the next leader's samples")
     before = samples(other, path, *metric)
     run("Cluster/up")
 
     def kinds():
-        return {mark["kind"] for mark in ask(f"warren/marks?age=600&vhost=%2F&queue={queue}", lost)}
+        return {mark["kind"] for mark in ask(f"warren/marks?age=600&vhost=%2F&queue={queue}", lost_node)}
 
-    wait_for(lambda: before.items() <= samples(lost, path, *metric).items(), 60, "the gathered samples")
+    wait_for(lambda: before.items() <= samples(lost_node, path, *metric).items(), 60, "the gathered samples")
     wait_for(lambda: kinds() >= {"election", "restart", "policy"}, 60, "the marks")
-    assert newest(lost, path, *metric) == 40
+    assert newest_sample(lost_node, path, *metric) == 40
     assert exchange(other, f"policies/%2F/{queue}", method="DELETE")[0] == 204
     connection.close()
 
@@ -113,7 +113,7 @@ def test_node_resumes_sampling_after_a_pause(queue):
     connection = connect(1)
     channel = confirming(connection)
     publish(channel, 3, queue)
-    wait_for(lambda: newest(1, path, *metric) == 3, 60, "samples behind the pause")
+    wait_for(lambda: newest_sample(1, path, *metric) == 3, 60, "samples behind the pause")
     connection.close()
 
 
@@ -128,7 +128,7 @@ def test_a_partition_leaves_a_gap_that_is_filled_after_the_heal(queue):
         wait_for(lambda: max(samples(2, path, *published), default=0) > began, 60, "a sample in the partition")
         with connect(2) as connection:
             publish(confirming(connection), 20, queue)
-        wait_for(lambda: newest(2, path, *published) == 20, 60, "the majority's samples")
+        wait_for(lambda: newest_sample(2, path, *published) == 20, 60, "the majority's samples")
         during = {moment for moment in samples(2, path, *published) if moment > began}
         assert not during & samples(1, "overview", *published).keys()
     finally:
@@ -151,8 +151,9 @@ def test_the_samples_count_the_messages_of_a_stream(queue):
         channel = confirming(connection)
         channel.queue_declare(name, durable=True, arguments={"x-queue-type": "stream"})
         publish(channel, 12, name)
-        wait_for(lambda: newest(1, f"queues/%2F/{name}", "messages_ready_details") == 12, 60, "the stream's length")
         wait_for(
-            lambda: newest(1, "overview", "queue_totals", "messages_ready_details")
+            lambda: newest_sample(1, f"queues/%2F/{name}", "messages_ready_details") == 12, 60, "the stream's length")
+        wait_for(
+            lambda: newest_sample(1, "overview", "queue_totals", "messages_ready_details")
             == ask("overview", 1)["queue_totals"]["messages_ready"], 60, "samples that agree with the total")
         channel.queue_delete(name)

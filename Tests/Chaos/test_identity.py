@@ -13,7 +13,7 @@ from cluster_state import after, await_metadata_leader, leader, log_of, members
 from data_directories import await_unused_incarnation, directory, restore_copy, stop_and_copy
 from last_node import recover
 from local_cluster import CLUSTER, NODES, ask, exchange, run, wait_for, warren
-from machine import FAKETIME, wrong_clock
+from machine import FAKETIME, skewed_clock_environment
 from traffic import Publisher, count, declare, publish
 
 
@@ -67,8 +67,8 @@ def test_remounted_data_directory_is_accepted_while_its_data_is_needed(alone):
     run("Cluster/node", 3, "stop")
     publish(1, "big", messages, size=1_000_000)
     run("Cluster/node", 2, "stop")
-    unmounted = directory(2) + ".away"
-    shutil.move(directory(2), unmounted)
+    moved_directory = directory(2) + ".away"
+    shutil.move(directory(2), moved_directory)
     log_offset = len(log_of(1))
     run("Cluster/node", 2, "start", "--no-wait")
     run("Cluster/node", 3, "start", "--no-wait")
@@ -77,7 +77,7 @@ def test_remounted_data_directory_is_accepted_while_its_data_is_needed(alone):
     shutil.rmtree(directory(1))
     run("Cluster/node", 2, "kill")
     shutil.rmtree(directory(2))
-    shutil.move(unmounted, directory(2))
+    shutil.move(moved_directory, directory(2))
     run("Cluster/node", 2, "start", "--no-wait")
     wait_for(lambda: count(2, "big") == messages, seconds=60, what="all messages on the disks that are left")
     run("Cluster/node", 1, "start")
@@ -134,13 +134,13 @@ def test_node_with_a_remounted_directory_is_ready_only_once_its_replicas_vote(al
     declare(1, "big")
     publish(1, "big", 200, size=1_000_000)
     run("Cluster/node", 2, "stop")
-    unmounted = directory(2) + ".away"
-    shutil.move(directory(2), unmounted)
+    moved_directory = directory(2) + ".away"
+    shutil.move(directory(2), moved_directory)
     run("Cluster/node", 2, "start", "--no-wait")
     wait_for(lambda: re.search('[12] of 2|"ok"', readiness()), seconds=60, what="the first queue on the empty disk")
     run("Cluster/node", 2, "kill")
     shutil.rmtree(directory(2))
-    shutil.move(unmounted, directory(2))
+    shutil.move(moved_directory, directory(2))
     publish(1, "q", 200, size=1_000_000)
     run("Cluster/node", 2, "start", "--no-wait")
     wait_for(lambda: '"ok"' in readiness(), seconds=60, what="a node that is ready")
@@ -156,10 +156,11 @@ def test_rolled_back_data_directory_is_detected_and_refilled(alone, others):
     publish(2, "q", 300)
     if others == "restart":
         # A node saves its peers' log positions in `known-stores`, so it still knows them after a restart.
-        known = [pathlib.Path(directory(node)) / "known-stores" for node in (1, 3)]
+        known_stores = [pathlib.Path(directory(node)) / "known-stores" for node in (1, 3)]
         now = time.time()
         publish(2, "q", 10)
-        wait_for(lambda: all(file.exists() and file.stat().st_mtime > now for file in known), what="word of node 2")
+        wait_for(
+            lambda: all(file.exists() and file.stat().st_mtime > now for file in known_stores), what="word of node 2")
         for node in (1, 3):
             run("Cluster/node", node, "kill")
     run("Cluster/node", 2, "kill")
@@ -208,12 +209,12 @@ def test_rolled_back_node_does_not_lead_before_all_peers_are_back(alone, mistake
     declare(1, "q")
     publish(1, "q", 100)
     stop_and_copy(1)
-    run("Cluster/node", 1, "start", env=wrong_clock("+6h") if mistake == "clock" else {})
+    run("Cluster/node", 1, "start", env=skewed_clock_environment("+6h") if mistake == "clock" else {})
     publish(1, "q", 100)
-    known = pathlib.Path(directory(2)) / "known-stores"
+    known_stores = pathlib.Path(directory(2)) / "known-stores"
     now = time.time()
     publish(1, "q", 10)
-    wait_for(lambda: known.exists() and known.stat().st_mtime > now, what="word of node 1")
+    wait_for(lambda: known_stores.exists() and known_stores.stat().st_mtime > now, what="word of node 1")
     run("Cluster/node", 2, "stop")
     publish(3, "q", 300)
     run("Cluster/node", 1, "kill")
@@ -237,11 +238,11 @@ def test_rolled_back_node_does_not_lead_before_all_peers_are_back(alone, mistake
 
 @pytest.mark.parametrize("has_late_link", [False, True], ids=["together", "late-link"])
 def test_rolled_back_majority_does_not_vote_until_an_operator_forces_recovery(alone, has_late_link):
-    known = pathlib.Path(directory(3)) / "known-stores"
+    known_stores = pathlib.Path(directory(3)) / "known-stores"
 
     def known_positions():
         """The log positions that node 3 has recorded for the other two nodes."""
-        return {line.split()[1]: int(line.split()[3]) for line in known.read_text().splitlines()}
+        return {line.split()[1]: int(line.split()[3]) for line in known_stores.read_text().splitlines()}
 
     declare(1, "q")
     publish(1, "q", 100)
@@ -250,13 +251,13 @@ def test_rolled_back_majority_does_not_vote_until_an_operator_forces_recovery(al
         run("Cluster/node", node, "start")
     started = int(time.time())
     publish(3, "q", 100)
-    wait_for(lambda: known.exists() and known.stat().st_mtime > started, what="word of the other two")
+    wait_for(lambda: known_stores.exists() and known_stores.stat().st_mtime > started, what="word of the other two")
     before = known_positions()
     assert len(before) == 2
     # A queue can commit without its third replica, so publish until both recorded positions have advanced.
     wait_for(lambda: publish(3, "q", 10) or all(known_positions()[store_id] > before[store_id] for store_id in before),
              seconds=60, what="something new on both")
-    stored = count(3, "q")
+    stored_count = count(3, "q")
     for node in (1, 2):
         run("Cluster/node", node, "kill")
     for node in (1, 2):
@@ -284,7 +285,7 @@ def test_rolled_back_majority_does_not_vote_until_an_operator_forces_recovery(al
     run("Cluster/node", 3, "start", "--no-wait")
     leader("q")
     run("Chaos/heal")
-    wait_for(lambda: count(1, "q") == stored, what="all messages")
+    wait_for(lambda: count(1, "q") == stored_count, what="all messages")
     # After the recovery, nodes 1 and 2 form a normal majority.
     run("Cluster/up")
     wait_for(lambda: exchange(3, "health/checks/node-is-quorum-critical")[0] == 200, what="two whole copies")
@@ -299,8 +300,8 @@ def test_node_refuses_a_data_directory_with_another_node_id(alone):
     file = CLUSTER / "node-1" / "warren.conf"
     text = file.read_text()
     entries = dict(re.findall(r"(nodes\.[12]) = (\S+)", text))
-    swapped = {"nodes.1": entries["nodes.2"], "nodes.2": entries["nodes.1"]}
-    file.write_text(re.sub(r"(nodes\.[12]) = \S+", lambda line: f"{line[1]} = {swapped[line[1]]}", text))
+    swapped_entries = {"nodes.1": entries["nodes.2"], "nodes.2": entries["nodes.1"]}
+    file.write_text(re.sub(r"(nodes\.[12]) = \S+", lambda line: f"{line[1]} = {swapped_entries[line[1]]}", text))
     log_offset = len(log_of(1))
     run("Cluster/node", 1, "start", "--no-wait")
     after(1, log_offset, "belongs to node 1, but this node is configured as node 2")
@@ -316,7 +317,7 @@ def test_wiped_node_with_a_slow_clock_rejoins(alone):
     run("Cluster/node", 2, "kill")
     shutil.rmtree(directory(2))
     log_offset = len(log_of(2))
-    run("Cluster/node", 2, "start", "--no-wait", env=wrong_clock("-1h"))
+    run("Cluster/node", 2, "start", "--no-wait", env=skewed_clock_environment("-1h"))
     after(2, log_offset, "node 2 has caught up on all of its")
     wait_for(lambda: leader("q") is not None, what="a leader")
     assert count(2, "q") == 10

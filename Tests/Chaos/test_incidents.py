@@ -237,8 +237,8 @@ def test_second_outage_has_its_own_start_time(alone, queue):
     def marked_as_lost():
         marks = ask("warren/marks?age=60", 1)
         # A node that has no majority when it reports a loss names itself as the observer.
-        lost = re.compile(r"became unreachable( from warren-1@\S+)?$")
-        return {mark["node"].split("@")[0] for mark in marks if lost.search(mark["text"])}
+        unreachable_pattern = re.compile(r"became unreachable( from warren-1@\S+)?$")
+        return {mark["node"].split("@")[0] for mark in marks if unreachable_pattern.search(mark["text"])}
 
     first = time.time()
     for node in (2, 3):

@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from local_cluster import CLUSTER, NODES, OFFSET, ask, connect, run
-from machine import script
+from machine import write_script
 from single import BINARY, ROOT
 
 AMQP = ",".join(f"amqp://guest:guest@127.0.0.1:{5671 + node + OFFSET}/" for node in NODES)
@@ -87,8 +87,8 @@ def stopping_leader(tmp_path, restart):
         try:
             with warren(
                     "failover", "--amqp", AMQP, "--fault", "stop",
-                    "--leader-command", script(tmp_path / "leader", f"echo 1 {leader.pid}"),
-                    "--restart-command", script(tmp_path / "restart", restart.format(pid=leader.pid))) as probe:
+                    "--leader-command", write_script(tmp_path / "leader", f"echo 1 {leader.pid}"),
+                    "--restart-command", write_script(tmp_path / "restart", restart.format(pid=leader.pid))) as probe:
                 assert leader.stdout.readline() == "stopping\n"
                 yield probe
         finally:
@@ -110,9 +110,9 @@ def test_probe_reports_a_node_that_it_cannot_restart(cluster, tmp_path):
 def test_storm_reports_a_fault_that_it_cannot_heal(cluster, tmp_path):
     for directory in ("Chaos", "Cluster"):
         (tmp_path / directory).mkdir()
-    script(tmp_path / "Cluster/node", "exit 0")
-    script(tmp_path / "Cluster/status", "exit 0")
-    script(tmp_path / "Chaos/heal", "echo the rules stay; exit 1")
+    write_script(tmp_path / "Cluster/node", "exit 0")
+    write_script(tmp_path / "Cluster/status", "exit 0")
+    write_script(tmp_path / "Chaos/heal", "echo the rules stay; exit 1")
     with warren("storm", "--amqp", AMQP, "--scripts", tmp_path, "--faults", "kill", "--metadata", 0) as storm:
         assert " node " in storm.stdout.readline()
         status, output = interrupt(storm)
@@ -120,7 +120,7 @@ def test_storm_reports_a_fault_that_it_cannot_heal(cluster, tmp_path):
 
 
 def test_script_exits_on_sigint_even_if_its_command_ignores_it(tmp_path):
-    command = script(tmp_path / "command", "trap '' INT; kill -INT 0")
+    command = write_script(tmp_path / "command", "trap '' INT; kill -INT 0")
     done = subprocess.run(
         ["bash", "-c", 'source "$0"; "$1"; echo went on', ROOT / "Cluster/common.sh", command], capture_output=True,
         text=True, start_new_session=True, timeout=60)

@@ -76,11 +76,11 @@ def test_concurrent_requests_for_all_queues_are_complete(sharded):
     for start in range(0, QUEUES, 500):
         queues = [{"name": name, "vhost": "/", "durable": True} for name in NAMES[start:start + 500]]
         assert exchange(1, "definitions", json.dumps({"queues": queues}).encode())[0] // 100 == 2
-    filled = NAMES[7::QUEUES // 10]
+    filled_queues = NAMES[7::QUEUES // 10]
     with connect(1) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
-        for name in filled:
+        for name in filled_queues:
             channel.basic_publish("", name, b"message")
     wait_for(lambda: exchange(1, "health/checks/quorum")[0] == 200, seconds=120, what="the leaders")
 
@@ -88,13 +88,13 @@ def test_concurrent_requests_for_all_queues_are_complete(sharded):
     all_queues, page, fullest, definitions, hosts, health = answers
     assert sorted(queue["name"] for queue in all_queues) == NAMES
     assert [queue["name"] for queue in page["items"]] == NAMES[100:200]
-    assert [queue["name"] for queue in fullest["items"] if queue["messages"]] == filled
+    assert [queue["name"] for queue in fullest["items"] if queue["messages"]] == filled_queues
     assert [queue["name"] for queue in definitions["queues"]] == NAMES
-    assert hosts[0]["messages"] == len(filled)
+    assert hosts[0]["messages"] == len(filled_queues)
     assert health["leaderless_count"] == 0 and health["unreachable"] == []
     for overview in overviews:
         assert overview["object_totals"]["queues"] == QUEUES
-        assert overview["queue_totals"]["messages"] == len(filled)
+        assert overview["queue_totals"]["messages"] == len(filled_queues)
     assert sum(metric("rabbitmq_queues", text) for text in scrapes) == QUEUES
     assert get("api/bindings?implicit=false") == []
     check_sorted_pages()

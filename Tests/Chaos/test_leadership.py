@@ -2,7 +2,7 @@
 import subprocess
 
 import pytest
-from cluster_state import connections
+from cluster_state import peer_connection_addresses
 from conftest import discard_cluster
 from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for, warren
 from machine import needs_root
@@ -40,18 +40,18 @@ def log(node):
 @needs_root
 def test_idle_peer_connection_dropped_by_a_firewall_is_replaced(start_cluster):
     start_cluster(shards=4)
-    wait_for(lambda: len(connections(2, 3)) == 6, what="all connections")
-    listed = subprocess.run(
+    wait_for(lambda: len(peer_connection_addresses(2, 3)) == 6, what="all connections")
+    ss_output = subprocess.run(
         ["ss", "-HtniO", "state", "established", "src", "127.0.0.2", "dst", f"127.0.0.3:{25674 + OFFSET}"],
         capture_output=True, text=True, check=True).stdout.splitlines()
     # Without queues, the connection that has sent the fewest bytes belongs to a worker shard.
-    idle = min(listed, key=lambda line: int(line.split("bytes_sent:")[1].split()[0])).split()[2]
+    idle = min(ss_output, key=lambda line: int(line.split("bytes_sent:")[1].split()[0])).split()[2]
     rules = [["INPUT", "-p", "tcp", host, "127.0.0.2", port, idle.split(":")[1], "-j", "DROP"]
              for host, port in (("-s", "--sport"), ("-d", "--dport"))]
     for rule in rules:
         subprocess.run(["iptables", "-w", "-I", *rule], check=True)
     try:
-        wait_for(lambda: len(connections(2, 3) - {idle}) == 6, what="new connections")
+        wait_for(lambda: len(peer_connection_addresses(2, 3) - {idle}) == 6, what="new connections")
         assert "delivered nothing although heartbeats arrived" in log(2) + log(3)
     finally:
         for rule in rules:

@@ -12,7 +12,7 @@ import pytest
 from builds import names_the_build
 from local_cluster import wait_for
 from machine import mounted, needs_root
-from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
+from ordinary_user import OWN_OFFSET, UID, await_command, user  # noqa: F401
 
 
 # ruff: noqa: F811
@@ -187,8 +187,8 @@ def test_nodes_that_start_at_once_share_one_relay(user):
     for _ in range(3):
         user.warren("local", "down")
         run_concurrently(user.warren, [("local", "node", node, "start", "--no-wait") for node in (1, 2, 3, 1)])
-        recorded = int((user.cluster / "relay/relay.pid").read_text().split()[0])
-        assert user.processes()[recorded].startswith("local relay") and len(user.processes()) == 4
+        recorded_pid = int((user.cluster / "relay/relay.pid").read_text().split()[0])
+        assert user.processes()[recorded_pid].startswith("local relay") and len(user.processes()) == 4
 
 
 def test_files_that_do_not_belong_to_the_cluster_are_kept(user):
@@ -250,11 +250,12 @@ def test_a_partition_is_healed_under_another_name_of_the_directory(user):
 
 @needs_root
 def test_sudo_runs_the_command_of_chaos_run_as_the_user(user):
-    shared = user.home.parent / "tmp"
-    (shared / "warren-XXXXXX").mkdir(parents=True)
-    shared.chmod(0o1777)
-    os.chown(shared / "warren-XXXXXX", UID + 1, UID + 1)
-    assert user.sudo("chaos", "run", "--faults", "none", "--", "id", "-ru", env={"TMPDIR": shared}) == f"{UID}\n"
+    shared_directory = user.home.parent / "tmp"
+    (shared_directory / "warren-XXXXXX").mkdir(parents=True)
+    shared_directory.chmod(0o1777)
+    os.chown(shared_directory / "warren-XXXXXX", UID + 1, UID + 1)
+    assert user.sudo(
+        "chaos", "run", "--faults", "none", "--", "id", "-ru", env={"TMPDIR": shared_directory}) == f"{UID}\n"
 
 
 def test_invalid_configuration_is_reported_and_changes_nothing(user):
@@ -275,10 +276,10 @@ def test_user_mounted_data_directory_can_be_filled_but_not_frozen_or_powered_off
     user.warren("local", "up", "--nodes", 1)
     user.warren("local", "down")
     with mounted(user.cluster / "node-1/data", "-t", "tmpfs", "-o", "size=1m", "none") as data:
-        assert "its disk is full" in finish(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 0)
-        assert "cannot freeze" in finish(user.start_sudo("chaos", "slow-disk", 1, "--for", 1), 1)
-        assert "not Warren's own image" in finish(user.start_sudo("chaos", "cut-power", 1), 1)
-        assert "not on the image" in finish(user.start_sudo("local", "shut-down-disk", data), 1)
+        assert "its disk is full" in await_command(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 0)
+        assert "cannot freeze" in await_command(user.start_sudo("chaos", "slow-disk", 1, "--for", 1), 1)
+        assert "not Warren's own image" in await_command(user.start_sudo("chaos", "cut-power", 1), 1)
+        assert "not on the image" in await_command(user.start_sudo("local", "shut-down-disk", data), 1)
         assert not list(user.cluster.glob("node-1/disk.*"))
         user.sudo("local", "down")
         assert not data.is_mount()
@@ -293,7 +294,7 @@ def test_a_file_system_that_others_use_is_neither_filled_nor_emptied(user):
         mounted(user.cluster / "node-1/data", "--bind", other),
     ):
         (other / "kept").touch()
-        assert "mounted elsewhere too" in finish(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 1)
+        assert "mounted elsewhere too" in await_command(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 1)
         user.sudo("local", "up", "--fresh", "--nodes", 1)
         assert [file.name for file in other.iterdir()] == ["kept"]
 
@@ -306,7 +307,7 @@ def test_bind_mount_from_a_hidden_file_system_is_not_filled(user):
         (host / "volume").mkdir()
         with mounted(user.cluster / "node-1/data", "--bind", host / "volume"):
             subprocess.run(["umount", host], check=True)
-            assert "mounted elsewhere too" in finish(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 1)
+            assert "mounted elsewhere too" in await_command(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 1)
 
 
 @needs_root

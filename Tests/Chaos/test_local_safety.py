@@ -8,7 +8,7 @@ import subprocess
 import pytest
 from local_cluster import wait_for
 from machine import needs_root
-from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
+from ordinary_user import OWN_OFFSET, UID, await_command, user  # noqa: F401
 
 
 # ruff: noqa: F811
@@ -39,7 +39,7 @@ class Namespace:
 
     def sudo(self, *arguments, status=0):
         environment = self.user.environment | {"PATH": os.environ["PATH"], "WARREN_CLUSTER_DIR": str(self.cluster)}
-        return finish(subprocess.Popen(
+        return await_command(subprocess.Popen(
             [*self.enter, self.user.executable, *map(str, arguments)], env=environment, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True), status)
 
@@ -185,11 +185,11 @@ def test_a_node_is_not_stopped_for_a_start_that_would_fail(user):
 @needs_root
 def test_root_owned_files_are_returned_to_the_user_except_inside_a_mount(sandbox):
     sandbox.mount(sandbox.cluster / "node-1/my files/backup", "--bind", sandbox.other)
-    left = [sandbox.inside(path) for path in [sandbox.data / "left", sandbox.cluster / "node-1/my files/left"]]
-    for file in left:
+    leftovers = [sandbox.inside(path) for path in [sandbox.data / "left", sandbox.cluster / "node-1/my files/left"]]
+    for file in leftovers:
         file.touch()
     sandbox.sudo("local", "rolling-restart")
-    assert sandbox.is_other_untouched() and [file.stat().st_uid for file in left] == [UID, UID]
+    assert sandbox.is_other_untouched() and [file.stat().st_uid for file in leftovers] == [UID, UID]
 
 
 def test_a_folder_that_becomes_a_node_keeps_its_files(user):
@@ -197,5 +197,5 @@ def test_a_folder_that_becomes_a_node_keeps_its_files(user):
     create(user.cluster / "node-2", "notes", "data.old/store")
     for command in ("local up --fresh --nodes 2", "local down --delete"):
         user.warren(*command.split())
-    left = {str(path.relative_to(user.cluster)) for path in user.cluster.rglob("*") if path.is_file()}
-    assert left == user_files(user.cluster) == {"node-2/notes", "node-2/data.old/store"}
+    leftovers = {str(path.relative_to(user.cluster)) for path in user.cluster.rglob("*") if path.is_file()}
+    assert leftovers == user_files(user.cluster) == {"node-2/notes", "node-2/data.old/store"}

@@ -7,7 +7,7 @@ import re
 import threading
 
 import pytest
-from browsing import AUDIT
+from browsing import AUDIT_SCRIPT
 from local_cluster import NODES, ask, run
 from local_ui import ADDRESS, LocalPage
 from selenium.webdriver.common.by import By
@@ -30,23 +30,23 @@ def full_name(node):
     return f"warren-{node}@127.0.0.{node}"
 
 
-def report(node):
+def raft_report(node):
     return ask("warren/raft/%2F/warren.load?local=true", node)["nodes"][0]
 
 
 def replica(node):
-    return report(node)["replica"]
+    return raft_report(node)["replica"]
 
 
-def events(node, kind):
-    return [event for event in report(node)["events"] if event["event"] == kind]
+def raft_events(node, kind):
+    return [event for event in raft_report(node)["events"] if event["event"] == kind]
 
 
 def sees_as_up(node, other):
-    return next(peer["up"] for peer in report(node)["peers"] if peer["node"] == full_name(other))
+    return next(peer["up"] for peer in raft_report(node)["peers"] if peer["node"] == full_name(other))
 
 
-def others(node):
+def other_nodes(node):
     return [other for other in NODES if other != node]
 
 
@@ -62,21 +62,22 @@ def process_state(process):
         return "Z"
 
 
-def numbers(pattern, text):
+def parse_numbers(pattern, text):
     return [int(number.replace(",", "")) for number in re.search(pattern, text).groups()]
 
 
 def await_agreement(ui, nodes=NODES):
     """Waits until the page shows the roles and terms that these nodes report, and returns their leader."""
     def leader():
-        shown = {node: ui.nodes()[f"warren-{node}"] for node in nodes}
-        if sorted(row["role"] for row in shown.values()) != ["follower"] * (len(nodes) - 1) + ["leader"]:
+        rows_by_node = {node: ui.nodes()[f"warren-{node}"] for node in nodes}
+        if sorted(row["role"] for row in rows_by_node.values()) != ["follower"] * (len(nodes) - 1) + ["leader"]:
             return None
-        for node, row in shown.items():
-            own = replica(node)
-            if (row["role"], int(row["term"])) != (own["role"], own["term"]) or "leader" not in own:
+        for node, row in rows_by_node.items():
+            node_replica = replica(node)
+            if (row["role"], int(row["term"])) != (
+                    node_replica["role"], node_replica["term"]) or "leader" not in node_replica:
                 return None
-        return next(node for node in nodes if shown[node]["role"] == "leader")
+        return next(node for node in nodes if rows_by_node[node]["role"] == "leader")
 
     return ui.until(leader)
 
@@ -115,7 +116,7 @@ def test_the_buttons_of_a_node_act_on_its_process(ui):
         ui.operate(f"{fault} warren-{node}")
         await_role(ui, node, role)
         ui.until(lambda process=process, state_code=state_code: process_state(process) == state_code)
-        await_agreement(ui, others(node))
+        await_agreement(ui, other_nodes(node))
         ui.until(lambda: re.fullmatch(r"[<\d. ]+ m?s", ui.rows("Outages")[0]["Failover time"]))
         assert ui.rows("Outages")[0]["Action"] == f"{role.title()} warren-{node}"
         ui.operate(f"{repair} warren-{node}")
@@ -142,7 +143,7 @@ def test_a_delay_slows_the_election_in_the_timeline(ui):
         ui.choose(f"Delay {delay}")
     old = await_agreement(ui)
     ui.operate(f"Kill warren-{old}")
-    new = await_agreement(ui, others(old))
+    new = await_agreement(ui, other_nodes(old))
     term = replica(new)["term"]
     ui.find(f"#timelines option[value='{term}']")
     timeline = next(one for one in ask("warren/raft/%2F/warren.load/failovers", new) if one["term"] == term)
@@ -172,8 +173,8 @@ def test_killed_leader_scenario_passes_even_if_all_nodes_are_down_at_first(ui):
     assert "No leader." in ui.text("#picture")
     ui.until(lambda: "so far" in ui.text("#faults"))
     ui.begin("A leader is killed")
-    new, term = numbers(r"warren-(\d) was elected in term (\d+)", ui.step("Kill the leader"))
-    assert term in [event["term"] for event in events(new, "elected")]
+    new, term = parse_numbers(r"warren-(\d) was elected in term (\d+)", ui.step("Kill the leader"))
+    assert term in [event["term"] for event in raft_events(new, "elected")]
     assert "confirmed messages were delivered" in ui.step("Start it again", "passed")
 
 
@@ -183,22 +184,22 @@ def test_isolated_leader_scenario_shows_the_truncation_of_uncommitted_entries(ui
         return {entry["index"]: entry["term"] for entry in replica(node)["entries"]}[index]
 
     ui.begin("A leader is isolated")
-    old, index = numbers(r"warren-(\d) has stepped down. Its entry ([\d,]+)", ui.step("Isolate the leader"))
-    new = await_agreement(ui, others(old))
+    old, index = parse_numbers(r"warren-(\d) has stepped down. Its entry ([\d,]+)", ui.step("Isolate the leader"))
+    new = await_agreement(ui, other_nodes(old))
     assert replica(old)["commit_index"] < index and term_at(old, index) < term_at(new, index)
     ui.find(f"[data-node=warren-{old}] .raft-conflicting")
-    removed = numbers(r"removed (\d+) entr\w+, starting at ([\d,]+)", ui.step("Reconnect it"))
-    assert removed in [[event["entries"], event["index"]] for event in events(old, "truncated")]
+    removed = parse_numbers(r"removed (\d+) entr\w+, starting at ([\d,]+)", ui.step("Reconnect it"))
+    assert removed in [[event["entries"], event["index"]] for event in raft_events(old, "truncated")]
     assert removed[1] == index
     ui.step("Switch the load on", "passed")
 
 
 def test_stale_replica_scenario_shows_the_refused_pre_vote(ui):
     ui.begin("A stale replica campaigns")
-    stale, end = numbers(r"The log of warren-(\d) ends at ([\d,]+)", ui.step("Isolate a follower"))
-    assert replica(stale)["last_index"] == end < replica(await_agreement(ui, others(stale)))["commit_index"]
-    voter, winner = numbers(r"(?s)warren-(\d) refused.*warren-(\d) was elected", ui.step("Let it campaign"))
-    refusals = [(event["peer"], event["reason"]) for event in events(voter, "pre_vote_refused")]
+    stale, end = parse_numbers(r"The log of warren-(\d) ends at ([\d,]+)", ui.step("Isolate a follower"))
+    assert replica(stale)["last_index"] == end < replica(await_agreement(ui, other_nodes(stale)))["commit_index"]
+    voter, winner = parse_numbers(r"(?s)warren-(\d) refused.*warren-(\d) was elected", ui.step("Let it campaign"))
+    refusals = [(event["peer"], event["reason"]) for event in raft_events(voter, "pre_vote_refused")]
     assert (full_name(stale), "stale_log") in refusals
     assert winner == voter
     ui.step("Heal the cluster", "passed")
@@ -207,11 +208,11 @@ def test_stale_replica_scenario_shows_the_refused_pre_vote(ui):
 @pytest.mark.long
 def test_lost_majority_scenario_shows_commits_stopping_and_resuming(ui):
     ui.begin("A majority is lost")
-    [survivor] = numbers(r"warren-(\d) has stepped down", ui.step("Kill a majority"))
-    stalled = replica(survivor)
-    assert "leader" not in stalled and not any(sees_as_up(survivor, node) for node in others(survivor))
+    [survivor] = parse_numbers(r"warren-(\d) has stepped down", ui.step("Kill a majority"))
+    stalled_replica = replica(survivor)
+    assert "leader" not in stalled_replica and not any(sees_as_up(survivor, node) for node in other_nodes(survivor))
     ui.step("Start one node")
-    ui.until(lambda: replica(survivor)["commit_index"] > stalled["commit_index"])
+    ui.until(lambda: replica(survivor)["commit_index"] > stalled_replica["commit_index"])
     ui.step("Heal the cluster", "passed")
 
 
@@ -222,7 +223,7 @@ def test_scenario_passes_the_ui_audit_and_can_be_aborted(ui):
     for width, scheme in [(390, "dark"), (1280, "light")]:
         ui.resize(width)
         ui.prefer(scheme)
-        assert ui.script(AUDIT) == []
+        assert ui.script(AUDIT_SCRIPT) == []
     ui.press("Kill a majority")
     ui.find("[data-role=killed]")
     ui.press("Leave and heal")

@@ -27,7 +27,7 @@ def request(method, path, body=None, headers=None, port=PORT):
         return response.status, response.headers, response.read()
 
 
-def state():
+def ui_state():
     return json.loads(request("GET", "/state")[2])
 
 
@@ -35,13 +35,13 @@ def attempt(action, **members):
     return request("POST", "/action", json.dumps({"action": action, **members}), HEADERS)
 
 
-def act(action, **members):
+def post_action(action, **members):
     status, _, body = attempt(action, **members)
     assert status == 204, body
 
 
 def raft_reports():
-    return {node["node"]: node for node in state()["raft"]["nodes"] if "replica" in node}
+    return {node["node"]: node for node in ui_state()["raft"]["nodes"] if "replica" in node}
 
 
 def agreed_leader():
@@ -49,32 +49,32 @@ def agreed_leader():
     return len(leaders) == 3 and len(set(leaders)) == 1 and leaders[0]
 
 
-def cuts():
-    return [link["a"][-1] + link["b"][-1] for link in state()["connections"] if link["cut"]]
+def cut_links():
+    return [link["a"][-1] + link["b"][-1] for link in ui_state()["connections"] if link["cut"]]
 
 
 def last_fault():
-    return [fault for fault in state()["faults"] if not fault["repair"]][-1]
+    return [fault for fault in ui_state()["faults"] if not fault["repair"]][-1]
 
 
 def await_confirms():
-    confirmed = state()["load"]["confirmed"]
-    wait_for(lambda: state()["load"]["confirmed"] > confirmed + 50)
+    confirmed = ui_state()["load"]["confirmed"]
+    wait_for(lambda: ui_state()["load"]["confirmed"] > confirmed + 50)
 
 
 def check_totals():
     """Waits until all messages confirmed so far are delivered, stops the load, and checks that none is lost."""
     await_confirms()
-    newest = state()["load"]["newest_confirmed"]
-    wait_for(lambda: state()["load"]["checked_through"] >= newest, 90)
-    act("load", on=False)
-    load = state()["load"]
+    newest = ui_state()["load"]["newest_confirmed"]
+    wait_for(lambda: ui_state()["load"]["checked_through"] >= newest, 90)
+    post_action("load", on=False)
+    load = ui_state()["load"]
     assert (load["running"], load["pending"], load["lost"], load["delivered"]) == (False, 0, 0, load["confirmed"])
     return load
 
 
 @pytest.fixture(scope="module")
-def owner():
+def cluster_owner():
     with new_user() as account:
         assert "there is no cluster" in account.warren("local", "ui", status=1)
         account.warren("local", "up")
@@ -82,9 +82,9 @@ def owner():
 
 
 @pytest.fixture(autouse=True)
-def healed(owner):
-    assert f"http://127.0.0.1:{PORT}/" in owner.warren("local", "ui")
-    act("heal")
+def healed_cluster(cluster_owner):
+    assert f"http://127.0.0.1:{PORT}/" in cluster_owner.warren("local", "ui")
+    post_action("heal")
     wait_for(agreed_leader)
 
 
@@ -118,13 +118,13 @@ def test_another_site_can_neither_act_nor_read():
     assert [request("GET", path, headers=link)[0] for path in ("/", "/state")] == [200, 403]
     assert request("POST", "/action", KILL, HEADERS | {"X-Warren-UI": None})[0] == 403
     assert request("POST", "/action", KILL, HEADERS | {"Content-Type": "text/plain"})[0] == 415
-    assert state()["processes"] == dict.fromkeys(NODES, "running")
-    own = {"Host": "localhost:8000", "Origin": "http://localhost:8000", "Sec-Fetch-Site": "same-origin"}
-    assert request("POST", "/action", '{"action": "heal"}', HEADERS | own)[0] == 204
+    assert ui_state()["processes"] == dict.fromkeys(NODES, "running")
+    same_origin_headers = {"Host": "localhost:8000", "Origin": "http://localhost:8000", "Sec-Fetch-Site": "same-origin"}
+    assert request("POST", "/action", '{"action": "heal"}', HEADERS | same_origin_headers)[0] == 204
 
 
 def test_invalid_actions_are_refused_and_have_no_effect():
-    count = state()["faults"][-1]["id"]
+    count = ui_state()["faults"][-1]["id"]
     invalid = [
         [], {}, {"action": "explode"}, {"action": "kill"}, {"action": "load", "on": "yes"},
         *({"action": "kill", "node": node} for node in ["warren-4", "../node-1", 1]),
@@ -135,72 +135,72 @@ def test_invalid_actions_are_refused_and_have_no_effect():
         status, _, answer = request("POST", "/action", body, HEADERS)
         assert status == 400 and json.loads(answer)["error"], body
     assert request("POST", "/action", KILL + " " * 1024, HEADERS)[0] == 413
-    assert state()["faults"][-1]["id"] == count
+    assert ui_state()["faults"][-1]["id"] == count
 
 
-def test_the_page_shows_and_ends_the_faults_of_the_command_line(owner):
-    processes = owner.processes()
-    owner.warren("chaos", "partition", 3)
-    assert cuts() == ["13", "23"] and last_fault()["text"].startswith("Cut warren-1 from warren-3")
-    act("reconnect", a="warren-3", b="warren-1")
-    assert cuts() == ["23"]
+def test_the_page_shows_and_ends_the_faults_of_the_command_line(cluster_owner):
+    processes = cluster_owner.processes()
+    cluster_owner.warren("chaos", "partition", 3)
+    assert cut_links() == ["13", "23"] and last_fault()["text"].startswith("Cut warren-1 from warren-3")
+    post_action("reconnect", a="warren-3", b="warren-1")
+    assert cut_links() == ["23"]
     wait_for(lambda: {peer["node"]: peer["up"] for peer in raft_reports().get("warren-3", {}).get("peers", [])}
              == {"warren-1": True, "warren-2": False})
-    owner.warren("chaos", "delay", 1, "--by", 7)
-    assert [link["delay_ms"] for link in state()["connections"]] == [7, 7, 0]
-    act("delay", milliseconds=0)
-    assert [link["delay_ms"] for link in state()["connections"]] == [0, 0, 0]
-    assert owner.processes() == processes
-    owner.warren("local", "node", 1, "pause")
-    owner.warren("chaos", "kill-node", 2)
-    assert state()["processes"] == dict(zip(NODES, ["paused", "killed", "running"], strict=True))
+    cluster_owner.warren("chaos", "delay", 1, "--by", 7)
+    assert [link["delay_ms"] for link in ui_state()["connections"]] == [7, 7, 0]
+    post_action("delay", milliseconds=0)
+    assert [link["delay_ms"] for link in ui_state()["connections"]] == [0, 0, 0]
+    assert cluster_owner.processes() == processes
+    cluster_owner.warren("local", "node", 1, "pause")
+    cluster_owner.warren("chaos", "kill-node", 2)
+    assert ui_state()["processes"] == dict(zip(NODES, ["paused", "killed", "running"], strict=True))
     assert last_fault()["text"] == "Killed warren-2"
     wait_for(lambda: list(raft_reports()) == ["warren-3"])
-    act("resume", node="warren-1")
-    act("restart", node="warren-2")
-    assert state()["processes"] == dict.fromkeys(NODES, "running")
+    post_action("resume", node="warren-1")
+    post_action("restart", node="warren-2")
+    assert ui_state()["processes"] == dict.fromkeys(NODES, "running")
 
 
-def test_the_command_line_heals_the_faults_of_the_page(owner):
-    act("stop", node="warren-1")
+def test_the_command_line_heals_the_faults_of_the_page(cluster_owner):
+    post_action("stop", node="warren-1")
     with ThreadPoolExecutor() as pool:
         assert sorted(pool.map(lambda _: attempt("kill", node="warren-2")[0], range(3))) == [204, 409, 409]
-    act("pause", node="warren-3")
-    act("cut", a="warren-2", b="warren-1")
-    act("delay", milliseconds=5)
-    assert state()["processes"] == dict(zip(NODES, ["stopped", "killed", "paused"], strict=True))
-    assert cuts() == ["12"] and all(link["delay_ms"] == 5 for link in state()["connections"])
-    owner.warren("chaos", "heal")
-    assert state()["processes"] == dict.fromkeys(NODES, "running")
-    assert not any(link["cut"] or link["delay_ms"] for link in state()["connections"])
+    post_action("pause", node="warren-3")
+    post_action("cut", a="warren-2", b="warren-1")
+    post_action("delay", milliseconds=5)
+    assert ui_state()["processes"] == dict(zip(NODES, ["stopped", "killed", "paused"], strict=True))
+    assert cut_links() == ["12"] and all(link["delay_ms"] == 5 for link in ui_state()["connections"])
+    cluster_owner.warren("chaos", "heal")
+    assert ui_state()["processes"] == dict.fromkeys(NODES, "running")
+    assert not any(link["cut"] or link["delay_ms"] for link in ui_state()["connections"])
 
 
 def test_outages_timelines_and_totals_survive_the_loss_of_all_nodes():
-    act("load", on=True)
+    post_action("load", on=True)
     await_confirms()
     leader = wait_for(agreed_leader)
-    act("kill", node=leader)
-    killed = last_fault()["microseconds"]
+    post_action("kill", node=leader)
+    killed_at = last_fault()["microseconds"]
     wait_for(lambda: (fault := last_fault()).get("outage_microseconds") and not fault["ongoing"])
-    term = wait_for(lambda: [each["term"] for each in state()["failovers"]
-                             if each["began_microseconds"] + each["total_microseconds"] > killed])[0]
+    term = wait_for(lambda: [each["term"] for each in ui_state()["failovers"]
+                             if each["began_microseconds"] + each["total_microseconds"] > killed_at])[0]
     for node in set(NODES) - {leader}:
-        act("kill", node=node)
+        post_action("kill", node=node)
     outage = wait_for(lambda: (fault := last_fault())["ongoing"] and fault["outage_microseconds"])
     wait_for(lambda: last_fault()["outage_microseconds"] > outage)
-    act("load", on=False)
-    before = state()
+    post_action("load", on=False)
+    before = ui_state()
     assert before["raft"]["nodes"] == [] and before["raft"]["members"] == NODES
-    act("load", on=True)
-    assert state()["load"] == before["load"] | {"running": True}
-    act("heal")
-    assert wait_for(lambda: state()["load"]["confirmed"] - before["load"]["confirmed"]) > 0
+    post_action("load", on=True)
+    assert ui_state()["load"] == before["load"] | {"running": True}
+    post_action("heal")
+    assert wait_for(lambda: ui_state()["load"]["confirmed"] - before["load"]["confirmed"]) > 0
     check_totals()
-    assert [each["term"] for each in state()["failovers"]].count(term) == 1
+    assert [each["term"] for each in ui_state()["failovers"]].count(term) == 1
 
 
 def test_isolated_leader_appends_entries_that_are_later_truncated():
-    act("load", on=False)
+    post_action("load", on=False)
     leader = wait_for(lambda: (node := agreed_leader()) and attempt("isolate", node=node, publish=3)[0] == 204 and node)
 
     def uncommitted():
@@ -210,55 +210,55 @@ def test_isolated_leader_appends_entries_that_are_later_truncated():
     assert wait_for(uncommitted) >= 3
     assert attempt("isolate", node=leader, publish=1)[0] == 409
     wait_for(lambda: any(node["replica"]["role"] == "leader" for node in raft_reports().values()))
-    act("heal")
+    post_action("heal")
     wait_for(lambda: any(event["event"] == "truncated" for event in raft_reports().get(leader, {}).get("events", [])))
-    act("load", on=True)
+    post_action("load", on=True)
     check_totals()
 
 
 @pytest.mark.long
-def test_a_measurement_keeps_the_relay_and_pauses_the_load(owner):
-    act("load", on=True)
-    output = owner.warren("failover", "--fault", "kill", "--trials", 1, "--json", "kill.json")
+def test_a_measurement_keeps_the_relay_and_pauses_the_load(cluster_owner):
+    post_action("load", on=True)
+    output = cluster_owner.warren("failover", "--fault", "kill", "--trials", 1, "--json", "kill.json")
     assert "pauses during the measurement" in output and "restarting the nodes" not in output
-    assert '"relay"' in (owner.home / "kill.json").read_text() and state()["load"]["running"]
-    processes = owner.processes()
-    act("isolate", node="warren-1")
-    assert owner.processes() == processes
+    assert '"relay"' in (cluster_owner.home / "kill.json").read_text() and ui_state()["load"]["running"]
+    processes = cluster_owner.processes()
+    post_action("isolate", node="warren-1")
+    assert cluster_owner.processes() == processes
 
 
 @needs_root
 @pytest.mark.long
-def test_link_cut_by_the_packet_filter_is_shown(owner):
-    owner.warren("local", "ui", "off")
-    owner.warren("local", "up", "--no-relay")
-    assert "relay" not in owner.sudo("chaos", "partition", 2, "--from", 3)
-    owner.warren("local", "ui")
-    assert cuts() == ["23"] and attempt("reconnect", a="warren-2", b="warren-3")[0] == 409
-    owner.sudo("chaos", "heal")
-    assert cuts() == []
-    assert "in the relay" in owner.sudo("chaos", "partition", 2)
+def test_link_cut_by_the_packet_filter_is_shown(cluster_owner):
+    cluster_owner.warren("local", "ui", "off")
+    cluster_owner.warren("local", "up", "--no-relay")
+    assert "relay" not in cluster_owner.sudo("chaos", "partition", 2, "--from", 3)
+    cluster_owner.warren("local", "ui")
+    assert cut_links() == ["23"] and attempt("reconnect", a="warren-2", b="warren-3")[0] == 409
+    cluster_owner.sudo("chaos", "heal")
+    assert cut_links() == []
+    assert "in the relay" in cluster_owner.sudo("chaos", "partition", 2)
 
 
-def test_load_started_by_the_page_stops_without_a_viewer(owner):
-    act("load", on=False)
-    act("load", on=True)
-    wait_for(lambda: state()["clients"]["publisher"] and state()["load"]["pending"])
-    os.utime(owner.cluster / "load.watched", (0, 0))
-    wait_for(lambda: not any(line.startswith("local load") for line in owner.processes().values()))
-    owner.warren("local", "load", "on")
-    assert not (owner.cluster / "load.watched").exists()
+def test_load_started_by_the_page_stops_without_a_viewer(cluster_owner):
+    post_action("load", on=False)
+    post_action("load", on=True)
+    wait_for(lambda: ui_state()["clients"]["publisher"] and ui_state()["load"]["pending"])
+    os.utime(cluster_owner.cluster / "load.watched", (0, 0))
+    wait_for(lambda: not any(line.startswith("local load") for line in cluster_owner.processes().values()))
+    cluster_owner.warren("local", "load", "on")
+    assert not (cluster_owner.cluster / "load.watched").exists()
 
 
-def test_the_ui_stops_with_the_cluster_and_can_start_it(owner):
+def test_the_ui_stops_with_the_cluster_and_can_start_it(cluster_owner):
     with socket.create_connection(("127.0.0.1", PORT)):
-        assert "The UI is off" in owner.warren("local", "ui", "off")
+        assert "The UI is off" in cluster_owner.warren("local", "ui", "off")
     with socket.create_server(("127.0.0.1", PORT)):
-        assert f"port {PORT} of the UI is taken" in owner.warren("local", "ui", status=1)
-    owner.warren("local", "ui", "on")
-    owner.warren("local", "down")
-    assert owner.processes() == {} and "The UI is off" in owner.warren("local", "ui", "status")
-    owner.warren("local", "ui")
-    assert state()["processes"] == dict.fromkeys(NODES, "stopped")
-    act("heal")
+        assert f"port {PORT} of the UI is taken" in cluster_owner.warren("local", "ui", status=1)
+    cluster_owner.warren("local", "ui", "on")
+    cluster_owner.warren("local", "down")
+    assert cluster_owner.processes() == {} and "The UI is off" in cluster_owner.warren("local", "ui", "status")
+    cluster_owner.warren("local", "ui")
+    assert ui_state()["processes"] == dict.fromkeys(NODES, "stopped")
+    post_action("heal")
     wait_for(agreed_leader)

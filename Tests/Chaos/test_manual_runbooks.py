@@ -4,14 +4,14 @@ import os
 
 import pytest
 from local_cluster import wait_for
-from manual_site import WORKSTATION, Site, blocks, sections
+from manual_site import WORKSTATION, Deployment, code_blocks, sections
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
 RUNBOOKS = {
-    int(title.split(".")[0]): blocks(text, "sh") for title, text in sections("recovery").items()
+    int(title.split(".")[0]): code_blocks(text, "sh") for title, text in sections("recovery").items()
     if title not in ("Take a backup", "Restore a backup")}
-CLUSTERING = {title: blocks(text, "sh") for title, text in sections("clustering").items()}
+CLUSTERING_COMMANDS = {title: code_blocks(text, "sh") for title, text in sections("clustering").items()}
 FIRST, LATER = [b"first %d" % number for number in range(20)], [b"later %d" % number for number in range(20)]
 LOST = "--lost 2 --lost 3"
 READY = "until warren check ready; do sleep 0.1; done"
@@ -20,21 +20,21 @@ RESTORE = "systemctl stop; rm -r /var/lib/warren; cp -a /mnt/new /var/lib/warren
 
 
 @pytest.fixture
-def empty_site(tmp_path):
-    site = Site(tmp_path)
-    yield site
-    site.remove()
+def empty_deployment(tmp_path):
+    deployment = Deployment(tmp_path)
+    yield deployment
+    deployment.remove()
 
 
 @pytest.fixture
-def site(empty_site):
-    empty_site.set_up()
-    publish(empty_site, FIRST)
-    return empty_site
+def deployment(empty_deployment):
+    empty_deployment.set_up()
+    publish(empty_deployment, FIRST)
+    return empty_deployment
 
 
-def publish_confirmed(site, node, bodies):
-    with site.connect(node) as connection:
+def publish_confirmed(deployment, node, bodies):
+    with deployment.connect(node) as connection:
         channel = connection.channel()
         channel.queue_declare("orders", durable=True)
         channel.confirm_delivery()
@@ -42,23 +42,23 @@ def publish_confirmed(site, node, bodies):
             channel.basic_publish("", "orders", body)
 
 
-def publish(site, bodies):
-    publish_confirmed(site, 1, bodies)
+def publish(deployment, bodies):
+    publish_confirmed(deployment, 1, bodies)
     # Tests that keep only one disk need all messages to be on it.
-    for node in site.nodes:
-        site.shell(node, "until warren check quorum; do sleep 0.1; done")
+    for node in deployment.nodes:
+        deployment.shell(node, "until warren check quorum; do sleep 0.1; done")
 
 
-def members(site):
-    return {name.split("@")[0] for name in json.loads(site.shell(
+def member_names(deployment):
+    return {name.split("@")[0] for name in json.loads(deployment.shell(
         1, "warren queue show orders --vhost shop --format json"))["members"]}
 
 
-def assert_healthy(site, bodies):
+def assert_healthy(deployment, bodies):
     """The cluster is intact: it has exactly these messages, and can lose its first node."""
-    site.shell(1, "until warren status && warren check quorum; do sleep 0.1; done")
-    site.kill(1)
-    with site.connect(2) as connection:
+    deployment.shell(1, "until warren status && warren check quorum; do sleep 0.1; done")
+    deployment.kill(1)
+    with deployment.connect(2) as connection:
         channel = connection.channel()
         assert list(iter(lambda: channel.basic_get("orders", auto_ack=True)[2], None)) == bodies
 
@@ -71,8 +71,8 @@ def test_every_section_has_a_test():
         "Find the nodes through DNS", "Find the nodes by their pod names", "Upgrades", "Sizing", "Production checklist"}
     # test_zone_loss.py, test_zone_placement.py and test_voters.py cover these.
     without_commands |= {"Let replicas heal themselves", "Zones", "Voters"}
-    assert not any(CLUSTERING[title] for title in without_commands)
-    assert len(CLUSTERING.keys() - without_commands) == 4
+    assert not any(CLUSTERING_COMMANDS[title] for title in without_commands)
+    assert len(CLUSTERING_COMMANDS.keys() - without_commands) == 4
 
 
 class TestRoutineWork:
@@ -80,12 +80,12 @@ class TestRoutineWork:
 
     @pytest.fixture(scope="class")
     def shared_site(self, tmp_path_factory):
-        site = Site(tmp_path_factory.mktemp("site"))
+        deployment = Deployment(tmp_path_factory.mktemp("site"))
         try:
-            site.set_up()
-            yield site
+            deployment.set_up()
+            yield deployment
         finally:
-            site.remove()
+            deployment.remove()
 
     @pytest.fixture
     def site(self, shared_site):
@@ -95,129 +95,129 @@ class TestRoutineWork:
         publish(shared_site, FIRST)
         return shared_site
 
-    def test_runbook_1_replaces_a_disk(self, site):
-        site.kill(3)
-        site.run(*RUNBOOKS[1])
-        assert_healthy(site, FIRST)
+    def test_runbook_1_replaces_a_disk(self, deployment):
+        deployment.kill(3)
+        deployment.run(*RUNBOOKS[1])
+        assert_healthy(deployment, FIRST)
 
     @pytest.mark.parametrize("is_a_node_down", [pytest.param(False, marks=pytest.mark.long), True])
-    def test_runbook_3_moves_a_directory(self, site, is_a_node_down):
+    def test_runbook_3_moves_a_directory(self, deployment, is_a_node_down):
         copy, start, accept = RUNBOOKS[3]
-        site.run(copy)
-        site.shell(2, "rm -r /var/lib/warren; mv /mnt/new /var/lib/warren")
+        deployment.run(copy)
+        deployment.shell(2, "rm -r /var/lib/warren; mv /mnt/new /var/lib/warren")
         if is_a_node_down:
-            site.kill(3)
-            site.run(accept)
-            site.shell(3, "systemctl start")
+            deployment.kill(3)
+            deployment.run(accept)
+            deployment.shell(3, "systemctl start")
         else:
-            site.run(start)
-        assert_healthy(site, FIRST)
+            deployment.run(start)
+        assert_healthy(deployment, FIRST)
 
-    def test_runbook_4_refills_a_restored_node(self, site):
-        site.shell(2, SAVE)
-        publish(site, LATER)
-        site.shell(2, RESTORE)
-        site.run(*RUNBOOKS[4])
-        assert_healthy(site, FIRST + LATER)
+    def test_runbook_4_refills_a_restored_node(self, deployment):
+        deployment.shell(2, SAVE)
+        publish(deployment, LATER)
+        deployment.shell(2, RESTORE)
+        deployment.run(*RUNBOOKS[4])
+        assert_healthy(deployment, FIRST + LATER)
 
-    def test_runbook_8_adds_an_administrator(self, site):
-        site.run(*RUNBOOKS[8])
-        site.shell(1, f"systemctl restart; {READY}")
-        assert "rescue" in site.shell(2, "warren user list --user rescue --password choose-a-password")
-        assert_healthy(site, FIRST)
+    def test_runbook_8_adds_an_administrator(self, deployment):
+        deployment.run(*RUNBOOKS[8])
+        deployment.shell(1, f"systemctl restart; {READY}")
+        assert "rescue" in deployment.shell(2, "warren user list --user rescue --password choose-a-password")
+        assert_healthy(deployment, FIRST)
 
-    def test_nodes_are_restarted_added_and_removed(self, site):
-        site.run(*CLUSTERING["Restart one node at a time"])
-        site.prepare_fourth_node()
-        site.run(*CLUSTERING["Add a node"])
-        assert "warren-4" in site.shell(1, "warren cluster status")
-        site.run(*CLUSTERING["Remove a node"])
-        assert members(site) == {"warren-1", "warren-2", "warren-3"}
-        assert_healthy(site, FIRST)
+    def test_nodes_are_restarted_added_and_removed(self, deployment):
+        deployment.run(*CLUSTERING_COMMANDS["Restart one node at a time"])
+        deployment.prepare_fourth_node()
+        deployment.run(*CLUSTERING_COMMANDS["Add a node"])
+        assert "warren-4" in deployment.shell(1, "warren cluster status")
+        deployment.run(*CLUSTERING_COMMANDS["Remove a node"])
+        assert member_names(deployment) == {"warren-1", "warren-2", "warren-3"}
+        assert_healthy(deployment, FIRST)
 
 
-def test_runbook_2_replaces_a_machine(site):
-    site.kill(3)
+def test_runbook_2_replaces_a_machine(deployment):
+    deployment.kill(3)
     forget, *rest = RUNBOOKS[2]
-    site.run(forget)
-    site.prepare_fourth_node(without=3)
-    site.run(*rest)
-    assert members(site) == {"warren-1", "warren-2", "warren-4"}
-    assert_healthy(site, FIRST)
+    deployment.run(forget)
+    deployment.prepare_fourth_node(without=3)
+    deployment.run(*rest)
+    assert member_names(deployment) == {"warren-1", "warren-2", "warren-4"}
+    assert_healthy(deployment, FIRST)
 
 
-def test_runbook_5_recovers_from_one_node(site):
-    site.kill(1, 2)
-    site.run(*RUNBOOKS[5])
-    assert_healthy(site, FIRST)
+def test_runbook_5_recovers_from_one_node(deployment):
+    deployment.kill(1, 2)
+    deployment.run(*RUNBOOKS[5])
+    assert_healthy(deployment, FIRST)
 
 
-def test_runbook_6_continues_from_copies(site):
-    for node in site.nodes:
-        site.shell(node, SAVE)
-    publish(site, LATER)
-    for node in site.nodes:
-        site.shell(node, RESTORE)
-    site.run(*RUNBOOKS[6])
-    assert_healthy(site, FIRST)
+def test_runbook_6_continues_from_copies(deployment):
+    for node in deployment.nodes:
+        deployment.shell(node, SAVE)
+    publish(deployment, LATER)
+    for node in deployment.nodes:
+        deployment.shell(node, RESTORE)
+    deployment.run(*RUNBOOKS[6])
+    assert_healthy(deployment, FIRST)
 
 
-def test_runbook_7_restores_a_backup(site):
+def test_runbook_7_restores_a_backup(deployment):
     # Over the loopback address, a node must not be mistaken for the queue's leader.
-    site.shell(1, "warren queue transfer orders warren-3 --vhost shop")
-    wait_for(lambda: "warren-3" in site.shell(1, "warren queue show orders --vhost shop --field leader"))
-    [backup] = blocks(sections("recovery")["Take a backup"], "sh")
-    site.shell(WORKSTATION, backup)
-    site.kill(1, 2, 3)
-    site.run(*RUNBOOKS[7])
-    assert_healthy(site, FIRST)
+    deployment.shell(1, "warren queue transfer orders warren-3 --vhost shop")
+    wait_for(lambda: "warren-3" in deployment.shell(1, "warren queue show orders --vhost shop --field leader"))
+    [backup] = code_blocks(sections("recovery")["Take a backup"], "sh")
+    deployment.shell(WORKSTATION, backup)
+    deployment.kill(1, 2, 3)
+    deployment.run(*RUNBOOKS[7])
+    assert_healthy(deployment, FIRST)
 
 
-def rescue(site, options=LOST):
-    wait_for(site.path(1, "var/lib/warren/set-aside-1").exists, what="the old data to be set aside")
-    site.shell(1, READY)
+def rescue(deployment, options=LOST):
+    wait_for(deployment.path(1, "var/lib/warren/set-aside-1").exists, what="the old data to be set aside")
+    deployment.shell(1, READY)
     copy, *isolated, load = RUNBOOKS[9]
-    site.run(copy.replace(LOST, options))
-    site.shell(1, "\n".join(["unshare --net sh -e <<'END'", *isolated, "END"]))
-    site.run(load)
+    deployment.run(copy.replace(LOST, options))
+    deployment.shell(1, "\n".join(["unshare --net sh -e <<'END'", *isolated, "END"]))
+    deployment.run(load)
 
 
-def test_runbook_9_rescues_messages_missing_from_a_volume_snapshot(site):
-    site.shell(3, "systemctl stop")
-    site.shell(2, SAVE)
-    publish_confirmed(site, 1, LATER)
-    site.shell(1, "systemctl stop")
+def test_runbook_9_rescues_messages_missing_from_a_volume_snapshot(deployment):
+    deployment.shell(3, "systemctl stop")
+    deployment.shell(2, SAVE)
+    publish_confirmed(deployment, 1, LATER)
+    deployment.shell(1, "systemctl stop")
     # Without the file `stamp`, the node cannot detect that its directory is a copy, as with a volume snapshot.
-    site.shell(2, f"{RESTORE}; rm /var/lib/warren/stamp; systemctl start")
-    site.shell(3, f"systemctl start; {READY}")
-    publish_confirmed(site, 3, [b"meanwhile"])
-    site.shell(1, "systemctl start")
-    rescue(site)
-    assert_healthy(site, [*FIRST, b"meanwhile", *FIRST, *LATER])
+    deployment.shell(2, f"{RESTORE}; rm /var/lib/warren/stamp; systemctl start")
+    deployment.shell(3, f"systemctl start; {READY}")
+    publish_confirmed(deployment, 3, [b"meanwhile"])
+    deployment.shell(1, "systemctl start")
+    rescue(deployment)
+    assert_healthy(deployment, [*FIRST, b"meanwhile", *FIRST, *LATER])
 
 
 @pytest.mark.long
-def test_runbook_9_rescues_messages_confirmed_by_a_standalone_copy_of_the_first_node(empty_site):
-    site = empty_site
-    site.install(1)
-    site.shell(1, SAVE)
-    site.set_up()
-    publish(site, FIRST)
-    for node in site.nodes:
-        site.shell(node, "systemctl stop")
+def test_runbook_9_rescues_messages_confirmed_by_a_standalone_copy_of_the_first_node(empty_deployment):
+    deployment = empty_deployment
+    deployment.install(1)
+    deployment.shell(1, SAVE)
+    deployment.set_up()
+    publish(deployment, FIRST)
+    for node in deployment.nodes:
+        deployment.shell(node, "systemctl stop")
     # Neither the copy nor its configuration knows that the cluster has grown.
-    site.shell(1, RESTORE)
-    site.install(1)
-    site.shell(1, """
+    deployment.shell(1, RESTORE)
+    deployment.install(1)
+    deployment.shell(1, """
         warren vhost add shop
         warren queue declare orders --vhost shop
         warren exchange publish '' orders --vhost shop --payload alone
         warren exchange publish '' orders --vhost shop --payload later --properties '{"headers": {"x-delay": 3600000}}'
         systemctl stop""")
-    site.configure(1, site.configuration)
+    deployment.configure(1, deployment.configuration)
     for node in (2, 3, 1):
-        site.shell(node, "systemctl start")
-    rescue(site, "--moved")
-    wait_for(lambda: site.shell(1, "warren queue show orders --vhost shop --field messages_delayed") == "1\n")
-    site.shell(1, "echo FAILED >>orders.jsonl; ! warren queue import orders orders.jsonl --vhost shop")
-    assert_healthy(site, [*FIRST, b"alone"])
+        deployment.shell(node, "systemctl start")
+    rescue(deployment, "--moved")
+    wait_for(lambda: deployment.shell(1, "warren queue show orders --vhost shop --field messages_delayed") == "1\n")
+    deployment.shell(1, "echo FAILED >>orders.jsonl; ! warren queue import orders orders.jsonl --vhost shop")
+    assert_healthy(deployment, [*FIRST, b"alone"])

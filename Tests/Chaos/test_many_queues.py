@@ -23,22 +23,22 @@ def fetch(node, path, body=None):
         return answer.read().decode()
 
 
-def elections():
+def election_count():
     pattern = re.compile(r"^warren_election_duration_seconds_count\S* (\d+)", re.MULTILINE)
     return sum(int(pattern.search(fetch(node, "metrics"))[1]) for node in NODES)
 
 
-def suspicions(nodes=NODES):
+def unreachable_log_count(nodes=NODES):
     return sum((CLUSTER / f"node-{node}/log").read_text().count("is unreachable") for node in nodes)
 
 
 def rebalance_over_all_nodes():
     """Returns False if a node may have been suspected, because the rebalance gives a suspected node no leaders."""
-    before = suspicions([1])
+    before = unreachable_log_count([1])
     if not all(node["running"] for node in json.loads(fetch(1, "api/nodes"))):
         return False
     fetch(1, "api/rebalance/queues", b"{}")
-    return suspicions([1]) == before
+    return unreachable_log_count([1]) == before
 
 
 def await_preferred_leaders(expected):
@@ -59,14 +59,14 @@ def test_many_idle_queues_recover_from_a_restart_a_pause_and_expensive_requests(
     wait_for(rebalance_over_all_nodes, seconds=TIMEOUT, what="a rebalance without a suspected node")
     expected = sorted(len(names[node - 1::len(NODES)]) for node in NODES)
     await_preferred_leaders(expected)
-    print(f"\ndeclaring {COUNT} queues: {elections()} elections")
+    print(f"\ndeclaring {COUNT} queues: {election_count()} elections")
 
     run("Cluster/down")
     began = time.monotonic()
     run("Cluster/up", timeout=TIMEOUT)
     ready = time.monotonic() - began
     await_preferred_leaders(expected)
-    at_start = elections()
+    at_start = election_count()
     print(f"start of all nodes: ready after {ready:.1f} s, {at_start} elections")
     assert at_start <= 2 * (COUNT + 1)
 
@@ -75,10 +75,11 @@ def test_many_idle_queues_recover_from_a_restart_a_pause_and_expensive_requests(
     load = Load(2, [busy], b"m")
     for name, disturb in [("/metrics", lambda: fetch(1, "metrics")), ("/api/queues", lambda: fetch(1, "api/queues")),
                           ("pause of 500 ms", lambda: run("Chaos/pause-node", 1, "--for", 0.5))]:
-        confirmed, suspected = len(load.gaps), suspicions()
+        confirmed, earlier_count = len(load.gaps), unreachable_log_count()
         disturb()
         later = len(load.gaps)
         wait_for(lambda later=later: len(load.gaps) > later + 20, what="confirms")
         await_preferred_leaders(expected)
-        print(f"{name}: {suspicions() - suspected} suspicions, longest confirm {max(load.gaps[confirmed:]):.2f} s")
+        print(f"{name}: {unreachable_log_count() - earlier_count} suspicions, "
+              f"longest confirm {max(load.gaps[confirmed:]):.2f} s")
     judge(load.stop()[busy], drain(busy))

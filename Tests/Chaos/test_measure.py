@@ -5,7 +5,7 @@ import re
 
 import pytest
 from local_cluster import NODES, OFFSET, amqp_port, ask, exchange, is_healthy, run
-from machine import needs_root, script
+from machine import needs_root, write_script
 from measuring import measuring
 from peers import WarrenCluster
 from single import BINARY, ROOT
@@ -18,7 +18,7 @@ def measure(tmp_path, *arguments, env=None):
     return done, json.loads((tmp_path / "run.json").read_text())
 
 
-def own_queues():
+def measurement_queues():
     return sorted((queue for queue in ask("queues") if queue["name"].startswith("warren.measure.")),
                   key=lambda queue: queue["name"])
 
@@ -40,11 +40,11 @@ def test_scenario_reports_its_faults_and_loses_nothing(alone, tmp_path, name, fa
     assert results["lost"] == 0 and results["confirmed"] == results["delivered"] > 1200
     assert re.search(r"(?m)^\d\d:\d\d:\d\d\.\d{3}  outage of ", done.stdout)
     assert done.stdout.splitlines()[-1].startswith("lost 0, ")
-    assert is_healthy() and not own_queues()
+    assert is_healthy() and not measurement_queues()
 
 
 def test_the_scenario_of_pods_marks_each_deletion(cluster, tmp_path):
-    script(tmp_path / "kubectl", """
+    write_script(tmp_path / "kubectl", """
         for pod; do :; done
         case "$1 $2" in
         "get statefulset") echo 3 ;;
@@ -65,7 +65,7 @@ def test_the_scenario_of_pods_marks_each_deletion(cluster, tmp_path):
 @pytest.mark.parametrize("path", ["/contents", pytest.param("", marks=pytest.mark.long)], ids=["purged", "deleted"])
 def test_purged_or_deleted_messages_are_reported_as_lost(cluster, tmp_path, which, path):
     with measuring(tmp_path) as measurement:
-        assert exchange(1, f"queues/%2F/{own_queues()[which]['name']}{path}", method="DELETE")[0] == 204
+        assert exchange(1, f"queues/%2F/{measurement_queues()[which]['name']}{path}", method="DELETE")[0] == 204
         status, results = measurement.finish()
     assert status == 1 and results["lost"] >= (999 if which else 50) and results["unchecked"] == 0
     assert "FAILED: Warren" in measurement.output and "FAILED: Warren" in measurement.page()
@@ -110,7 +110,7 @@ def test_measure_needs_only_its_own_queues_and_hides_passwords(cluster, tmp_path
     addresses = f"amqp://prober@127.0.0.1:{amqp_port(1)},amqp://prober:s3cret@127.0.0.1:{amqp_port(2)}"
     try:
         with measuring(tmp_path, "--amqp", addresses, "--password-file", tmp_path / "password") as measurement:
-            assert [queue["arguments"]["x-expires"] for queue in own_queues()] == [600_000] * 2
+            assert [queue["arguments"]["x-expires"] for queue in measurement_queues()] == [600_000] * 2
             run(BINARY, "chaos", "mark", "<b>try", "amqp://prober:s3cret@host")
             measurement.await_line("<b>try amqp://prober:***@host")
             status, results = measurement.finish()

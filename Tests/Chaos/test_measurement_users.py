@@ -9,7 +9,7 @@ from single import BINARY
 
 
 @contextlib.contextmanager
-def started(*arguments):
+def running_command(*arguments):
     with subprocess.Popen([BINARY, *map(str, arguments)], stdout=subprocess.PIPE, text=True) as process:
         try:
             yield process
@@ -27,7 +27,7 @@ def interrupt(process):
 def test_an_interrupted_failover_keeps_its_trials_and_the_baseline(cluster, tmp_path):
     baseline, page = tmp_path / "before.json", tmp_path / "r.html"
     baseline.write_text("an earlier run")
-    with started("failover", "--trials", 20, "--warmup", 0.2, "--json", baseline, "--report", page) as probe:
+    with running_command("failover", "--trials", 20, "--warmup", 0.2, "--json", baseline, "--report", page) as probe:
         next(line for line in probe.stdout if "1/20" in line)
         output = interrupt(probe)
     results = json.loads((tmp_path / "before.interrupted.json").read_text())
@@ -37,7 +37,7 @@ def test_an_interrupted_failover_keeps_its_trials_and_the_baseline(cluster, tmp_
 
 
 def test_running_storm_refuses_a_second_measurement_and_gives_a_verdict_when_interrupted(cluster, tmp_path):
-    with started("storm", "--seed", 3, "--faults", "pause,kill", "--json", tmp_path / "r.json") as storm:
+    with running_command("storm", "--seed", 3, "--faults", "pause,kill", "--json", tmp_path / "r.json") as storm:
         assert " node " in storm.stdout.readline()
         for command in "failover", "storm":
             second = run(BINARY, command, check=False)
@@ -50,7 +50,8 @@ def test_running_storm_refuses_a_second_measurement_and_gives_a_verdict_when_int
 
 
 def test_trial_healed_by_another_command_is_marked_as_disturbed(cluster, tmp_path):
-    with started("failover", "--fault", "pause", "--hold", 3, "--warmup", 0.2, "--json", tmp_path / "r.json") as probe:
+    with running_command(
+            "failover", "--fault", "pause", "--hold", 3, "--warmup", 0.2, "--json", tmp_path / "r.json") as probe:
         wait_for(lambda: "Resumed node" in run("Chaos/heal").stdout)
         output = " ".join(probe.stdout.read().split())
         probe.wait()

@@ -33,12 +33,12 @@ def test_memory_is_released_as_each_batch_of_connections_closes(alone):
     waves = [[hold_memory(2) for _ in range(50)] for _ in range(4)]
     # This one stays open, so that the freed memory is not at the top of the heap, which the allocator trims anyway.
     last = hold_memory(2)
-    taken = resident(pid) - start
-    assert taken > 15_000
+    memory_growth = resident(pid) - start
+    assert memory_growth > 15_000
     for connections, left in zip(waves, (0.9, 0.65, 0.4, 0.15), strict=True):
         for connection in connections:
             connection.close()
-        wait_for(lambda left=left: resident(pid) < start + left * taken, 60, f"{left} of {taken} KiB")
+        wait_for(lambda left=left: resident(pid) < start + left * memory_growth, 60, f"{left} of {memory_growth} KiB")
     last.close()
     owner.close()
 

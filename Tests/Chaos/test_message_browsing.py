@@ -20,7 +20,7 @@ from traffic import count
 pytest_plugins = ["browsing"]
 
 
-def path(queue, route="messages", **query):
+def route_path(queue, route="messages", **query):
     return f"queues/%2F/{queue}/{route}?{urllib.parse.urlencode(query)}"
 
 
@@ -28,7 +28,7 @@ def browse(queue, node=1, **query):
     """Returns the messages of all pages."""
     messages = []
     while True:
-        answer = ask(path(queue, **query), node)
+        answer = ask(route_path(queue, **query), node)
         messages += answer["messages"]
         if "next" not in answer:
             return messages
@@ -43,21 +43,21 @@ def publish(queue, *payloads, **properties):
     publish_and_close(connect(1), queue, payloads, pika.BasicProperties(**properties))
 
 
-def test_every_node_lists_and_searches_without_side_effects(queue, make):
+def test_every_node_lists_and_searches_without_side_effects(queue, create_object):
     # Only a quorum queue has priorities without declaring them.
     queue += "-quorum"
-    make(f"queues/%2F/{queue}", {"arguments": {"x-queue-type": "quorum"}})
+    create_object(f"queues/%2F/{queue}", {"arguments": {"x-queue-type": "quorum"}})
     publish(queue, "one", "zwölf", b"\xff", headers={"region": "emea"})
     client = amqp10.Client(amqp_port(1))
     client.publish(amqp10.queue_address(queue), proton.Message("one more", durable=True, properties={"region": "apac"}))
     client.close()
-    listed = browse(queue)
-    assert bodies(listed) == ["one", "zwölf", "/w==", "one more"]
+    listing = browse(queue)
+    assert bodies(listing) == ["one", "zwölf", "/w==", "one more"]
     for node in NODES:
-        assert browse(queue, node, count=3) == listed
+        assert browse(queue, node, count=3) == listing
         assert bodies(browse(queue, node, text="one")) == ["one", "one more"]
         assert bodies(browse(queue, node, filter="region = 'apac' AND m.body LIKE 'one%'")) == ["one more"]
-        assert bodies(browse(queue, node, ids=f"{listed[1]['id']},1", truncate=3)) == ["zw"]
+        assert bodies(browse(queue, node, ids=f"{listing[1]['id']},1", truncate=3)) == ["zw"]
         assert browse(queue, node, ids="") == browse(queue, node, after=2**63 - 1) == []
     assert ["stored" in message for message in browse(queue, raw="true")] == [False, False, False, True]
     publish(queue, "urgent", priority=9)
@@ -67,10 +67,11 @@ def test_every_node_lists_and_searches_without_side_effects(queue, make):
         assert not any(channel.basic_get(queue, auto_ack=True)[0].redelivered for _ in range(5))
 
 
-def test_delayed_held_parked_and_dead_lettered_messages_are_listed(queue, make):
+def test_delayed_held_parked_and_dead_lettered_messages_are_listed(queue, create_object):
     source, parking = f"{queue}-source", f"{queue}-parking"
-    make(f"queues/%2F/{source}", {"arguments": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}})
-    make(f"queues/%2F/{parking}", {"arguments": {"x-queue-type": "quorum", "x-delivery-limit": 0}})
+    create_object(
+        f"queues/%2F/{source}", {"arguments": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}})
+    create_object(f"queues/%2F/{parking}", {"arguments": {"x-queue-type": "quorum", "x-delivery-limit": 0}})
     publish(source, "later", headers={"x-delay": 3_600_000})
     publish(source, "dead", "held")
     publish(parking, "poison")
@@ -88,44 +89,44 @@ def test_delayed_held_parked_and_dead_lettered_messages_are_listed(queue, make):
     publish(queue, "a", "b")
     assert bodies(wait_for(lambda: browse(queue, origin=source, reason="rejected"))) == ["dead"]
     for node in NODES:
-        assert ask(path(queue, "messages/origins"), node)["origins"] == [
+        assert ask(route_path(queue, "messages/origins"), node)["origins"] == [
             {"queue": None, "reason": None, "messages": 2, "exists": False},
             {"queue": source, "reason": "rejected", "messages": 1, "exists": True}]
 
 
-def test_invalid_and_forbidden_requests_are_refused(queue, make):
+def test_invalid_and_forbidden_requests_are_refused(queue, create_object):
     guest = User("guest", "guest")
     for query, reason in [
             ({"state": "dead"}, "one of ready"), ({"ids": "1,x"}, "decimal"), ({"filter": "m.bdy = 1"}, "position 1"),
             ({"filtr": "a = 1"}, "unknown parameter"), ({"count": 0}, "at least 1"), ({"after": 2**64}, "a number"),
             ({"order": "delivery", "text": "a"}, "without other criteria")]:
-        status, answer = guest.ask("GET", path(queue, **query))
+        status, answer = guest.ask("GET", route_path(queue, **query))
         assert status == 400 and reason in answer["reason"], query
-    assert guest.ask("GET", path(f"{queue}-missing"))[0] == 404
-    make(f"queues/%2F/{queue}-s", {"arguments": {"x-queue-type": "stream"}})
-    assert "is a stream" in guest.ask("GET", path(f"{queue}-s"))[1]["reason"]
-    make(f"users/{queue}", {"password": "p", "tags": "management"})
+    assert guest.ask("GET", route_path(f"{queue}-missing"))[0] == 404
+    create_object(f"queues/%2F/{queue}-s", {"arguments": {"x-queue-type": "stream"}})
+    assert "is a stream" in guest.ask("GET", route_path(f"{queue}-s"))[1]["reason"]
+    create_object(f"users/{queue}", {"password": "p", "tags": "management"})
     for read, rest, status in [("^$", ".*", 401), (".*", "^$", 200)]:
-        make(f"permissions/%2F/{queue}", {"configure": rest, "write": rest, "read": read})
+        create_object(f"permissions/%2F/{queue}", {"configure": rest, "write": rest, "read": read})
         for route in ("messages", "messages/origins"):
-            assert User(queue).ask("GET", path(queue, route))[0] == status
+            assert User(queue).ask("GET", route_path(queue, route))[0] == status
 
 
 @pytest.mark.long
 def test_a_cursor_and_a_large_message_survive_a_failover(queue):
     large = os.urandom(12 << 20)
     publish(queue, "first", large, "last")
-    first = ask(path(queue, count=1))
+    first = ask(route_path(queue, count=1))
     publish(queue, "beyond the end")
-    lost = leader(queue)
-    run("Cluster/node", lost, "kill")
-    for node in set(NODES) - {lost}:
+    lost_node = leader(queue)
+    run("Cluster/node", lost_node, "kill")
+    for node in set(NODES) - {lost_node}:
         encoded, last = bodies(browse(queue, node, after=first["next"], end=first["end"]))
         assert base64.b64decode(encoded) == large and last == "last"
 
 
 @pytest.mark.long
-def test_a_move_drops_nothing_from_a_full_queue_during_its_election(queue, make):
+def test_a_move_drops_nothing_from_a_full_queue_during_its_election(queue, create_object):
     def is_refused():
         status, answer = exchange(node, f"queues/%2F/{queue}/messages/move", json.dumps(move).encode(), "POST")
         assert status in (400, 503), answer
@@ -136,12 +137,12 @@ def test_a_move_drops_nothing_from_a_full_queue_during_its_election(queue, make)
     # The source has another leader, so that it can be read during the election.
     with connect(min(set(NODES) - {leader(queue)})) as connection:
         connection.channel().queue_declare(target, durable=True, arguments=arguments)
-    make(f"queues/%2F/{target}", {"durable": True, "arguments": arguments})
+    create_object(f"queues/%2F/{target}", {"durable": True, "arguments": arguments})
     publish(queue, "new")
     publish(target, "old")
-    lost = leader(target)
-    node = min(set(NODES) - {lost})
-    run("Cluster/node", lost, "kill")
+    lost_node = leader(target)
+    node = min(set(NODES) - {lost_node})
+    run("Cluster/node", lost_node, "kill")
     wait_for(is_refused, what="the refusal")
     assert (bodies(browse(queue, node)), bodies(browse(target, node))) == (["new"], ["old"])
 
@@ -171,9 +172,9 @@ def test_a_filter_finds_one_message_in_a_million(queue):
             channel.basic_publish("", queue, f"{os.urandom(100).hex()} order {number},")
         wait_for(lambda: count(1, queue) == 1_000_000, 120, "the backlog")
         # An answer's `end` names the last applied entry, and only an entry can change the state.
-        before = ask(path(queue))
+        before = ask(route_path(queue))
         idle = search()
-        assert ask(path(queue)) == before
+        assert ask(route_path(queue)) == before
         channel.confirm_delivery()
         baseline = confirm_p99(channel, queue, lambda waits: len(waits) == 3000)
         searches = pool.submit(lambda: max(search() for _ in range(3)))

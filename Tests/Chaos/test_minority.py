@@ -11,7 +11,7 @@ from conftest import discard_cluster
 from leader_faults import pid_of
 from local_cluster import ask, connect, exchange, run, wait_for
 from machine import needs_root
-from protocols import PROTOCOLS, TIMEOUT, Ended, publish
+from protocols import PROTOCOLS, TIMEOUT, EndedByServer, publish
 
 pytestmark = needs_root
 BY_NAME = {protocol.name: protocol for protocol in PROTOCOLS}
@@ -42,7 +42,7 @@ def log_in():
         yield log_in
 
 
-def change(node, method, path, body=None):
+def request_change(node, method, path, body=None):
     status, answer = exchange(node, path, None if body is None else json.dumps(body).encode(), method)
     assert status // 100 == 2, answer
 
@@ -51,7 +51,7 @@ def is_confirmed(client, seconds):
     client.stream.settimeout(seconds)
     try:
         client.await_confirms()
-    except (TimeoutError, Ended):
+    except (TimeoutError, EndedByServer):
         return False
     return True
 
@@ -63,25 +63,25 @@ def test_a_minority_confirms_nothing_for_a_queue_that_the_majority_has_replaced(
     second = sorted(node["name"] for node in ask("nodes"))[1]
 
     def declare_all(node, size):
-        change(node, "PUT", "vhosts/tenant", {})
-        change(node, "PUT", "permissions/tenant/guest", {"configure": ".*", "write": ".*", "read": ".*"})
+        request_change(node, "PUT", "vhosts/tenant", {})
+        request_change(node, "PUT", "permissions/tenant/guest", {"configure": ".*", "write": ".*", "read": ".*"})
         for vhost, name in queues:
             declaration = BY_NAME[name].queue
             key = "x-initial-cluster-size" if name == "stream" else "x-quorum-initial-group-size"
             declaration["arguments"][key] = size
-            change(node, "PUT", f"queues/{vhost}/{name}", declaration)
+            request_change(node, "PUT", f"queues/{vhost}/{name}", declaration)
 
     declare_all(1, size=1)
-    change(1, "POST", "queues/quorum/%2F/amqp/replicas/add", {"node": second})
+    request_change(1, "POST", "queues/quorum/%2F/amqp/replicas/add", {"node": second})
     clients = [(name, log_in(name, 1, vhost=vhost.replace("%2F", "/"))) for vhost, name in queues]
     for name, client in clients:
         publish(client, name, b"for the old queue")
     for inside in (2, 1):
         for outside in (3, 4, 5):
             run("Chaos/partition", inside, "--from", outside)
-    change(4, "DELETE", "vhosts/tenant")
+    request_change(4, "DELETE", "vhosts/tenant")
     for vhost, name in queues[:-1]:
-        change(4, "DELETE", f"queues/{vhost}/{name}")
+        request_change(4, "DELETE", f"queues/{vhost}/{name}")
     declare_all(5, size=3)
 
     for name, client in clients:
@@ -91,7 +91,7 @@ def test_a_minority_confirms_nothing_for_a_queue_that_the_majority_has_replaced(
     run("Chaos/heal")
     for _, client in clients:
         client.stream.settimeout(TIMEOUT)
-        with pytest.raises(Ended):
+        with pytest.raises(EndedByServer):
             client.await_confirms()
     publish(log_in("amqp", 1), "amqp", b"after the partition")
     with connect(1) as connection:
@@ -100,8 +100,8 @@ def test_a_minority_confirms_nothing_for_a_queue_that_the_majority_has_replaced(
 
 def test_a_paused_node_acknowledges_no_mqtt_message_that_missed_the_new_queue(start_cluster, log_in):
     def declare():
-        change(2, "PUT", "queues/%2F/readings", {"durable": True})
-        change(2, "POST", "bindings/%2F/e/amq.topic/q/readings", {"routing_key": "readings"})
+        request_change(2, "PUT", "queues/%2F/readings", {"durable": True})
+        request_change(2, "POST", "bindings/%2F/e/amq.topic/q/readings", {"routing_key": "readings"})
 
     start_cluster()
     declare()
@@ -113,7 +113,7 @@ def test_a_paused_node_acknowledges_no_mqtt_message_that_missed_the_new_queue(st
     os.kill(process, signal.SIGSTOP)
     try:
         wait_for(lambda: not all(node["running"] for node in ask("nodes")), what="the suspicion of node 1")
-        change(2, "DELETE", "queues/%2F/readings")
+        request_change(2, "DELETE", "queues/%2F/readings")
         declare()
         client.send("readings", b"for the new queue")
     finally:
@@ -125,25 +125,25 @@ def test_a_paused_node_acknowledges_no_mqtt_message_that_missed_the_new_queue(st
 
 def test_a_paused_node_confirms_no_message_that_missed_a_new_binding(queue):
     await_features()
-    late, answers = f"{queue}-late", []
+    late_queue, answers = f"{queue}-late", []
     process = pid_of(1)
     with amqp.Connection(f"127.0.0.1:{BY_NAME['amqp'].local_port(1)}") as stale, connect(2) as other:
         publisher, binder = stale.channel(), other.channel()
-        binder.queue_declare(late, durable=True)
+        binder.queue_declare(late_queue, durable=True)
         publisher.queue_bind(queue, "amq.direct", queue)
         for kind in ("basic_ack", "basic_nack"):
             publisher.events[kind].add(lambda *_, kind=kind: answers.append(kind))
         publisher.confirm_select()
         os.kill(process, signal.SIGSTOP)
         try:
-            binder.queue_bind(late, "amq.direct", queue)
+            binder.queue_bind(late_queue, "amq.direct", queue)
             publisher.basic_publish(amqp.Message("after bind-ok"), "amq.direct", queue)
         finally:
             os.kill(process, signal.SIGCONT)
         while not answers:
             stale.drain_events(timeout=30)
-        assert answers == ["basic_nack"] or binder.basic_get(late, auto_ack=True)[2] == b"after bind-ok"
-        binder.queue_delete(late)
+        assert answers == ["basic_nack"] or binder.basic_get(late_queue, auto_ack=True)[2] == b"after bind-ok"
+        binder.queue_delete(late_queue)
 
 
 class BlockedWatcher:
@@ -161,13 +161,13 @@ class BlockedWatcher:
 
 
 def test_clients_are_blocked_while_their_node_is_in_a_minority(queue, log_in):
-    isolated, healthy = BlockedWatcher(1), BlockedWatcher(2)
+    isolated_client, healthy = BlockedWatcher(1), BlockedWatcher(2)
     clients = [log_in(name, 1) for name in ("amqp", "stomp", "amqp10")]
     for client in clients:
         publish(client, queue, b"before")
     run("Chaos/partition", 1)
     try:
-        assert wait_for(isolated.poll) == ["this node cannot reach a majority of the cluster"]
+        assert wait_for(isolated_client.poll) == ["this node cannot reach a majority of the cluster"]
         with pytest.raises(pika.exceptions.ConnectionBlockedTimeout):
             connect(1, blocked_connection_timeout=0.2).sleep(TIMEOUT)
         assert clients[-1].wire.read().link_credit == 0
@@ -175,12 +175,12 @@ def test_clients_are_blocked_while_their_node_is_in_a_minority(queue, log_in):
             client.send(queue, b"meanwhile")
     finally:
         run("Chaos/heal")
-    wait_for(lambda: isolated.poll()[1:] == ["unblocked"], what="connection.unblocked")
+    wait_for(lambda: isolated_client.poll()[1:] == ["unblocked"], what="connection.unblocked")
     for client in clients:
         client.await_confirms()
     assert healthy.poll() == []
-    assert isolated.connection.channel().queue_declare(queue, passive=True).method.message_count == 6
-    for watcher in (isolated, healthy):
+    assert isolated_client.connection.channel().queue_declare(queue, passive=True).method.message_count == 6
+    for watcher in (isolated_client, healthy):
         watcher.connection.close()
 
 
@@ -188,8 +188,8 @@ def test_node_in_a_minority_drops_unconfirmed_publishes_of_disconnected_clients(
     start_cluster()
     names = ("amqp", "stomp", "stream")
     for name in names:
-        change(1, "PUT", f"queues/%2F/{name}", BY_NAME[name].queue)
-    isolated = BlockedWatcher(1)
+        request_change(1, "PUT", f"queues/%2F/{name}", BY_NAME[name].queue)
+    isolated_client = BlockedWatcher(1)
     clients = [(name, log_in(name, 1)) for name in names for _ in range(3)]
     for name, client in clients:
         publish(client, name, b"before")
@@ -197,17 +197,17 @@ def test_node_in_a_minority_drops_unconfirmed_publishes_of_disconnected_clients(
     closing = log_in("amqp", 1)
     private = local_publisher.channel()
     private.confirm_delivery()
-    own = private.queue_declare("", exclusive=True).method.queue
+    exclusive_queue = private.queue_declare("", exclusive=True).method.queue
     run("Chaos/partition", 1)
-    wait_for(isolated.poll)
-    private.basic_publish("", own, b"needs no majority")
+    wait_for(isolated_client.poll)
+    private.basic_publish("", exclusive_queue, b"needs no majority")
     unconfirmed.channel().basic_publish("", "amqp", b"kept, because nobody sends it again")
     for name, client in clients:
         for _ in range(20):
             client.send(name, b"resent elsewhere")
         client.stream.close()
     closing.send("amqp", b"before channel.close")
-    with pytest.raises(Ended, match="refused a message"):
+    with pytest.raises(EndedByServer, match="refused a message"):
         closing.reopen_channel()
     wait_for(lambda: len([one for one in ask("connections", 1) if one["node"].startswith("warren-1")]) == 4)
     run("Chaos/heal")
@@ -218,30 +218,30 @@ def test_node_in_a_minority_drops_unconfirmed_publishes_of_disconnected_clients(
         return [ask(f"queues/%2F/{name}", 2).get("messages") for name in names]
 
     wait_for(lambda: lengths() == [5, 4, 4], describe=lambda: f"the lengths are {lengths()}")
-    for connection in (local_publisher, unconfirmed, isolated.connection):
+    for connection in (local_publisher, unconfirmed, isolated_client.connection):
         connection.close()
 
 
 def test_node_in_a_minority_keeps_a_publish_that_precedes_an_acknowledgement(start_cluster):
     start_cluster()
     for name in ("jobs", "results"):
-        change(1, "PUT", f"queues/%2F/{name}", {"durable": True})
-    isolated = BlockedWatcher(1)
-    worker = amqp.Connection(f"127.0.0.1:{isolated.connection._impl.params.port}")
+        request_change(1, "PUT", f"queues/%2F/{name}", {"durable": True})
+    isolated_client = BlockedWatcher(1)
+    worker = amqp.Connection(f"127.0.0.1:{isolated_client.connection._impl.params.port}")
     worker.connect()
     channel = worker.channel()
     channel.basic_publish(amqp.Message("job"), routing_key="jobs")
     job = wait_for(lambda: channel.basic_get("jobs"))
     channel.confirm_select()
     run("Chaos/partition", 1)
-    wait_for(isolated.poll)
+    wait_for(isolated_client.poll)
     channel.basic_publish(amqp.Message("result"), routing_key="results")
     channel.basic_ack(job.delivery_tag)
     worker.sock.close()
     wait_for(lambda: len([one for one in ask("connections", 1) if one["node"].startswith("warren-1")]) == 1)
     run("Chaos/heal")
     wait_for(lambda: [ask(f"queues/%2F/{name}", 2).get("messages") for name in ("jobs", "results")] == [0, 1])
-    isolated.connection.close()
+    isolated_client.connection.close()
 
 
 def test_a_setting_closes_and_refuses_the_connections_of_a_node_in_a_minority(start_cluster, log_in, tmp_path):
@@ -251,16 +251,16 @@ def test_a_setting_closes_and_refuses_the_connections_of_a_node_in_a_minority(st
     healthy = log_in("amqp", 2)
     run("Chaos/partition", 1)
     for client in clients:
-        with pytest.raises(Ended):
+        with pytest.raises(EndedByServer):
             client.receive()
-    with pytest.raises((Ended, ConnectionError)):
+    with pytest.raises((EndedByServer, ConnectionError)):
         log_in("amqp", 1)
     assert not ask("warren/health", 1)["in_majority"]
     healthy.declare("orders")
     run("Chaos/heal")
 
     def reconnect():
-        with contextlib.suppress(Ended, ConnectionError):
+        with contextlib.suppress(EndedByServer, ConnectionError):
             return log_in("amqp", 1)
 
     publish(wait_for(reconnect, what="a connection to the healed node"), "orders", b"after the partition")

@@ -6,7 +6,8 @@ import threading
 
 import pytest
 from local_cluster import CLUSTER, NODES, run, wait_for
-from local_mqtt import await_all_nodes, closing, port, running, store_leader  # noqa: F401
+from local_mqtt import (  # noqa: F401
+    await_all_nodes, close_after_test, fresh_cluster_afterwards, mqtt_port, store_leader)
 from mqtt_clients import Paho, accepts_mqtt
 from mqtt_wire import MQTT, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, V311, Will
 
@@ -27,7 +28,7 @@ class Device(threading.Thread):
             wire.disconnect()
 
     def connect(self, clean=False):
-        wire = MQTT.open(port(self.node))
+        wire = MQTT.open(mqtt_port(self.node))
         try:
             wire.try_connect(self.client_id, clean=clean, session_expiry=3600)
         except BaseException:
@@ -122,7 +123,7 @@ class Publisher(Device):
 
 
 @pytest.mark.parametrize("kills", [4, pytest.param(20, marks=pytest.mark.long)])
-def test_qos_2_delivers_every_message_once_through_kills(closing, kills):
+def test_qos_2_delivers_every_message_once_through_kills(close_after_test, kills):
     subscriber, publisher = Subscriber("subscriber", 1), Publisher("publisher", 2)
     limit = float("inf")
     publisher.may_send = lambda: publisher.sent < min(limit, len(subscriber.received) + 50)
@@ -135,12 +136,12 @@ def test_qos_2_delivers_every_message_once_through_kills(closing, kills):
 
     def await_progress():
         """Waits for messages that have not been published yet."""
-        wanted = publisher.sent + 20
-        await_devices(lambda: len(subscriber.received) >= wanted, "further messages")
+        target_count = publisher.sent + 20
+        await_devices(lambda: len(subscriber.received) >= target_count, "further messages")
 
     for device in (subscriber, publisher):
         device.start()
-        closing(device)
+        close_after_test(device)
     for kill in range(kills):
         await_progress()
         victim = store_leader() if kill % 2 else (publisher if kill % 4 else subscriber).node
@@ -157,14 +158,14 @@ def test_qos_2_delivers_every_message_once_through_kills(closing, kills):
 
 
 @pytest.mark.parametrize("fault, is_leader", [("kill", False), ("kill", True), ("pause", True)])
-def test_a_will_is_published_when_its_node_is_lost(closing, fault, is_leader):
-    closing(MQTT.open(port(1))).connect(will=Will("creates/the/store")).disconnect()
+def test_a_will_is_published_when_its_node_is_lost(close_after_test, fault, is_leader):
+    close_after_test(MQTT.open(mqtt_port(1))).connect(will=Will("creates/the/store")).disconnect()
     leader = store_leader()
     victim = leader if is_leader else leader % len(NODES) + 1
     survivor = victim % len(NODES) + 1
-    watcher = closing(MQTT.open(port(survivor))).connect().subscribe("will/#")
-    closing(MQTT.open(port(survivor))).connect(will=Will("will/survivor"))
-    closing(MQTT.open(port(victim))).connect(will=Will("will/victim", qos=2))
+    watcher = close_after_test(MQTT.open(mqtt_port(survivor))).connect().subscribe("will/#")
+    close_after_test(MQTT.open(mqtt_port(survivor))).connect(will=Will("will/survivor"))
+    close_after_test(MQTT.open(mqtt_port(victim))).connect(will=Will("will/victim", qos=2))
     try:
         run("Cluster/node", victim, fault)
         assert watcher.take().topic == "will/victim"
@@ -174,32 +175,32 @@ def test_a_will_is_published_when_its_node_is_lost(closing, fault, is_leader):
         run("Cluster/node", victim, "kill", check=False)
 
 
-def test_node_in_a_minority_disconnects_its_clients(closing):
-    client = closing(MQTT.open(port(1))).connect()
+def test_node_in_a_minority_disconnects_its_clients(close_after_test):
+    client = close_after_test(MQTT.open(mqtt_port(1))).connect()
     for node in (2, 3):
         run("Cluster/node", node, "kill")
     assert client.ending() == 0x9C
-    assert closing(MQTT.open(port(1))).try_connect().code == 0x88
+    assert close_after_test(MQTT.open(mqtt_port(1))).try_connect().code == 0x88
     run("Cluster/node", 2, "start")
-    wait_for(lambda: accepts_mqtt(port(1)), what="MQTT with a majority")
+    wait_for(lambda: accepts_mqtt(mqtt_port(1)), what="MQTT with a majority")
 
 
 @pytest.mark.parametrize("transport, version", [
     ("tcp", V311), pytest.param("tls", V5, marks=pytest.mark.long), ("websockets", V5)])
-def test_paho_loses_nothing_when_its_node_is_killed(closing, transport, version):
+def test_paho_loses_nothing_when_its_node_is_killed(close_after_test, transport, version):
     """Both clients are connected to the MQTT store's leader, and paho resumes their sessions at another node."""
-    closing(MQTT.open(port(1))).connect(will=Will("creates/the/store")).disconnect()
+    close_after_test(MQTT.open(mqtt_port(1))).connect(will=Will("creates/the/store")).disconnect()
     victim, topic = store_leader(), f"paho/{transport}"
     options = {"transport": transport}
     if transport == "tls":
         options = {"tls": ssl.create_default_context(cafile=CLUSTER / "tls/cluster.pem")}
 
     def connect(name, successor):
-        paho = closing(Paho(f"{name}-{transport}", version, is_persistent=True, **options))
+        paho = close_after_test(Paho(f"{name}-{transport}", version, is_persistent=True, **options))
         paho.client.reconnect_delay_set(0.1, 0.5)
         paho.client.on_disconnect = lambda client, _data, _flags, code, _more: (
-            code.is_failure and client.connect_async("127.0.0.1", port(successor, transport), **paho.options))
-        return paho.connect(port(victim, transport))
+            code.is_failure and client.connect_async("127.0.0.1", mqtt_port(successor, transport), **paho.options))
+        return paho.connect(mqtt_port(victim, transport))
 
     subscriber, publisher = map(connect, ("subscriber", "publisher"), (node for node in NODES if node != victim))
     subscriber.subscribe(topic, 2)

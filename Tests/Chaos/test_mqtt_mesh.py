@@ -4,7 +4,8 @@ import contextlib
 import amqp
 import pytest
 from local_cluster import NODES, OFFSET, ask, connect as connect_amqp, run, wait_for
-from local_mqtt import await_all_nodes, closing, port, running, store_leader  # noqa: F401
+from local_mqtt import (  # noqa: F401
+    await_all_nodes, close_after_test, fresh_cluster_afterwards, mqtt_port, store_leader)
 from machine import needs_root
 from mqtt_wire import MQTT, PUBACK, PUBLISH, Will, connect_packet
 from traffic import drain
@@ -13,13 +14,13 @@ BODIES = [b"%d" % number for number in range(100)]
 
 
 @pytest.fixture
-def connect(closing):  # noqa: F811
+def connect(close_after_test):  # noqa: F811
     wait_for(
         lambda: all(flag["state"] == "enabled" for node in NODES for flag in ask("feature-flags", node)),
         what="the newest feature level")
 
     def connected(node, client_id="", **options):
-        client = closing(MQTT.open(port(node)))
+        client = close_after_test(MQTT.open(mqtt_port(node)))
         client.stream.settimeout(15)
         return client.connect(client_id, **options)
 
@@ -33,7 +34,7 @@ def await_unreachable(node, seen_from):
 
 
 @contextlib.contextmanager
-def cut(node, *others):
+def links_cut(node, *others):
     """Cuts the links to `others`, or else all links of the node at once."""
     try:
         if not others:
@@ -51,14 +52,14 @@ def publish_all(publisher, topic):
 
 
 @pytest.mark.parametrize("next_node", [1, 2])
-def test_a_will_precedes_the_next_connections_first_message(connect, closing, next_node):  # noqa: F811
+def test_a_will_precedes_the_next_connections_first_message(connect, close_after_test, next_node):  # noqa: F811
     monitor = connect(3).subscribe(f"status/{next_node}/#")
     for number in range(20):
         topic = f"status/{next_node}/{number}"
         will = Will(topic, b"Offline", retain=True)
         connect(1, topic, will=will)
         # The next connection need not have a will itself.
-        device = closing(MQTT.open(port(next_node)))
+        device = close_after_test(MQTT.open(mqtt_port(next_node)))
         device.write(connect_packet(topic, will=will if number % 2 else None))
         device.send(topic, b"Online", retain=True)
         assert monitor.payloads(2) == [b"Offline", b"Online"], topic
@@ -101,20 +102,20 @@ def test_a_restart_disconnects_no_subscriber_of_other_nodes(connect, fault):
 
 @needs_root
 def test_a_cut_link_is_bridged_by_the_third_node(connect):
-    early, publisher, same_id = connect(2).subscribe("cut/early"), connect(1), connect(1, "twin")
-    with cut(1, 2):
+    early_subscriber, publisher, same_id = connect(2).subscribe("cut/early"), connect(1), connect(1, "twin")
+    with links_cut(1, 2):
         await_unreachable(2, seen_from=1)
         await_unreachable(1, seen_from=2)
         publish_all(publisher, "cut/early")
-        assert early.payloads(len(BODIES)) == BODIES
+        assert early_subscriber.payloads(len(BODIES)) == BODIES
         connect(2, "twin")
         assert same_id.ending() == 0x8E
-        early.subscribe("cut/late")
+        early_subscriber.subscribe("cut/late")
         publish_all(publisher, "cut/late")
-        assert early.payloads(len(BODIES)) == BODIES
+        assert early_subscriber.payloads(len(BODIES)) == BODIES
     await_all_nodes()
     publisher.publish("cut/late", b"healed")
-    assert early.take().payload == b"healed"
+    assert early_subscriber.take().payload == b"healed"
 
 
 @pytest.mark.parametrize("restarts_publisher", [pytest.param(False, marks=pytest.mark.long), True])
@@ -206,7 +207,7 @@ def test_wills_reach_a_queue_that_has_closed_the_session_of_their_node(alone, co
         first.close()
         assert wait_for(lambda: channel.basic_get("lost", auto_ack=True)[2]) == b"first"
     monitor = connect(leader).subscribe("lost/#", options=0)
-    with cut(remote):
+    with links_cut(remote):
         await_unreachable(leader, seen_from=remote)
         for body in BODIES[:3]:
             connect(leader, body.decode(), will=Will("lost/state", body)).close()
@@ -223,13 +224,13 @@ def test_an_isolated_node_confirms_nothing_that_a_new_subscriber_misses(alone, c
     """The node routes the message to a local queue, and does not know of any MQTT client."""
     with amqp.Connection(f"127.0.0.1:{5672 + OFFSET}") as connection:
         channel, confirmed = connection.channel(), set()
-        own = channel.queue_declare(exclusive=True).queue
-        channel.queue_bind(own, "amq.topic", "news")
+        exclusive_queue = channel.queue_declare(exclusive=True).queue
+        channel.queue_bind(exclusive_queue, "amq.topic", "news")
         channel.events["basic_ack"].add(lambda tag, multiple: confirmed.update(range(1 if multiple else tag, tag + 1)))
         channel.confirm_select()
         channel.basic_publish(amqp.Message("before", delivery_mode=2), "amq.topic", "news")
         connection.drain_events(timeout=10)
-        with cut(1, 2, 3):
+        with links_cut(1, 2, 3):
             await_unreachable(1, seen_from=2)
             subscriber = connect(2).subscribe("news", options=0x21)
             blocked = []
@@ -237,7 +238,7 @@ def test_an_isolated_node_confirms_nothing_that_a_new_subscriber_misses(alone, c
             while not blocked:
                 connection.drain_events(timeout=15)
             channel.basic_publish(amqp.Message("missed", delivery_mode=2), "amq.topic", "news")
-            channel.basic_publish(amqp.Message("direct", delivery_mode=2), "", own)
+            channel.basic_publish(amqp.Message("direct", delivery_mode=2), "", exclusive_queue)
             while 3 not in confirmed:
                 connection.drain_events(timeout=15)
             assert confirmed == {1, 3}
@@ -258,7 +259,7 @@ def test_isolated_node_confirms_nothing_that_a_new_mqtt_store_misses(alone, conn
         channel.confirm_select()
         channel.basic_publish(amqp.Message("before", delivery_mode=delivery_mode), "amq.topic", "news")
         connection.drain_events(timeout=10)
-        with cut(1, 2, 3):
+        with links_cut(1, 2, 3):
             await_unreachable(1, seen_from=2)
             connect(2, "device", clean=False, session_expiry=3600).subscribe("news").disconnect()
             channel.basic_publish(amqp.Message("after SUBACK", delivery_mode=delivery_mode), "amq.topic", "news")

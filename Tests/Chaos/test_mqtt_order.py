@@ -4,7 +4,7 @@ import contextlib
 import pytest
 from cluster_state import after, log_of
 from local_cluster import OFFSET, connect, run
-from login_service import ALICE, CHAIN, LoginService
+from login_service import ALICE, BACKEND_CHAIN, LoginService
 from mqtt_wire import MQTT, V311
 from traffic import count, declare
 
@@ -12,7 +12,7 @@ from traffic import count, declare
 @pytest.mark.long
 def test_no_message_is_stored_after_a_refused_one(new_cluster):
     with LoginService() as service:
-        settings = (*CHAIN, *service.settings, "mqtt.disconnect_on_unauthorized=false")
+        settings = (*BACKEND_CHAIN, *service.settings, "mqtt.disconnect_on_unauthorized=false")
         new_cluster(3, settings=dict(line.split("=", 1) for line in settings))
         declare(3, "slow", arguments={"x-quorum-initial-group-size": 1})
         declare(1, "readings")
@@ -24,11 +24,11 @@ def test_no_message_is_stored_after_a_refused_one(new_cluster):
             for topic in ("slow", "readings"):
                 client.publish(topic)
             run("Cluster/node", 3, "stop")
-            service.fault, logged = (503, ""), len(log_of(1))
+            service.fault, log_offset = (503, ""), len(log_of(1))
             # The connection stays open after the refusal, until the first of these is acknowledged.
             for topic in ("slow", "unchecked", "readings"):
                 client.send(topic)
-            after(1, logged, "message refused")
+            after(1, log_offset, "message refused")
             run("Cluster/node", 3, "start")
             client.ending()
         assert count(1, "readings") == 1

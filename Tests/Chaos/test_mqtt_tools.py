@@ -4,7 +4,7 @@ import sys
 
 import manual
 import pytest
-from browsing import AUDIT
+from browsing import AUDIT_SCRIPT
 from fault_scripts import measure
 from local_cluster import OFFSET, ask, exchange, wait_for
 from mqtt_wire import MQTT
@@ -20,7 +20,7 @@ def without_store(cluster):
 
 
 def test_the_example_of_the_manual_runs():
-    [program] = manual.blocks(manual.page("mqtt"), "python")
+    [program] = manual.code_blocks(manual.page("mqtt"), "python")
     for port in (1883, 1884, 1885):
         program = program.replace(f"port={port}", f"port=({port + OFFSET})")
     for _ in range(2):
@@ -40,17 +40,17 @@ def test_the_console_shows_and_deletes_sessions_and_retained_messages(page):
     assert client.publish("<b>/x", b"<script>", retain=True) < 0x80
     page.log_in(2, "mqtt")
     page.until(lambda: page.column("Clients", "Client") == ["<i>a/b"])
-    assert page.column("Stores", "Sessions") == ["1"] and page.script(AUDIT) == []
+    assert page.column("Stores", "Sessions") == ["1"] and page.script(AUDIT_SCRIPT) == []
 
     page.go("mqtt/%2F")
     page.until(lambda: page.column("Retained messages", "Payload") == ["<script>"])
-    assert page.column("Shared subscriptions", "Filter") == ["$share/g/<u>"] and page.script(AUDIT) == []
+    assert page.column("Shared subscriptions", "Filter") == ["$share/g/<u>"] and page.script(AUDIT_SCRIPT) == []
     page.press("Delete retained message <b>/x", confirms=True)
     wait_for(lambda: ask("warren/mqtt/%2F")["retained_messages"] == 0, what="no retained message")
 
     page.click_link("<i>a/b")
     page.until(lambda: page.column("Subscriptions", "Filter") == ["$share/g/<u>"])
-    assert page.script(AUDIT) == [] and page.errors() == []
+    assert page.script(AUDIT_SCRIPT) == [] and page.errors() == []
     page.press("Delete session <i>a/b", confirms=True)
     assert client.ending() == 0x98
     page.until(lambda: "This session has ended." in page.text())

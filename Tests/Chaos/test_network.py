@@ -11,7 +11,7 @@ import pytest
 
 from authority import Authority
 from local_cluster import NODES, OFFSET, connect, exchange, wait_for
-from namespaces import Machines, MachinesWithIPv6Alone, MachinesWithRouter, MachinesWithTwoAddresses, inside
+from namespaces import IPv6OnlyMachines, Machines, MachinesWithRouter, MachinesWithTwoAddresses, in_namespace
 from single import BINARY
 from traffic import Load, drain, judge
 
@@ -49,7 +49,7 @@ class Cluster:
 
     def on_machine(self, node):
         """A context in which this thread opens its connections in the network namespace of the node's machine."""
-        return inside(self.machines.name(node))
+        return in_namespace(self.machines.name(node))
 
     def is_healthy(self):
         """Whether every node is ready, is not quorum-critical, and has recent heartbeats from all other nodes."""
@@ -144,7 +144,7 @@ def check_survives_faults(cluster):
 
 
 @pytest.mark.parametrize("kind", [
-    pytest.param(Machines, marks=pytest.mark.long), MachinesWithIPv6Alone, MachinesWithTwoAddresses,
+    pytest.param(Machines, marks=pytest.mark.long), IPv6OnlyMachines, MachinesWithTwoAddresses,
     pytest.param(MachinesWithRouter, marks=pytest.mark.long)])
 def test_cluster_with_host_names_survives_node_faults(start, kind):
     check_survives_faults(start(kind, "cluster.allow_unencrypted = true"))

@@ -53,13 +53,13 @@ def test_publish_during_a_pause_is_not_refused_because_of_an_unrelated_binding(q
         send_signal(3, signal.SIGSTOP)
         try:
             end = time.monotonic() + seconds
-            answered = pool.submit(publish)
+            publish_future = pool.submit(publish)
             admin.queue_bind(queue + "-new", name, "unused")
             time.sleep(max(0, end - time.monotonic()))
         finally:
             send_signal(3, signal.SIGCONT)
-        resumed = time.monotonic()
-        print(f"answered {(answered.result(30) - resumed) * 1000:.0f} ms after the pause")
+        resumed_at = time.monotonic()
+        print(f"answered {(publish_future.result(30) - resumed_at) * 1000:.0f} ms after the pause")
         admin.queue_delete(queue + "-new")
         assert admin.queue_declare(queue, passive=True).method.message_count == 2
 
@@ -120,9 +120,9 @@ def test_restored_node_awaiting_verification_does_not_count_as_a_replica(new_clu
 def test_readiness_names_a_queue_of_two_replicas_that_cannot_catch_up(alone):
     await_feature_flags()
     declare("pair", 2)
-    lost = max(int(name.split("@")[0][-1]) for name in ask("queues/%2F/pair", 1)["members"])
-    run("Cluster/node", lost, "kill")
-    shutil.rmtree(directory(lost))
-    run("Cluster/node", lost, "start", "--no-wait")
-    wait_for(lambda: b"had two replicas" in readiness(lost)[1], what="the reason")
-    assert [queue["name"] for queue in json.loads(readiness(lost)[1])["queues"]] == ["pair"]
+    lost_node = max(int(name.split("@")[0][-1]) for name in ask("queues/%2F/pair", 1)["members"])
+    run("Cluster/node", lost_node, "kill")
+    shutil.rmtree(directory(lost_node))
+    run("Cluster/node", lost_node, "start", "--no-wait")
+    wait_for(lambda: b"had two replicas" in readiness(lost_node)[1], what="the reason")
+    assert [queue["name"] for queue in json.loads(readiness(lost_node)[1])["queues"]] == ["pair"]

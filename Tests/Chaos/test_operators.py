@@ -16,7 +16,7 @@ import pytest
 from channels import PERSISTENT, confirming
 from local_cluster import CLUSTER, OFFSET, ask, connect, exchange, run, wait_for
 from single import BINARY, ROOT
-from traffic import PAUSE, Publisher, drain, judge
+from traffic import PUBLISH_INTERVAL, Publisher, drain, judge
 
 
 def leader(queue):
@@ -27,7 +27,7 @@ def leader(queue):
 # Definitions
 
 
-def policy(length):
+def max_length_policy(length):
     return {"pattern": "^kept$", "apply-to": "queues", "definition": {"max-length": length}}
 
 
@@ -37,13 +37,13 @@ def test_restart_does_not_reimport_an_unchanged_definitions_file(alone, tmp_path
     def define(length):
         file.write_text(json.dumps({
             "users": [{"name": "ann", "password": "old", "tags": ""}],
-            "vhosts": [{"name": "/"}], "policies": [{"vhost": "/", "name": "limit", **policy(length)}],
+            "vhosts": [{"name": "/"}], "policies": [{"vhost": "/", "name": "limit", **max_length_policy(length)}],
             "queues": [{"vhost": "/", "name": "kept", "durable": True, "arguments": {}}]}))
 
     define(100)
     settings.write_text(f"load_definitions = {file}\n")
     run("Cluster/up", "--fresh", "--config", settings)
-    assert exchange(1, "policies/%2F/limit", json.dumps(policy(100_000)).encode(), "PUT")[0] == 204
+    assert exchange(1, "policies/%2F/limit", json.dumps(max_length_policy(100_000)).encode(), "PUT")[0] == 204
     assert exchange(1, "users/ann", b'{"password": "new", "tags": ""}', "PUT")[0] == 204
     channel = confirming(connect(1))
     bodies = [b"p-%d" % number for number in range(1_000)]
@@ -202,7 +202,7 @@ def test_revive_cancels_a_running_drain(queue):
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
 def test_concurrent_maintenance_commands_leave_the_node_usable(queue, seed):
     process = run("Cluster/node", 1, "pid").stdout
-    publisher = Publisher(2, queue, "p", PAUSE)
+    publisher = Publisher(2, queue, "p", PUBLISH_INTERVAL)
     commands = random.Random(seed).choices(["drain", "revive", "transfer"], k=40)
     with ThreadPoolExecutor(3) as operators:
         list(operators.map(maintenance, commands))

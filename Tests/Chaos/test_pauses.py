@@ -18,17 +18,17 @@ SINGLE_ACTIVE = {"x-single-active-consumer": True}
 
 
 @contextlib.contextmanager
-def paused(node, at_most=60):
+def node_paused(node, at_most=60):
     """Pauses a node's process with SIGSTOP. The block begins once node 1 suspects the node."""
     pid = int(run("Cluster/node", node, "pid").stdout)
     # A node that is already suspected would not be reported again.
     await_reachable_nodes()
-    before = suspicions(node)
+    before = unreachable_log_count(node)
     timer = threading.Timer(at_most, os.kill, (pid, signal.SIGCONT))
     os.kill(pid, signal.SIGSTOP)
     timer.start()
     try:
-        wait_for(lambda: suspicions(node) > before or timer.finished.is_set(), what="a suspicion")
+        wait_for(lambda: unreachable_log_count(node) > before or timer.finished.is_set(), what="a suspicion")
         yield
     finally:
         timer.cancel()
@@ -40,7 +40,7 @@ def await_reachable_nodes():
     wait_for(lambda: "stopped" not in ask("vhosts/%2F", 1)["cluster_state"].values(), what="all nodes")
 
 
-def suspicions(node):
+def unreachable_log_count(node):
     """Reads the log, because a request to the HTTP API could wait for the paused node."""
     return len(re.findall(rf"warren-{node}\S* is unreachable", (CLUSTER / "node-1/log").read_text(errors="replace")))
 
@@ -86,7 +86,7 @@ def test_a_short_pause_does_not_replace_a_single_active_consumer(filled_queue):
     assert [consumer.next() for consumer in active] == [(b"1", False)] * 2
     waiting = [Consumer(3, name) for name in names]
     publisher = confirming(connect(1))
-    with paused(2):
+    with node_paused(2):
         for name in names:
             publisher.basic_publish("", name, b"3")
     for consumer in waiting:
@@ -100,7 +100,7 @@ def test_a_short_pause_does_not_break_exclusive_use(filled_queue, first_is_exclu
     name = filled_queue()
     first = Consumer(2, name, exclusive=first_is_exclusive)
     assert first.next() == (b"1", False)
-    with paused(2, at_most=2), pytest.raises(pika.exceptions.ChannelClosedByBroker, match="exclusive use"):
+    with node_paused(2, at_most=2), pytest.raises(pika.exceptions.ChannelClosedByBroker, match="exclusive use"):
         Consumer(1, name, exclusive=not first_is_exclusive)
     assert first.next() == (b"2", False)
 
@@ -119,11 +119,11 @@ def test_only_a_long_pause_moves_a_shovel(filled_queue):
     try:
         before = wait_for(shovel_nodes)
         assert before[0].startswith("warren-2")
-        with paused(2, at_most=2):
+        with node_paused(2, at_most=2):
             # The metadata's leader reviews the placement ten times a second.
             time.sleep(0.5)
         assert wait_for(shovel_nodes) == before
-        with paused(2):
+        with node_paused(2):
             wait_for(lambda: set(shovel_nodes()) - set(before), what="another node's shovel")
     finally:
         exchange(1, path, method="DELETE")
@@ -135,7 +135,7 @@ def test_a_pause_of_ten_seconds_keeps_exclusive_and_auto_delete_queues(cluster):
         names = [channel.queue_declare("", **{kind: True}).method.queue for kind in ("exclusive", "auto_delete")]
         for name in names:
             channel.basic_publish("", name, b"confirmed")
-        with paused(2):
+        with node_paused(2):
             time.sleep(10)
         # This declaration is ordered after any metadata change that the other nodes have made meanwhile.
         channel.queue_declare("", exclusive=True)
@@ -146,30 +146,30 @@ def test_a_pause_of_ten_seconds_keeps_exclusive_and_auto_delete_queues(cluster):
 
 def test_messages_for_an_exclusive_queue_on_a_paused_node_are_neither_refused_nor_dropped(queue):
     with connect(2) as subscriber, connect(1) as first, connect(1) as second, ThreadPoolExecutor() as pool:
-        owner, confirming, plain = subscriber.channel(), first.channel(), second.channel()
-        own = owner.queue_declare("", exclusive=True).method.queue
-        for name in (own, queue):
+        owner, confirming, plain_channel = subscriber.channel(), first.channel(), second.channel()
+        exclusive_queue = owner.queue_declare("", exclusive=True).method.queue
+        for name in (exclusive_queue, queue):
             owner.queue_bind(name, "amq.direct", queue)
         confirming.confirm_delivery()
-        with paused(2):
+        with node_paused(2):
             confirm = pool.submit(confirming.basic_publish, "amq.direct", queue, b"confirmed")
             # The pause has to outlast the delay after which other clients can take a queue over.
             time.sleep(6)
             for _ in range(4):
-                plain.basic_publish("amq.direct", queue, bytes(100_000))
-            wait_for(lambda: plain.queue_declare(queue, passive=True).method.message_count == 5)
+                plain_channel.basic_publish("amq.direct", queue, bytes(100_000))
+            wait_for(lambda: plain_channel.queue_declare(queue, passive=True).method.message_count == 5)
         confirm.result()
-        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 5)
+        wait_for(lambda: owner.queue_declare(exclusive_queue, passive=True).method.message_count == 5)
 
 
 def test_subscriber_on_a_paused_node_does_not_block_other_bound_queues(queue):
     with connect(2) as subscriber, connect(1) as publisher:
-        owner, channel, plain = subscriber.channel(), confirming(publisher), publisher.channel()
-        own = owner.queue_declare("", exclusive=True).method.queue
-        for name in (own, queue):
+        owner, channel, plain_channel = subscriber.channel(), confirming(publisher), publisher.channel()
+        exclusive_queue = owner.queue_declare("", exclusive=True).method.queue
+        for name in (exclusive_queue, queue):
             owner.queue_bind(name, "amq.direct", queue)
         # The pause is at most half the time for which the cluster keeps an unresponsive node's exclusive queue.
-        with paused(2, at_most=30):
+        with node_paused(2, at_most=30):
             channel.basic_publish("amq.direct", queue, b"confirmed")
             with connect(3) as leaving:
                 transactional = leaving.channel()
@@ -177,14 +177,15 @@ def test_subscriber_on_a_paused_node_does_not_block_other_bound_queues(queue):
                 transactional.basic_publish("amq.direct", queue, b"committed")
                 transactional.tx_commit()
             for _ in range(120):
-                plain.basic_publish("amq.direct", queue, bytes(100_000))
-            wait_for(lambda: plain.queue_declare(queue, passive=True).method.message_count == 122)
+                plain_channel.basic_publish("amq.direct", queue, bytes(100_000))
+            wait_for(lambda: plain_channel.queue_declare(queue, passive=True).method.message_count == 122)
             assert "stopped" in ask("vhosts/%2F", 1)["cluster_state"].values()
         log = CLUSTER / "node-1/log"
-        total = re.compile(rf"missed=(\d+).*{re.escape(own)}.*has missed")
-        missed = wait_for(lambda: total.search(log.read_text(errors="replace")))
-        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 122 - int(missed[1]))
-        bodies = {owner.basic_get(own, auto_ack=True)[2] for _ in range(122 - int(missed[1]))}
+        total = re.compile(rf"missed=(\d+).*{re.escape(exclusive_queue)}.*has missed")
+        missed_match = wait_for(lambda: total.search(log.read_text(errors="replace")))
+        wait_for(lambda: owner.queue_declare(exclusive_queue, passive=True).method.message_count
+                 == 122 - int(missed_match[1]))
+        bodies = {owner.basic_get(exclusive_queue, auto_ack=True)[2] for _ in range(122 - int(missed_match[1]))}
         assert bodies == {b"confirmed", b"committed", bytes(100_000)}
 
 
@@ -199,7 +200,7 @@ def subscribe(connection, key, count):
 def test_subscribers_on_a_paused_node_share_one_copy_of_a_message(queue):
     with connect(2) as subscriber, connect(1) as publisher:
         counts, channel = subscribe(subscriber, queue, 100), confirming(publisher)
-        with paused(2, at_most=30):
+        with node_paused(2, at_most=30):
             for _ in range(60):
                 channel.basic_publish("amq.direct", queue, os.urandom(4096))
             assert "stopped" in ask("vhosts/%2F", 1)["cluster_state"].values()
@@ -214,7 +215,7 @@ def test_publisher_waits_when_the_buffer_for_a_paused_node_is_full(queue):
             for _ in range(160):
                 confirmed.append(channel.basic_publish("amq.direct", queue, os.urandom(64 << 10)))
 
-        with paused(2):
+        with node_paused(2):
             running = pool.submit(publish)
             wait_for(lambda: len(confirmed) >= 120 or running.done(), what="a full spool")
             assert not wait([running], timeout=2).done, running.exception()
@@ -225,14 +226,14 @@ def test_publisher_waits_when_the_buffer_for_a_paused_node_is_full(queue):
 def test_a_node_that_is_cut_off_confirms_nothing_for_a_queue_that_the_others_have_replaced(queue):
     name = f"{queue}-replaced"
     with connect(2) as owner, connect(1) as publisher, ThreadPoolExecutor() as pool:
-        channel, isolated = owner.channel(), confirming(publisher)
+        channel, isolated_channel = owner.channel(), confirming(publisher)
         channel.queue_declare(name, auto_delete=True)
-        isolated.basic_publish("", name, b"before")
+        isolated_channel.basic_publish("", name, b"before")
         run("Chaos/partition", 1)
         try:
             channel.queue_delete(name)
             channel.queue_declare(name, durable=True)
-            answer = pool.submit(isolated.basic_publish, "", name, b"after")
+            answer = pool.submit(isolated_channel.basic_publish, "", name, b"after")
             assert not wait([answer], timeout=4).done
         finally:
             run("Chaos/heal")
@@ -247,14 +248,14 @@ def test_messages_confirmed_for_a_cut_off_node_survive_its_session_timeout(new_c
     run("Cluster/node", 3, "start", env={"WARREN_CONSUMER_DISCONNECTED_TIMEOUT": "1000"})
     with connect(3) as subscriber, connect(1) as publisher:
         owner, channel = subscriber.channel(), confirming(publisher)
-        own = owner.queue_declare("", exclusive=True).method.queue
-        channel.basic_publish("", own, b"before")
+        exclusive_queue = owner.queue_declare("", exclusive=True).method.queue
+        channel.basic_publish("", exclusive_queue, b"before")
         run("Chaos/partition", 3)
         try:
-            channel.basic_publish("", own, b"kept")
+            channel.basic_publish("", exclusive_queue, b"kept")
         finally:
             run("Chaos/heal")
-        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 2)
+        wait_for(lambda: owner.queue_declare(exclusive_queue, passive=True).method.message_count == 2)
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -262,21 +263,21 @@ def test_messages_confirmed_for_a_paused_node_survive_the_loss_of_the_publishers
     bodies = [b"first", os.urandom(1_500_000), b"last"]
     with connect(2) as subscriber:
         owner = subscriber.channel()
-        own = owner.queue_declare("", exclusive=True).method.queue
-        with paused(2, at_most=30):
+        exclusive_queue = owner.queue_declare("", exclusive=True).method.queue
+        with node_paused(2, at_most=30):
             publisher = connect(3)
             for body in bodies:
-                confirming(publisher).basic_publish("", own, body)
+                confirming(publisher).basic_publish("", exclusive_queue, body)
             run("Chaos/kill-node", 3)
             if restarts:
                 run("Cluster/node", 3, "start")
             else:
                 os.kill(int(run("Cluster/node", 2, "pid").stdout), signal.SIGCONT)
-                wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count >= 3)
+                wait_for(lambda: owner.queue_declare(exclusive_queue, passive=True).method.message_count >= 3)
                 run("Cluster/node", 3, "start")
-        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count >= 3)
+        wait_for(lambda: owner.queue_declare(exclusive_queue, passive=True).method.message_count >= 3)
         # Messages that were in the paused node's socket can precede the replay.
-        received = list(iter(lambda: owner.basic_get(own, auto_ack=True)[2], None))
+        received = list(iter(lambda: owner.basic_get(exclusive_queue, auto_ack=True)[2], None))
         assert received[-3:] == bodies
 
 
@@ -285,21 +286,23 @@ def test_messages_confirmed_for_a_paused_node_survive_the_loss_of_the_publishers
     {"x-message-deduplication": True, "x-deduplication-action": "replace", "x-cache-size": 1}])
 def test_a_queue_on_a_paused_node_still_refuses_what_exceeds_its_limit(cluster, arguments):
     with connect(2) as subscriber, connect(1) as publisher:
-        own = subscriber.channel().queue_declare("", exclusive=True, arguments=arguments).method.queue
+        exclusive_queue = subscriber.channel().queue_declare("", exclusive=True, arguments=arguments).method.queue
         channel = confirming(publisher)
-        channel.basic_publish("", own, b"fits", pika.BasicProperties(headers={"x-deduplication-header": "a"}))
-        with paused(2, at_most=4), pytest.raises(pika.exceptions.NackError):
-            channel.basic_publish("", own, b"exceeds", pika.BasicProperties(headers={"x-deduplication-header": "b"}))
+        channel.basic_publish(
+            "", exclusive_queue, b"fits", pika.BasicProperties(headers={"x-deduplication-header": "a"}))
+        with node_paused(2, at_most=4), pytest.raises(pika.exceptions.NackError):
+            channel.basic_publish(
+                "", exclusive_queue, b"exceeds", pika.BasicProperties(headers={"x-deduplication-header": "b"}))
 
 
 @contextlib.contextmanager
-def killed(node):
+def node_killed(node):
     run("Chaos/kill-node", node)
     yield
     run("Cluster/node", node, "start")
 
 
-@pytest.mark.parametrize("fault", [paused, killed])
+@pytest.mark.parametrize("fault", [node_paused, node_killed])
 def test_clients_that_reconnect_are_not_locked_out_by_their_old_connections(queue, filled_queue, fault):
     """To the other nodes, a pause looks the same as a loss of power."""
     single, plain_queue = filled_queue({**SINGLE_ACTIVE, "x-consumer-disconnected-timeout": 1_800_000}), filled_queue()

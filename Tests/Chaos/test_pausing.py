@@ -25,11 +25,11 @@ def in_seconds(seconds):
     return int((time.time() + seconds) * 1000)
 
 
-def state(queue):
+def queue_info(queue):
     return ask(f"queues/%2F/{queue}", 1)
 
 
-def exists(queue):
+def queue_exists(queue):
     return GUEST.ask("GET", f"queues/%2F/{queue}")[0] == 200
 
 
@@ -48,7 +48,7 @@ def assert_withheld(queue, messages, node=1):
         assert connection.channel().basic_get(queue)[0] is None
 
 
-def fetch(queue, number, mode):
+def fetch_payloads(queue, number, mode):
     status, messages = GUEST.ask(
         "POST", f"queues/%2F/{queue}/get", {"count": number, "ackmode": mode, "encoding": "auto"})
     assert status == 200, messages
@@ -64,7 +64,7 @@ def test_consumer_can_acknowledge_during_a_pause_and_continues_after_it(queue):
         assert "until it is resumed" in warren("queue", "pause", queue).stdout
         publish(queue, b"2", b"3")
         channel.basic_ack(1)
-        wait_for(lambda: state(queue).get("messages_unacknowledged") == 0, connection=connection)
+        wait_for(lambda: queue_info(queue).get("messages_unacknowledged") == 0, connection=connection)
         assert_withheld(queue, 2)
         warren("queue", "resume", queue)
         wait_for(lambda: bodies == [b"1", b"2", b"3"], connection=connection)
@@ -79,7 +79,7 @@ def test_timed_pause_ends_by_itself(queue):
     assert drain(queue) == [b"1"] and in_seconds(0) >= earliest
 
 
-def test_invalid_requests_are_refused_with_the_reason(queue, make):
+def test_invalid_requests_are_refused_with_the_reason(queue, create_object):
     for body, reason in [
             ({"untill": in_seconds(60)}, "unknown field 'untill'"), ({"until": in_seconds(-60)}, "in the past"),
             ({"until": in_seconds(60) // 1000}, "like seconds"), ({"until": 0}, "like seconds"),
@@ -87,10 +87,10 @@ def test_invalid_requests_are_refused_with_the_reason(queue, make):
         status, answer = put(queue, "pause", body)
         assert status == 400 and reason in answer["reason"], body
     assert put(queue, "resume", {"until": in_seconds(60)})[0] == 400
-    make(f"queues/%2F/{queue}-s", {"arguments": {"x-queue-type": "stream"}})
+    create_object(f"queues/%2F/{queue}-s", {"arguments": {"x-queue-type": "stream"}})
     assert "not supported by stream" in put(f"{queue}-s", "pause")[1]["reason"]
-    make(f"users/{queue}", {"password": "p", "tags": "management"})
-    make(f"permissions/%2F/{queue}", {"configure": "^$", "write": ".*", "read": ".*"})
+    create_object(f"users/{queue}", {"password": "p", "tags": "management"})
+    create_object(f"permissions/%2F/{queue}", {"configure": "^$", "write": ".*", "read": ".*"})
     assert [put(queue, action, user=User(queue))[0] for action in ("pause", "resume")] == [401, 401]
     for arguments, reason in [
             ([f"{queue}-missing"], "there is no queue"), ([queue, "--for", "30"], "is not a duration"),
@@ -101,29 +101,29 @@ def test_invalid_requests_are_refused_with_the_reason(queue, make):
     assert drain(queue) == [b"1"]
 
 
-def test_management_get_and_move_ignore_pauses_limits_and_groups(queue, make):
+def test_management_get_and_move_ignore_pauses_limits_and_groups(queue, create_object):
     source = f"{queue}-source"
-    make(f"queues/%2F/{source}", {"arguments": {
+    create_object(f"queues/%2F/{source}", {"arguments": {
         "x-group-by": "header:key", "x-max-unacknowledged": 1, "x-delivery-rate": 1}})
     pause(source)
     publish(source, b"a1", b"a2", b"a3")
-    assert fetch(source, 5, "ack_requeue_true") == ["a1", "a2", "a3"]
+    assert fetch_payloads(source, 5, "ack_requeue_true") == ["a1", "a2", "a3"]
     assert_withheld(source, 3)
-    assert fetch(source, 1, "ack_requeue_false") == ["a1"]
+    assert fetch_payloads(source, 1, "ack_requeue_false") == ["a1"]
     wait_for(lambda: GUEST.ask("POST", f"queues/%2F/{source}/move", {"destination": queue}) == (200, {"messages": 0}))
     assert drain(queue) == [b"a2", b"a3"]
 
 
-def test_a_queue_expires_only_after_its_pause(queue, make):
-    paused, control = f"{queue}-paused", f"{queue}-witness"
-    make(f"queues/%2F/{paused}")
-    pause(paused)
-    make(f"policies/%2F/{queue}", {"pattern": f"^{paused}$", "definition": {"expires": 500}})
-    make(f"queues/%2F/{control}", {"arguments": {"x-expires": 1200}})
-    wait_for(lambda: not exists(control), what="the expiry of a queue that is not paused")
+def test_a_queue_expires_only_after_its_pause(queue, create_object):
+    paused_queue, control = f"{queue}-paused", f"{queue}-witness"
+    create_object(f"queues/%2F/{paused_queue}")
+    pause(paused_queue)
+    create_object(f"policies/%2F/{queue}", {"pattern": f"^{paused_queue}$", "definition": {"expires": 500}})
+    create_object(f"queues/%2F/{control}", {"arguments": {"x-expires": 1200}})
+    wait_for(lambda: not queue_exists(control), what="the expiry of a queue that is not paused")
     earliest = in_seconds(0.5)
-    assert put(paused, "resume")[0] == 204
-    wait_for(lambda: not exists(paused), what="the expiry")
+    assert put(paused_queue, "resume")[0] == 204
+    wait_for(lambda: not queue_exists(paused_queue), what="the expiry")
     assert in_seconds(0) >= earliest
 
 
@@ -139,7 +139,7 @@ def test_a_pause_survives_a_failover_and_a_restart(queue):
         run("Cluster/node", node, "kill")
     run("Cluster/up")
     assert_withheld(queue, 1)
-    wait_for(lambda: state(queue).get("paused_until") == until)
+    wait_for(lambda: queue_info(queue).get("paused_until") == until)
     assert put(queue, "resume")[0] == 204
     assert drain(queue) == [b"1"]
 
@@ -154,17 +154,17 @@ def test_the_console_pauses_and_resumes(queue, page):
         "return Date.parse(arguments[0].value = `${new Date().getFullYear() + 2}-01-01T12:00`)",
         page.find("form[aria-label='Pause deliveries'] [name=until]"))
     page.send("Pause deliveries")
-    wait_for(lambda: state(queue).get("paused_until") == until)
+    wait_for(lambda: queue_info(queue).get("paused_until") == until)
     page.until(lambda: "Resume" in page.text(".actions"))
     page.press("Resume")
     assert drain(queue) == [b"1"] and page.errors() == []
 
 
-def test_a_restore_keeps_pauses_and_the_order_of_a_full_group(alone, make, tmp_path):
+def test_a_restore_keeps_pauses_and_the_order_of_a_full_group(alone, create_object, tmp_path):
     definition = {"group-by": "header:key", "group-max-length": 2}
-    make("policies/%2F/keys", {"pattern": "^grouped$", "definition": definition})
-    make("queues/%2F/grouped", {"arguments": {"x-delayed-retry-type": "all", "x-delayed-retry-min": 600_000}})
-    make("queues/%2F/timed")
+    create_object("policies/%2F/keys", {"pattern": "^grouped$", "definition": definition})
+    create_object("queues/%2F/grouped", {"arguments": {"x-delayed-retry-type": "all", "x-delayed-retry-min": 600_000}})
+    create_object("queues/%2F/timed")
     until = in_seconds(3600)
     pause("timed", until=until)
     publish("grouped", b"a1", b"b1")
@@ -176,14 +176,14 @@ def test_a_restore_keeps_pauses_and_the_order_of_a_full_group(alone, make, tmp_p
             publish("grouped", b"a4")
         # At the backup, a1 is unacknowledged and b1 waits for its retry.
         channel.basic_reject(2)
-        wait_for(lambda: state("grouped").get("messages_delayed") == 1, connection=connection)
+        wait_for(lambda: queue_info("grouped").get("messages_delayed") == 1, connection=connection)
         pause("grouped")
         warren("backup", tmp_path / "backup")
     for path in ("queues/%2F/grouped", "queues/%2F/timed", "policies/%2F/keys"):
         assert GUEST.ask("DELETE", path)[0] == 204
 
     assert "queues restored as paused: 2" in warren("restore", tmp_path / "backup", node=1).stderr
-    wait_for(lambda: state("timed").get("paused_until") == until)
+    wait_for(lambda: queue_info("timed").get("paused_until") == until)
     assert_withheld("grouped", 5)
     assert put("grouped", "resume")[0] == 204
     with connect(2) as connection:

@@ -22,11 +22,11 @@ from last_node import count, recover
 from local_cluster import CLUSTER, NODES, ask, connect, run, wait_for, warren
 from machine import needs_root
 from single import ROOT
-from traffic import PAUSE, drain, fill, judge, short
+from traffic import PUBLISH_INTERVAL, drain, fill, judge, short
 
 # The messages have 1 MB each, so that copying them takes longer than a node's start.
 MESSAGES = int(os.environ.get("WARREN_PROBE_MESSAGES", "300"))
-SMALL = [f"small-{number}" for number in range(20)]
+SMALL_QUEUES = [f"small-{number}" for number in range(20)]
 
 
 class FailoverPublisher(threading.Thread):
@@ -55,7 +55,7 @@ class FailoverPublisher(threading.Thread):
         try:
             channel = confirming(connection)
             for number in itertools.count():
-                if self.stopped.wait(PAUSE):
+                if self.stopped.wait(PUBLISH_INTERVAL):
                     return
                 queue, body = self.queues[number % len(self.queues)], b"%s-%d" % (prefix, number)
                 channel.basic_publish("", queue, body, PERSISTENT)
@@ -76,7 +76,7 @@ class FailoverPublisher(threading.Thread):
         return self.confirmed
 
 
-def check(probe, node):
+def health_check_failure(probe, node):
     """Returns None if the check passes, and otherwise the reason."""
     done = warren("check", probe, node=node, check=False)
     return None if done.returncode == 0 else done.stderr.strip() or f"exit {done.returncode}"
@@ -85,7 +85,7 @@ def check(probe, node):
 def await_check(probe, node, seconds=300):
     """Repeats the check until it passes, and returns the reasons of the earlier failures."""
     reasons, deadline = [], time.monotonic() + seconds
-    while reason := check(probe, node):
+    while reason := health_check_failure(probe, node):
         assert time.monotonic() < deadline, f"'check {probe}' of node {node} after {seconds} s: {reason}"
         reasons.append(reason)
         time.sleep(0.1)
@@ -116,7 +116,7 @@ def missing_links(node):
 
 @pytest.mark.long
 def test_replacing_all_disks_in_turn_loses_no_message(alone):
-    expected = fill(SMALL, 2_000)
+    expected = fill(SMALL_QUEUES, 2_000)
     channel = connect(1).channel()
     channel.queue_declare("large", durable=True)
     channel.confirm_delivery()
@@ -124,7 +124,7 @@ def test_replacing_all_disks_in_turn_loses_no_message(alone):
     for body in expected["large"]:
         channel.basic_publish("", "large", body + b"-" + bytes(1_000_000), PERSISTENT)
     channel.connection.close()
-    publisher = FailoverPublisher([*SMALL, "large"])
+    publisher = FailoverPublisher([*SMALL_QUEUES, "large"])
     publisher.await_confirms()
     for node in NODES:
         await_check("quorum", node)
@@ -136,7 +136,7 @@ def test_replacing_all_disks_in_turn_loses_no_message(alone):
         assert catching_up, f"node {node} was ready before its copies could be: {reasons}"
         print(f"node {node}: {len(reasons)} times no, at last: {reasons[-1]}")
         publisher.await_confirms()
-    assert have_three_voters(["large", *SMALL])
+    assert have_three_voters(["large", *SMALL_QUEUES])
     for queue, bodies in publisher.stop().items():
         expected[queue] += bodies
     # Kill one more node, to show that the new disks hold complete replicas.
@@ -152,12 +152,13 @@ def test_checks_name_a_queue_whose_only_replica_is_lost(alone):
     channel = connect(3).channel()
     channel.queue_declare("alone", durable=True, arguments={"x-quorum-initial-group-size": 1})
     channel.connection.close()
-    assert "alone" in check("quorum", 3)
+    assert "alone" in health_check_failure("quorum", 3)
     run("Cluster/node", 3, "kill")
     shutil.rmtree(directory(3))
     run("Cluster/node", 3, "start", "--no-wait")
-    wait_for(lambda: "1 of 2 queues have caught up" in (check("ready", 3) or ""), what="all but one copy")
-    assert "restore the old directory, or delete them: queue 'alone' in vhost '/'" in check("ready", 3)
+    wait_for(
+        lambda: "1 of 2 queues have caught up" in (health_check_failure("ready", 3) or ""), what="all but one copy")
+    assert "restore the old directory, or delete them: queue 'alone' in vhost '/'" in health_check_failure("ready", 3)
     status = warren("status", node=1, check=False)
     assert status.returncode == 1 and "rejoining 1/2" in status.stdout
     warren("queue", "delete", "alone", node=1)
@@ -178,10 +179,10 @@ def test_rolling_change_of_a_peer_port_loses_no_message(alone):
     await_check("quorum", 3)
     restart(3, change)
     deadline = time.monotonic() + 60
-    while check("ready", 3):
+    while health_check_failure("ready", 3):
         assert time.monotonic() < deadline, "node 3 does not get ready by itself"
         # Established links stay up, so if the quorum check has passed, all links must be there now.
-        if check("quorum", 1) is None:
+        if health_check_failure("quorum", 1) is None:
             missing = missing_links(1)
             assert 3 in missing and not any(missing.values()), f"node 1 was let go: {missing}"
     # Once the quorum check passes, the next node can stop and the other two keep confirming.
@@ -228,10 +229,10 @@ def test_checks_fail_while_a_node_has_an_untrusted_certificate(tls_folder):
         "cluster.ssl_options.certfile": tls_folder / "new.pem", "cluster.ssl_options.keyfile": tls_folder / "new.key"})
     wait_for(lambda: all(3 in missing_links(node) for node in (1, 2)), what="heartbeats of node 3")
     for node in (1, 2):
-        reason = check("quorum", node)
+        reason = health_check_failure("quorum", node)
         assert reason and "with warren-3@" in reason, reason
     # Without a connection to its peers, node 3 may not know their names.
-    assert re.search(r"not connected to (node|warren)-1", check("ready", 3))
+    assert re.search(r"not connected to (node|warren)-1", health_check_failure("ready", 3))
     status = warren("status", node=1, check=False)
     assert status.returncode == 1, status.stdout
     assert "warren-1 and warren-3 are not connected" in status.stdout.splitlines()[-1], status.stdout

@@ -15,9 +15,9 @@ def node_name(node):
 
 def test_raft_state_matches_the_quorum_status_and_counts_no_refused_message(cluster):
     queue = "raft <é>/full"
-    own = f"%2F/{quote(queue, safe='')}"
+    queue_path = f"%2F/{quote(queue, safe='')}"
     arguments = {"x-max-length": 20, "x-overflow": "reject-publish"}
-    assert exchange(1, f"queues/{own}", json.dumps({"arguments": arguments}).encode(), "PUT")[0] == 201
+    assert exchange(1, f"queues/{queue_path}", json.dumps({"arguments": arguments}).encode(), "PUT")[0] == 201
     with connect(1) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
@@ -27,23 +27,23 @@ def test_raft_state_matches_the_quorum_status_and_counts_no_refused_message(clus
             channel.basic_publish("", queue, b"refused")
 
     def nodes_if_consistent():
-        nodes = ask(f"warren/raft/{own}")["nodes"]
-        shown = {
+        nodes = ask(f"warren/raft/{queue_path}")["nodes"]
+        raft_states = {
             node["node"]: (node["replica"]["role"], node["replica"]["term"], node["replica"]["entries"][-1]["index"])
             for node in nodes
         }
         # A suspected member is listed without its term and log index.
-        listed = {
+        status_states = {
             member["Node Name"]: (member["Raft State"], member.get("Term"), member.get("Last Log Index"))
-            for member in ask(f"queues/quorum/{own}/status")
+            for member in ask(f"queues/quorum/{queue_path}/status")
         }
-        return shown == listed and nodes
+        return raft_states == status_states and nodes
 
     nodes = wait_for(nodes_if_consistent, what="the same state on both routes")
     assert sum(node["confirmed"] for node in nodes) == 20
-    assert [node["node"] for node in ask(f"warren/raft/{own}?local=true", 3)["nodes"]] == [node_name(3)]
-    assert exchange(1, f"queues/{own}", method="DELETE")[0] == 204
-    assert exchange(1, f"warren/raft/{own}")[0] == exchange(1, f"warren/raft/{own}/failovers")[0] == 404
+    assert [node["node"] for node in ask(f"warren/raft/{queue_path}?local=true", 3)["nodes"]] == [node_name(3)]
+    assert exchange(1, f"queues/{queue_path}", method="DELETE")[0] == 204
+    assert exchange(1, f"warren/raft/{queue_path}")[0] == exchange(1, f"warren/raft/{queue_path}/failovers")[0] == 404
 
 
 def test_a_timeline_has_each_nodes_steps(queue):

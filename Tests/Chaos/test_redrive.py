@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from channels import count
+from channels import message_count
 from cluster_state import leader
 from http_requests import json_request
 from local_cluster import NODES, connect, ensure_up, http_port, run, wait_for
@@ -35,7 +35,7 @@ def redrive(queue, node, **selection):
 
 
 @pytest.fixture
-def origins(queue):
+def origin_queues(queue):
     names = [f"{queue}-{node}" for node in NODES]
     for node, name in zip(NODES, names, strict=True):
         with connect(node) as connection:
@@ -48,20 +48,20 @@ def origins(queue):
             connection.channel().queue_delete(name)
 
 
-def make_dead_letters(queue, origins, total):
+def make_dead_letters(queue, origin_queues, total):
     """Returns the bodies by origin. The origins alternate, so their dead letters are interleaved in the queue."""
-    expected = {origin: [] for origin in origins}
+    expected = {origin: [] for origin in origin_queues}
     with connect(1) as connection:
         channel = connection.channel()
-        for origin in origins:
+        for origin in origin_queues:
             channel.basic_consume(origin, lambda _, method, *rest: channel.basic_reject(method.delivery_tag, False))
         for number in range(total):
-            origin = origins[number % len(origins)]
+            origin = origin_queues[number % len(origin_queues)]
             expected[origin].append(b"%d" % number)
             channel.basic_publish("", origin, expected[origin][-1])
             if number % 100 == 0:
                 connection.process_data_events()
-        wait_for(lambda: count(channel, queue) == total, 300, "the dead letters", connection=connection)
+        wait_for(lambda: message_count(channel, queue) == total, 300, "the dead letters", connection=connection)
     return expected
 
 
@@ -72,9 +72,9 @@ def redrive_through_kill(queue, messages, victim, is_mover):
     process = int(run("Cluster/node", victim, "pid").stdout)
     with connect(survivor) as connection, ThreadPoolExecutor() as pool:
         channel = connection.channel()
-        before = count(channel, queue)
+        before = message_count(channel, queue)
         running = pool.submit(redrive, queue, victim if is_mover else survivor, end=end)
-        wait_for(lambda: count(channel, queue) < before or running.done(), what="the first reservation")
+        wait_for(lambda: message_count(channel, queue) < before or running.done(), what="the first reservation")
         os.kill(process, signal.SIGKILL)
         running.result()
     run("Cluster/node", victim, "kill", check=False)
@@ -82,11 +82,11 @@ def redrive_through_kill(queue, messages, victim, is_mover):
 
 
 @pytest.mark.parametrize("total, kills", [(3_000, 1), pytest.param(50_000, 2, marks=pytest.mark.long)])
-def test_each_dead_letter_returns_once(queue, origins, total, kills):
-    expected = make_dead_letters(queue, origins, total)
-    for led in [queue, origins[1]][:kills]:
+def test_each_dead_letter_returns_once(queue, origin_queues, total, kills):
+    expected = make_dead_letters(queue, origin_queues, total)
+    for led in [queue, origin_queues[1]][:kills]:
         redrive_through_kill(queue, total // kills, leader(led), is_mover=led == queue)
-    for origin in origins:
+    for origin in origin_queues:
         assert drain(origin) == expected[origin]
     status, left = json_request("GET", f"http://127.0.0.1:{http_port(1)}/api/queues/%2F/{queue}/messages")
     assert (status, left["messages"]) == (200, [])

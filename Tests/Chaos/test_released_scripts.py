@@ -29,27 +29,27 @@ def directory(tmp_path):
         run("Cluster/down")
 
 
-def up(*arguments, **options):
+def start_single_node(*arguments, **options):
     return run("Cluster/up", "--nodes", 1, *arguments, **options)
 
 
 def test_fresh_keeps_the_directory_of_an_unused_node_number(directory):
-    up()
+    start_single_node()
     for name in ("node-1", "node-6"):
         (directory / name).mkdir(exist_ok=True)
         (directory / name / "file").touch()
-    up("--fresh")
+    start_single_node("--fresh")
     assert list(directory.glob("*/file")) == [directory / "node-6/file"]
 
 
 @needs_root
 def test_fresh_replaces_a_cluster_that_has_filled_the_disk(directory):
     with mounted(directory, "-t", "tmpfs", "-o", "size=300m", "none", umount="--lazy", check=True):
-        up()
+        start_single_node()
         run("Cluster/down")
         with pytest.raises(OSError, match="No space"), (directory / "node-1/log").open("ab") as log:
             log.writelines(bytes(1 << 20) for _ in range(300))
-        up("--fresh")
+        start_single_node("--fresh")
         run("Cluster/down")
 
 
@@ -63,14 +63,14 @@ def test_fresh_without_an_offset_returns_to_the_default_ports(directory):
 def test_custom_peer_port_does_not_change_the_other_ports(directory):
     extra = directory.parent / "own.conf"
     extra.write_text(f"cluster_formation.classic_config.nodes.1 = warren-1@127.0.0.1:{25677 + OWN_OFFSET}\n")
-    up("--config", extra)
+    start_single_node("--config", extra)
     run("Cluster/status")
 
 
 def test_a_private_configuration_stays_private(directory):
-    up()
+    start_single_node()
     (directory / "node-1/warren.conf").chmod(0o600)
-    up("--config", os.devnull)
+    start_single_node("--config", os.devnull)
     assert (directory / "node-1/warren.conf").stat().st_mode & 0o777 == 0o600
 
 
@@ -84,14 +84,14 @@ def test_the_scripts_log_in_with_the_token_in_the_environment(directory):
     extra.write_text(
         f"auth_backends.1 = oauth2\nauth_oauth2.resource_server_id = w\nauth_oauth2.signing_keys.own = {key}\n")
     claims = {"sub": "me", "aud": "w", "exp": int(time.time()) + 600, "scope": "w.tag:administrator w.read:*/*"}
-    signed = f"{encode({'alg': 'HS256', 'kid': 'own'})}.{encode(claims)}"
-    environment = {"WARREN_TOKEN": f"{signed}.{encode(hmac.digest(secret, signed.encode(), 'sha256'))}"}
-    up("--config", extra, env=environment)
+    signing_input = f"{encode({'alg': 'HS256', 'kid': 'own'})}.{encode(claims)}"
+    environment = {"WARREN_TOKEN": f"{signing_input}.{encode(hmac.digest(secret, signing_input.encode(), 'sha256'))}"}
+    start_single_node("--config", extra, env=environment)
     assert "no queue 'absent'" in run("Cluster/leader", "absent", env=environment, check=False).stderr
 
 
 def test_fault_under_nohup_survives_sighup(directory):
-    up()
+    start_single_node()
     with subprocess.Popen(["nohup", ROOT / "Chaos/pause-node", "1", "--for", "1"], stdout=subprocess.PIPE) as fault:
         assert b"is paused" in fault.stdout.readline()
         fault.send_signal(signal.SIGHUP)
@@ -165,4 +165,4 @@ def test_down_keeps_the_owners_on_a_file_system_that_the_user_has_mounted(user):
 def test_root_uses_a_directory_that_its_owner_cannot_reach(directory):
     directory.parent.chmod(0o700)
     os.chown(directory, UID, UID)
-    up()
+    start_single_node()

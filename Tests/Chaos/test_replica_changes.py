@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from cluster_state import alarmed, have_three_voters, members
-from data_directories import data
+from data_directories import data_path
 from local_cluster import ask, exchange, http_port, run, wait_for, warren
 from placement import await_healing, placement
 from scraping import scrape_port, total
@@ -36,7 +36,7 @@ def test_the_disk_may_be_wiped_once_add_member_has_returned(alone):
     for node in (1, 2):
         warren("queue", "add-member", "thin", node, node=1)
     run("Cluster/node", 3, "kill")
-    shutil.rmtree(data(3))
+    shutil.rmtree(data_path(3))
     wait_for(lambda: count(1, "thin") == 200, what="all messages")
 
 

@@ -7,17 +7,17 @@ import subprocess
 import pika
 import pytest
 from local_cluster import NODES, OFFSET, run
-from machine import script
+from machine import write_script
 from single import BINARY, ROOT
 
 pytest_plugins = ["browsing"]
 
 
-def amqp(offset=OFFSET, nodes=NODES):
+def amqp_uris(offset=OFFSET, nodes=NODES):
     return ",".join(f"amqp://guest:guest@127.0.0.1:{5671 + node + offset}/" for node in nodes)
 
 
-def http(offset=OFFSET):
+def http_urls(offset=OFFSET):
     return ",".join(f"http://127.0.0.1:{15671 + node + offset}" for node in NODES)
 
 
@@ -32,16 +32,16 @@ def read_page(path, done):
 
 
 def test_clients_see_the_compatible_version_and_the_real_one(cluster):
-    with pika.BlockingConnection(pika.URLParameters(amqp(nodes=[1]))) as connection:
+    with pika.BlockingConnection(pika.URLParameters(amqp_uris(nodes=[1]))) as connection:
         properties = connection._impl.server_properties
     assert properties["version"] == "4.3.0"
     assert properties["warren_version"] == run(BINARY, "--version").stdout.strip()
 
 
 def test_all_faults_are_measured_or_skipped_with_a_reason(cluster, tmp_path):
-    prepare = script(tmp_path / "prepare", '[ "$1" != pause ] || { echo "no <b>$1</b> here"; exit 1; }')
+    prepare = write_script(tmp_path / "prepare", '[ "$1" != pause ] || { echo "no <b>$1</b> here"; exit 1; }')
     done = run(
-        BINARY, "failover", "--amqp", amqp(), "--node", http(), "--leader-command", ROOT / "Cluster/leader",
+        BINARY, "failover", "--amqp", amqp_uris(), "--node", http_urls(), "--leader-command", ROOT / "Cluster/leader",
         "--restart-command", ROOT / "Cluster/node", "--prepare-command", prepare, "--fault", "all",
         "--password", "guest", "--report", tmp_path / "r.html", "--json", tmp_path / "r.json")
     results = json.loads((tmp_path / "r.json").read_text())
@@ -90,7 +90,7 @@ def test_compare_option_measures_a_second_cluster(cluster, other_cluster, tmp_pa
 
     before = processes()
     done = run(
-        "Chaos/failover", "--compare", amqp(OFFSET + 100), "--compare-node", http(OFFSET + 100),
+        "Chaos/failover", "--compare", amqp_uris(OFFSET + 100), "--compare-node", http_urls(OFFSET + 100),
         "--compare-restart-command", *other_cluster, "--report", tmp_path / "r.html", "--json", tmp_path / "r.json")
     own, compared = json.loads((tmp_path / "r.json").read_text())["runs"]
     assert not own["compared"] and compared["compared"] and compared["summary"]["ok"]
@@ -103,7 +103,7 @@ def test_compare_option_measures_a_second_cluster(cluster, other_cluster, tmp_pa
 def test_a_process_that_does_not_serve_the_address_is_not_signalled(cluster, tmp_path):
     """The address lists are in different orders, so the leader's process does not listen on its AMQP address."""
     done = run(
-        "Chaos/failover", "--compare", amqp(nodes=[2, 3, 1]), "--compare-node", http(),
+        "Chaos/failover", "--compare", amqp_uris(nodes=[2, 3, 1]), "--compare-node", http_urls(),
         "--compare-restart-command", "false", "--report", tmp_path / "r.html", check=False)
     assert done.returncode == 69 and "listens on port" in done.stderr
     # The fault that was measured before the error is still reported.
@@ -112,9 +112,9 @@ def test_a_process_that_does_not_serve_the_address_is_not_signalled(cluster, tmp
 
 @pytest.mark.parametrize("arguments, status, complaint", [
     (["--fault", "kill,nap"], 64, "--fault"),
-    (["--compare", amqp()], 64, "requires either --compare-node or"),
-    (["--compare-node", http()], 64, "require --compare"),
-    (["--compare", amqp(), "--compare-node", http()], 64, "--compare-restart-command is missing"),
+    (["--compare", amqp_uris()], 64, "requires either --compare-node or"),
+    (["--compare-node", http_urls()], 64, "require --compare"),
+    (["--compare", amqp_uris(), "--compare-node", http_urls()], 64, "--compare-restart-command is missing"),
     (["--report", pathlib.Path(__file__).with_name("missing") / "r.html"], 1, "cannot write"),
 ])
 def test_mistakes_are_reported_before_the_first_trial(cluster, arguments, status, complaint):
@@ -124,9 +124,9 @@ def test_mistakes_are_reported_before_the_first_trial(cluster, arguments, status
 
 @pytest.mark.parametrize("arguments, expected", [
     (["--rate", 200, "--warmup", 0, "--label", "<i>mine</i>"], "&lt;i&gt;mine&lt;/i&gt;"),
-    (["--suite", "--only", "open", "--compare", amqp(nodes=[2])], "(compared)"),
+    (["--suite", "--only", "open", "--compare", amqp_uris(nodes=[2])], "(compared)"),
 ])
 def test_bench_writes_a_report(cluster, tmp_path, arguments, expected):
-    done = run(BINARY, "bench", "--amqp", amqp(), "--seconds", 0.5, *arguments, "--report", tmp_path / "r.html")
+    done = run(BINARY, "bench", "--amqp", amqp_uris(), "--seconds", 0.5, *arguments, "--report", tmp_path / "r.html")
     page = read_page(tmp_path / "r.html", done)
     assert expected in page and "no message was lost" in page and "What happened to every message" in page

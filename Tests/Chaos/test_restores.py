@@ -126,10 +126,10 @@ def test_up_to_date_node_detects_a_rollback_of_only_the_last_few_writes(alone):
     declare(1, "q")
     wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="the feature level")
     run("Cluster/node", 3, "stop")
-    known = pathlib.Path(directory(1)) / "known-stores"
+    known_stores = pathlib.Path(directory(1)) / "known-stores"
 
     def known_positions():
-        return known.read_text() if known.exists() else ""
+        return known_stores.read_text() if known_stores.exists() else ""
 
     def publish_and_await_positions(messages):
         before = known_positions()

@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 
-from cluster_state import connections
+from cluster_state import peer_connection_addresses
 from fault_scripts import KINDS
 from local_cluster import CLUSTER, NODES, ask, is_healthy, run, wait_for
 from traffic import Load, drain, fill, judge
@@ -44,7 +44,8 @@ def test_changing_the_shard_count_node_by_node_loses_nothing(alone):
         if node == 2:
             # One heartbeat connection, one main connection, and one for each shard if the shard counts are equal.
             expected = 6 if shards == 4 else 2
-            wait_for(lambda expected=expected: len(connections(1, 2)) == expected, what=f"{expected} connections")
+            wait_for(lambda expected=expected: len(peer_connection_addresses(1, 2)) == expected,
+                     what=f"{expected} connections")
     for node in NODES:
         def listed(node=node):
             return {queue["name"]: queue["messages"] for queue in ask("queues/%2F", node)}

@@ -80,7 +80,7 @@ def test_stomp_py_loses_nothing_when_its_node_is_killed(queue, transport):
 
 
 def test_the_example_of_the_manual_runs(cluster):
-    [program] = manual.blocks(manual.page("stomp"), "python")
+    [program] = manual.code_blocks(manual.page("stomp"), "python")
     for node in NODES:
         program = program.replace(str(61612 + node), str(local_port(61612, node, OFFSET)))
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)

@@ -3,9 +3,9 @@ import pytest
 
 from stored import compare, protocols, transit, work
 from stored.checks import wait_for
-from stored.nodes import STORED, StoredCluster, kind_of
+from stored.nodes import STORED_DATA_DIRECTORY, StoredCluster, kind_of
 
-FOLDERS = sorted(path.parent.name for path in STORED.glob("*/data.tar.xz"))
+FOLDERS = sorted(path.parent.name for path in STORED_DATA_DIRECTORY.glob("*/data.tar.xz"))
 CHECKS = {"": compare.check, "protocols": protocols.check, "work": work.check, "transit": transit.check}
 # In these releases, a queue without a type was a quorum queue.
 QUORUM_BY_DEFAULT = ["04d94fc", "44f6770", "32bca639"]

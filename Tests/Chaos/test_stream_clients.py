@@ -67,7 +67,7 @@ def test_rstream_does_not_notice_that_the_leader_is_killed(stream):
 
 
 def test_the_example_of_the_manual_runs(cluster):
-    [program] = manual.blocks(manual.sections("streams")["The stream protocol"], "python")
+    [program] = manual.code_blocks(manual.sections("streams")["The stream protocol"], "python")
     program = program.replace("5552", str(5552 + OFFSET))
     try:
         outputs = [

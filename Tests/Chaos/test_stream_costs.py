@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from cluster_state import log_of
-from data_directories import data
+from data_directories import data_path
 from local_cluster import CLUSTER, NODES, OFFSET, ask, connect, run, wait_for
 from local_streams import segments, stored_bytes
 from stream_segments import written_end
@@ -104,7 +104,7 @@ def test_a_busy_stream_is_written_once_and_survives_the_kill_of_all_nodes(alone)
 def test_many_idle_streams_keep_no_more_log_than_one(alone):
     def log_size():
         with contextlib.suppress(FileNotFoundError):
-            return sum(path.stat().st_size for path in data(1).glob("segment-*"))
+            return sum(path.stat().st_size for path in data_path(1).glob("segment-*"))
         return sys.maxsize
 
     fill("one", 2_400, 250_000, {"max-age": "1s"})

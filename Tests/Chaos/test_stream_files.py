@@ -6,7 +6,7 @@ import struct
 import zlib
 
 from cluster_state import log_of, members
-from data_directories import data
+from data_directories import data_path
 from local_cluster import NODES, exchange, run, wait_for, warren
 from local_streams import publish, read, segments, stored_bytes
 from single import ROOT
@@ -14,7 +14,7 @@ from single import ROOT
 
 def verify(node):
     binary = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
-    return run(os.path.relpath(binary, ROOT), "store", "verify", data(node), check=False)
+    return run(os.path.relpath(binary, ROOT), "store", "verify", data_path(node), check=False)
 
 
 def assert_complete(node, count):
@@ -51,7 +51,7 @@ def test_a_stream_survives_restarts_damage_and_new_replicas(alone):
     assert_complete(3, len(bodies))
 
     run("Cluster/node", 3, "kill")
-    shutil.rmtree(data(3))
+    shutil.rmtree(data_path(3))
     run("Cluster/node", 3, "start")
     wait_for(lambda: stored_bytes(3) > size, seconds=60, what="the stream on the empty disk")
     wait_for(lambda: set(members("log").values()) == {"voter"}, seconds=60, what="three voters")

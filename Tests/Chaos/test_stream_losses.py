@@ -14,7 +14,7 @@ from local_streams import publish, read, segments, stored_bytes
 COUNT, SIZE = 100, 120_000
 
 
-def damage(segment):
+def corrupt_segment(segment):
     with segment.open("r+b") as file:
         os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, 1_000)[0] ^ 1]), 1_000)
 
@@ -33,7 +33,7 @@ def leave_the_only_copy_on_a_stopped_node():
     expected = fill((1, 3))
     for node in (1, 3):
         run("Cluster/node", node, "kill")
-    damage(segments(1)[0])
+    corrupt_segment(segments(1)[0])
     for node in (1, 2):
         run("Cluster/node", node, "start", "--no-wait")
     wait_for(lambda: stored_bytes(2) > 0 or "the leader has lost offset 0" in log_of(2), what="the transfer")
@@ -64,7 +64,7 @@ def test_removed_replica_first_repairs_undetected_damage_on_the_remaining_one(al
     expected = fill((1, other), replicas=2)
     # The scrub cannot find all of this before the removal.
     for segment in segments(1)[:-1]:
-        damage(segment)
+        corrupt_segment(segment)
     wait_for(lambda: warren("queue", "remove-member", "log", other, check=False).returncode == 0, what="the removal")
     wait_for(lambda: not segments(other), seconds=60, what="the old member's files to go")
     assert read("log", 1, COUNT) == expected
@@ -86,7 +86,7 @@ def test_stream_continues_after_a_forced_removal_of_the_last_copy(alone):
 def test_lost_messages_are_reported_and_can_be_given_up(alone):
     expected = fill([1], replicas=1)
     run("Cluster/node", 1, "stop")
-    damage(segments(1)[1])
+    corrupt_segment(segments(1)[1])
     run("Cluster/node", 1, "start")
     first, last = wait_for(lost_offsets, what="the gap in the status")
     done = warren("status", check=False)

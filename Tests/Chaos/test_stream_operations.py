@@ -11,9 +11,9 @@ from single import BINARY
 pytest_plugins = ["browsing"]
 
 
-def declare(make, **arguments):
+def declare(create_object, **arguments):
     name = f"operated-{uuid.uuid4().hex[:8]}"
-    make(f"queues/%2F/{name}", {"arguments": x(**arguments)})
+    create_object(f"queues/%2F/{name}", {"arguments": x(**arguments)})
     return name
 
 
@@ -22,11 +22,11 @@ def fill(name, count):
         publish_in_transaction(connection, name, numbered(0, count))
 
 
-def test_the_console_shows_a_stream_and_replays_a_history(queue, make, page):
-    stream = declare(make, queue_type="stream")
+def test_the_console_shows_a_stream_and_replays_a_history(queue, create_object, page):
+    stream = declare(create_object, queue_type="stream")
     fill(stream, 150)
     assert exchange(1, f"warren/streams/%2F/{stream}/offsets/billing", b'{"offset": 99}', "PUT")[0] == 204
-    make(f"policies/%2F/{queue}", {"pattern": f"^{queue}$", "definition": {"history-max-age": "1h"}})
+    create_object(f"policies/%2F/{queue}", {"pattern": f"^{queue}$", "definition": {"history-max-age": "1h"}})
     wait_for(lambda: "history" in ask(f"queues/%2F/{queue}"))
     fill(queue, 3)
     with connect(2) as connection:
@@ -54,9 +54,9 @@ def test_the_console_shows_a_stream_and_replays_a_history(queue, make, page):
     assert page.errors() == []
 
 
-def test_a_replay_continues_when_its_node_is_killed(make):
-    stream = declare(make, queue_type="stream")
-    small = declare(make, max_length=1500, overflow="reject-publish")
+def test_a_replay_continues_when_its_node_is_killed(create_object):
+    stream = declare(create_object, queue_type="stream")
+    small = declare(create_object, max_length=1500, overflow="reject-publish")
     fill(stream, 2500)
     nodes = ",".join(f"127.0.0.1:{15671 + node + OFFSET}" for node in NODES)
     command = [BINARY, "queue", "replay", stream, "--since", "1h", "--to", small, "--node", nodes, "--format", "json"]

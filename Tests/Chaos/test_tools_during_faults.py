@@ -22,7 +22,7 @@ def reachable_from(node):
     return {one["id"] for one in ask("nodes", node) if one["running"]}
 
 
-def started(*arguments):
+def start_and_list_nodes(*arguments):
     """Runs Cluster/up, and returns the numbers of the nodes that it lists."""
     lines = run("Cluster/up", *arguments).stdout.splitlines()
     return [int(line.split()[0]) for line in lines if line[0].isdigit()]
@@ -110,7 +110,7 @@ def test_scripts_follow_the_membership(alone, gone):
     assert warren("queue", "declare", "q").returncode == 0
     forgotten = warren("cluster", "forget", gone).stdout
     assert f"Removed warren-{gone} from the cluster" in forgotten and "The cluster has 4 nodes" in forgotten
-    assert started() == started("--nodes", 4) == rest
+    assert start_and_list_nodes() == start_and_list_nodes("--nodes", 4) == rest
     await_health()
     assert run("Cluster/rolling-restart").stdout.splitlines() == [f"Restarted node {node}." for node in rest]
     wait_for(lambda: run("Chaos/kill-leader", "q", check=False).returncode == 0, what="a leader to kill")
@@ -119,7 +119,7 @@ def test_scripts_follow_the_membership(alone, gone):
     assert "was removed" in run("Chaos/pause-node", gone, "--for", 1, check=False).stderr
     assert "has 4 nodes" in run("Cluster/up", "--nodes", 3, check=False).stderr
     run("Cluster/down")
-    assert started("--nodes", 5) == [1, 2, 3, 4, 5]
+    assert start_and_list_nodes("--nodes", 5) == [1, 2, 3, 4, 5]
     assert "The cluster has 5 nodes" in warren("cluster", "join", gone).stdout
     await_health()
 
@@ -129,7 +129,7 @@ def test_a_removal_is_noticed_after_all_nodes_were_killed(alone):
     assert warren("cluster", "forget", 2).returncode == 0
     for node in (1, 2, 3, 4):
         run("Chaos/kill-node", node, check=False)
-    assert started() == [1, 3, 4]
+    assert start_and_list_nodes() == [1, 3, 4]
 
 
 def test_too_few_nodes_are_refused_before_any_is_started(cluster):

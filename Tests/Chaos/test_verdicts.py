@@ -64,7 +64,7 @@ def backlog_of(prefix):
 
 
 @contextlib.contextmanager
-def started(tmp_path, script, *arguments):
+def running_command(tmp_path, script, *arguments):
     """Yields the process, and a function that returns its output and its report once it has ended."""
     report = tmp_path / "report.json"
     with subprocess.Popen(
@@ -86,7 +86,7 @@ LONG = pytest.mark.long
     (purge, "lost"), pytest.param(lose_backlog, "lost", marks=LONG), pytest.param(change_body, "corrupt", marks=LONG),
     (duplicate, "duplicates_unexplained")])
 def test_failover_trial_fails_if_messages_are_tampered_with(cluster, tmp_path, harm, count):
-    with started(tmp_path, "Chaos/failover", "--warmup", 1) as (process, result):
+    with running_command(tmp_path, "Chaos/failover", "--warmup", 1) as (process, result):
         queue = backlog_of("failover")
         with channel_at_any_node() as channel:
             harm(channel, queue)
@@ -99,7 +99,8 @@ def test_failover_trial_fails_if_messages_are_tampered_with(cluster, tmp_path, h
     pytest.param(purge, "lost", marks=LONG), pytest.param(lose_backlog, "lost", marks=LONG),
     pytest.param(change_body, "corrupt", marks=LONG), (duplicate, "duplicates_unexplained")])
 def test_storm_fails_if_messages_are_tampered_with(cluster, tmp_path, harm, count):
-    with started(tmp_path, "Chaos/storm", "--for", "2s", "--fault", "disconnect", "--metadata", 0) as (process, result):
+    with running_command(
+            tmp_path, "Chaos/storm", "--for", "2s", "--fault", "disconnect", "--metadata", 0) as (process, result):
         process.stdout.readline()
         queue = backlog_of("storm")
         with channel_at_any_node() as channel:
@@ -144,7 +145,7 @@ def test_a_kill_under_the_load_accounts_for_the_messages_at_risk(load):
 
 
 @contextlib.contextmanager
-def paused(processes):
+def processes_paused(processes):
     for process in processes:
         os.kill(process, signal.SIGSTOP)
     try:
@@ -159,9 +160,11 @@ def test_outage_during_the_nodes_restart_is_reported(cluster, tmp_path, limit, s
     """The outage must have a measurable length, so this test waits for a fixed time."""
     processes = {node: pid_of(node) for node in NODES}
     page = tmp_path / "report.html"
-    with started(tmp_path, "Chaos/failover", "--warmup", 1, "--max-outage", limit, "--report", page) as (probe, result):
+    with running_command(
+            tmp_path, "Chaos/failover", "--warmup", 1, "--max-outage", limit, "--report", page) as (probe, result):
         victim = waiter(60, pause=0.01)(lambda: next((node for node in NODES if pid_of(node) != processes[node]), None))
-        with paused([processes[node] for node in NODES if node != victim]), pytest.raises(subprocess.TimeoutExpired):
+        with processes_paused(
+                [processes[node] for node in NODES if node != victim]), pytest.raises(subprocess.TimeoutExpired):
             probe.wait(2.5)
         output, report = result()
     trial = report["trials"][0]
@@ -174,9 +177,10 @@ def test_outage_during_the_nodes_restart_is_reported(cluster, tmp_path, limit, s
 @pytest.mark.long
 def test_a_storm_waits_for_the_end_of_its_last_outage(cluster, tmp_path):
     processes = [pid_of(node) for node in NODES]
-    with started(tmp_path, "Chaos/storm", "--for", "10ms", "--faults", "disconnect", "--seed", 1) as (storm, result):
+    with running_command(
+            tmp_path, "Chaos/storm", "--for", "10ms", "--faults", "disconnect", "--seed", 1) as (storm, result):
         storm.stdout.readline()
-        with paused(processes), pytest.raises(subprocess.TimeoutExpired):
+        with processes_paused(processes), pytest.raises(subprocess.TimeoutExpired):
             storm.wait(5)
         _, report = result()
     assert report["ok"] and report["longest_outage"]["seconds"] > 4.5 and report["at_risk"] >= 400

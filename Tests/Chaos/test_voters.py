@@ -13,16 +13,16 @@ def test_a_learner_serves_and_replaces_a_lost_voter(new_cluster):
     (learner,) = nodes - voters(4)
     assert "voter" in warren("status", node=learner, check=False).stdout
 
-    lost = await_metadata_leader()
-    run("Cluster/node", lost, "kill")
+    lost_node = await_metadata_leader()
+    run("Cluster/node", lost_node, "kill")
     with connect(learner) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
         channel.queue_declare("orders", durable=True)
         channel.basic_publish("", "orders", b"first", mandatory=True)
-    wait_for(lambda: voters(learner) == nodes - {lost}, seconds=60, what="the replacement")
+    wait_for(lambda: voters(learner) == nodes - {lost_node}, seconds=60, what="the replacement")
 
     # Two nodes are not a majority of the four nodes, but they are a majority of the three voters.
-    run("Cluster/node", min(nodes - {lost, learner}), "kill")
+    run("Cluster/node", min(nodes - {lost_node, learner}), "kill")
     wait_for(lambda: exchange(learner, "vhosts/later", b"{}", "PUT")[0] // 100 == 2, what="a change of the metadata")
     wait_for(lambda: ask("warren/health", learner)["in_majority"], what="a majority")

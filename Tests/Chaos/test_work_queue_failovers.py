@@ -59,7 +59,7 @@ class Workers:
     def work(self, number):
         node, rng = NODES[number % len(NODES)], random.Random(number)
         while not self.stopped.is_set():
-            opened, last = time.monotonic(), None
+            opened_at, last = time.monotonic(), None
             try:
                 with connect(node) as connection:
                     channel = connection.channel()
@@ -73,7 +73,7 @@ class Workers:
             except (pika.exceptions.AMQPError, OSError):
                 if last:
                     last.is_in_doubt = True
-                    self.losses.append((node, opened, time.monotonic()))
+                    self.losses.append((node, opened_at, time.monotonic()))
                 self.stopped.wait(0.1)
 
     def process(self, key, number, rng):
@@ -113,7 +113,7 @@ def filled_queue(cluster, request):
         connection.channel().queue_delete(queue)
 
 
-def indices(queue, name):
+def member_indexes(queue, name):
     return [member.get(name) for member in ask(f"queues/quorum/%2F/{queue}/status")]
 
 
@@ -153,9 +153,9 @@ def test_a_rate_holds_through_leader_kills_and_an_idle_queue_writes_nothing(fill
     queue = filled_queue(1, 1000, {"x-delivery-rate": 10, "x-delivery-burst": burst})
 
     def writes_nothing():
-        before = indices(queue, "Last Log Index")
+        before = member_indexes(queue, "Last Log Index")
         time.sleep(2)
-        return all(before) and indices(queue, "Last Log Index") == before
+        return all(before) and member_indexes(queue, "Last Log Index") == before
 
     wait_for(writes_nothing, 10, "a backlog without consumers to write nothing")
     workers, began = Workers(queue), time.monotonic()
@@ -210,11 +210,12 @@ def test_new_key_is_delivered_ahead_of_five_million_messages_of_another_key(long
     queue = long_group
     assert first_two_keys(queue) == ("key-0", queue)
     peak = max(map(peak_memory, NODES))
-    killed, committed = leader(queue), max(index or 0 for index in indices(queue, "Commit Index"))
-    run("Cluster/node", killed, "kill")
+    killed_node, commit_index = leader(queue), max(index or 0 for index in member_indexes(queue, "Commit Index"))
+    run("Cluster/node", killed_node, "kill")
     began = time.monotonic()
-    run("Cluster/node", killed, "start")
-    wait_for(lambda: all((index or 0) >= committed for index in indices(queue, "Last Applied")), what="the replica")
+    run("Cluster/node", killed_node, "start")
+    wait_for(lambda: all((index or 0) >= commit_index for index in member_indexes(queue, "Last Applied")),
+             what="the replica")
     restart = time.monotonic() - began
     assert first_two_keys(queue) == ("key-0", queue)
     peak = max(peak, *map(peak_memory, NODES))

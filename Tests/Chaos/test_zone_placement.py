@@ -23,10 +23,10 @@ def test_queues_are_spread_and_a_bad_spread_is_reported_and_repaired(new_cluster
             return answer.read().decode().splitlines()
 
     published = fill(["orders", "mail"], 10)
-    imported = [
+    imported_queues = [
         {"name": f"imported-{n}", "vhost": "/", "durable": True, "auto_delete": False, "arguments": {}}
         for n in range(8)]
-    assert exchange(1, "definitions", json.dumps({"queues": imported}).encode(), "POST")[0] // 100 == 2
+    assert exchange(1, "definitions", json.dumps({"queues": imported_queues}).encode(), "POST")[0] // 100 == 2
     everywhere = [["zone-1", "zone-2", "zone-3"]] * 10
     assert spreads() == everywhere
     assert {name for queue in ask("queues", 1) for name in queue["members"]} == set(nodes)
@@ -51,8 +51,8 @@ def test_queues_are_spread_and_a_bad_spread_is_reported_and_repaired(new_cluster
 
     # A node that is being removed is the emptiest, but gets no new queues, even from its own clients.
     assert exchange(5, "rebalance/queues", json.dumps({"without": ["5"], "departing": True}).encode())[0] == 200
-    late = {"durable": True, "arguments": {"x-member-placement-tag": "rack"}}
-    assert exchange(5, "queues/%2F/late", json.dumps(late).encode(), "PUT")[0] == 201
+    late_declaration = {"durable": True, "arguments": {"x-member-placement-tag": "rack"}}
+    assert exchange(5, "queues/%2F/late", json.dumps(late_declaration).encode(), "PUT")[0] == 201
     assert placement(5)["late"] in ([1, 2, 3], [2, 3, 4])
     wait_for(lambda: "x-member-placement-tag has no effect" in (CLUSTER / "node-5/log").read_text(), what="a warning")
     warren("cluster", "forget", 5, node=1)

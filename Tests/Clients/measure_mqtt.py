@@ -36,7 +36,7 @@ Request = tuple[int, bytes]
 TIMEOUT = 600
 
 
-class Fleet:
+class ClientPool:
     """Drives many clients with non-blocking sockets in one thread. A client whose attempt fails tries again."""
 
     def __init__(self) -> None:
@@ -149,7 +149,7 @@ def election_count(cluster: MQTTCluster) -> int:
 
 def measure_reconnects(cluster: MQTTCluster, count: int, is_persistent: bool) -> None:
     """Times a mass reconnect. A clean client is done after its SUBACK, and a persistent client after its CONNACK."""
-    fleet = Fleet()
+    fleet = ClientPool()
     fleet.connect(requests(cluster, count, is_persistent, subscribes=True), SUBACK, window=500)
     reconnects = requests(cluster, count, is_persistent, subscribes=not is_persistent, shift=1)
     fleet.failures.clear()
@@ -184,7 +184,7 @@ def try_resume(node: Broker, client_id: str) -> bool:
 
 def measure_offline_sessions(cluster: MQTTCluster, count: int) -> None:
     print(f"resident memory without sessions: {resident_mebibytes(cluster)}", flush=True)
-    fleet, began = Fleet(), time.monotonic()
+    fleet, began = ClientPool(), time.monotonic()
     fleet.connect(requests(cluster, count, is_persistent=True, subscribes=True), SUBACK, window=300, stays=False)
     print(f"created {count:,} sessions in {time.monotonic() - began:.1f} s", flush=True)
     wait_for(lambda: not cluster[0].get("connections"), TIMEOUT)

@@ -20,8 +20,8 @@ from collections.abc import Callable, Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
 from builds import remark
-from measure_mqtt import Fleet
-from mqtt_clients import MQTTCluster, Site
+from measure_mqtt import ClientPool
+from mqtt_clients import MQTTCluster, VirtualHost
 from mqtt_loads import peak_mebibytes, publish_all, slow_reader
 from mqtt_wire import MQTT, PUBACK, SUBACK, Will, connect_packet, subscribe_packet
 from single import own_build
@@ -32,7 +32,7 @@ SETTINGS = ("vm_memory_high_watermark.absolute=256MiB", "event_loops=1", "shards
 STORE = "warren/mqtt/%2F"
 
 
-def probe(port: int, process: int, pipe: multiprocessing.connection.Connection) -> None:
+def watch_for_stalls(port: int, process: int, pipe: multiprocessing.connection.Connection) -> None:
     """Pings the node forever. Answers each request with the longest stall since the previous request, in milliseconds.
     """
     threads = [
@@ -56,7 +56,7 @@ def probe(port: int, process: int, pipe: multiprocessing.connection.Connection) 
 class Run:
     """One node under one load."""
 
-    def __init__(self, site: Site, pipe: multiprocessing.connection.Connection, scale: float) -> None:
+    def __init__(self, site: VirtualHost, pipe: multiprocessing.connection.Connection, scale: float) -> None:
         self.site, self.node, self.pipe, self.scale = site, site.cluster[0], pipe, scale
         self.began = time.monotonic()
 
@@ -79,8 +79,8 @@ class Run:
         topics = (f"site/{number // 1000}/device-{number}/state" for number in range(self.scaled(count)))
         return int(publish_all(self.site.connect(), ((topic, b"on") for topic in topics), retain=True))
 
-    def fleet(self, count: int, filter: str, stays: bool, expiry: int = 3600) -> Fleet:
-        fleet = Fleet()
+    def fleet(self, count: int, filter: str, stays: bool, expiry: int = 3600) -> ClientPool:
+        fleet = ClientPool()
         packets = (
             connect_packet(f"device-{number}", clean=False, session_expiry=expiry) + subscribe_packet(1, [filter], 1)
             for number in range(count))
@@ -195,11 +195,11 @@ def new_run(scale: float) -> Iterator[Run]:
         wait_for(lambda: all(flag["state"] == "enabled" for flag in cluster[0].get("feature-flags")))
         context = multiprocessing.get_context("spawn")
         near, far = context.Pipe()
-        prober = context.Process(target=probe, args=(cluster[0].mqtt, cluster[0].process.pid, far))
+        prober = context.Process(target=watch_for_stalls, args=(cluster[0].mqtt, cluster[0].process.pid, far))
         prober.start()
         far.close()
         try:
-            run = Run(Site(cluster, opened), near, scale)
+            run = Run(VirtualHost(cluster, opened), near, scale)
             run.longest_stall()
             yield run
         finally:

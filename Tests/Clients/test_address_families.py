@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from authority import Authority
-from containers import CLEAN_ENVIRONMENT, until
+from containers import CLEAN_ENVIRONMENT, wait_for
 from nameserver import private_network
 from single import BINARY, ROOT
 
@@ -57,7 +57,7 @@ def test_every_listener_binds_its_address(addresses, host, reachable, tmp_path):
             [BINARY, "server", "--config", ROOT / "Cluster/packaging/container.conf",
              *(f"--set={name}={value}" for name, value in settings.items())], env=CLEAN_ENVIRONMENT)
         try:
-            until(lambda: node.poll() is not None or all(
+            wait_for(lambda: node.poll() is not None or all(
                 is_listening(each, port) for each in reachable for port in ports))
             assert node.poll() is None
             others = {*addresses, "127.0.0.1", "::1"} - set(reachable)

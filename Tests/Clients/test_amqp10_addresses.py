@@ -4,7 +4,7 @@ import itertools
 import pika
 import pytest
 import rabbitmq_amqp_python_client as rabbitmq
-from amqp10 import data, exchange_address, queue_address, symbols
+from amqp10 import data_message, exchange_address, queue_address, with_symbol_keys
 from amqp10_wire import RECEIVER, SENDER, SETTLED, bodies, composite, encode, frame
 from conftest import Management, process_until, take
 from local_cluster import amqp_port
@@ -23,7 +23,7 @@ def new_name(management, name):
     management().delete(f"exchanges/%2F/{name}")
 
 
-def exists(api, queue):
+def queue_exists(api, queue):
     return api.ask("GET", f"queues/%2F/{queue}")[0] == 200
 
 
@@ -50,7 +50,7 @@ def test_a_target_address_selects_the_exchange_and_the_key(proton_connect, new_q
     target, subject, key = (text and text.format(q=queue.name) for text in (target, subject, key))
     if exchange:
         queue.bind(exchange, key)
-    client.publish(target, data(b"routed", subject=subject))
+    client.publish(target, data_message(b"routed", subject=subject))
     assert client.take(queue.address)[0].annotations == {"x-exchange": exchange, "x-routing-key": key}
 
 
@@ -83,7 +83,7 @@ def test_topic_capability_makes_a_plain_name_a_routing_key(wire_session, managem
         wire_session.receiver(None, source=composite("source", address=name, capabilities="topic")) for _ in range(2)]
     wire_session.sender(None, target=composite("target", address=name, capabilities="topic")).publish(b"news")
     assert [bodies(receiver.drain()) for receiver in receivers] == [[b"news"]] * 2
-    assert not exists(management(), name)
+    assert not queue_exists(management(), name)
 
 
 def test_version_1_addresses_can_be_turned_off(node, proton_connect):
@@ -111,7 +111,7 @@ def test_invalid_address_detaches_only_its_own_link(proton_connect, connect, man
     ]:
         with pytest.raises(LinkDetached, match=condition):
             attach(address)
-    assert not exists(management(), new_name)
+    assert not queue_exists(management(), new_name)
     client.sender("/exchanges/amq.direct")
 
 
@@ -124,15 +124,16 @@ def test_the_anonymous_relay_routes_each_message_by_its_address(wire_session, ne
         (None, "amqp:precondition-failed"), ("/exchanges/a/b/c", "amqp:precondition-failed"),
         ("/exchanges/missing", "amqp:not-found"),
     ]:
-        assert relay.outcome(data(b"bad", address=address)).error.condition == condition
-    assert relay.outcome(data(b"bad", address="/queues/missing")).kind == "released"
-    routed = exchange_address("amq.direct", two.name)
+        assert relay.outcome(data_message(b"bad", address=address)).error.condition == condition
+    assert relay.outcome(data_message(b"bad", address="/queues/missing")).kind == "released"
+    routed_address = exchange_address("amq.direct", two.name)
     relay.publish(
-        data(b"1", address=one.address), data(b"2", address=routed), data(b"cc", {"x-cc": [one.name]}, address=routed))
+        data_message(b"1", address=one.address), data_message(b"2", address=routed_address),
+        data_message(b"cc", {"x-cc": [one.name]}, address=routed_address))
     assert bodies(wire_session.receiver(one.address).drain()) == [b"1", b"cc"]
     assert bodies(wire_session.receiver(two.address).drain()) == [b"2", b"cc"]
     # A presettled message has no outcome, so only a detach can report its error.
-    relay.send(data(b"bad", address="/exchanges/missing"), settled=True)
+    relay.send(data_message(b"bad", address="/exchanges/missing"), settled=True)
     assert relay.failure() == "amqp:not-found"
 
 
@@ -140,7 +141,8 @@ def test_a_headers_exchange_routes_by_application_properties(wire_session, new_q
     queue = new_queue()
     queue.bind("amq.headers", "", {"x-match": "all", "queue": queue.name, "size": 3})
     sender = wire_session.sender("/exchanges/amq.headers")
-    outcomes = [sender.outcome(data(b"x", properties={"queue": queue.name, "size": size})).kind for size in (3, 4)]
+    outcomes = [
+        sender.outcome(data_message(b"x", properties={"queue": queue.name, "size": size})).kind for size in (3, 4)]
     assert outcomes == ["accepted", "released"]
 
 
@@ -162,7 +164,7 @@ def test_a_dynamic_queue_is_deleted_with_its_link(wire_session, management, term
     api, queue = management(), address.removeprefix("/queues/")
     assert api.get(f"queues/%2F/{queue}")["exclusive"]
     owner.detach()
-    api.wait(lambda: not exists(api, queue))
+    api.wait(lambda: not queue_exists(api, queue))
 
 
 @pytest.mark.parametrize("ending", ["detach", "end"])
@@ -201,11 +203,11 @@ def direct_reply_receiver(session):
 @pytest.mark.parametrize("responder_node", [1, 2])
 def test_direct_replies_reach_the_requester(wire_session, proton_connect, connect, new_queue, responder_node):
     queue, (replies, address) = new_queue(), direct_reply_receiver(wire_session)
-    wire_session.sender(queue.address).publish(*[data(b"request", reply_to=address, correlation_id="7")] * 2)
+    wire_session.sender(queue.address).publish(*[data_message(b"request", reply_to=address, correlation_id="7")] * 2)
     responder = proton_connect(responder_node)
     [request] = responder.take(queue.address)
     responder.publish(request.reply_to, b"by a link")
-    responder.publish(None, data(b"by the relay", address=request.reply_to))
+    responder.publish(None, data_message(b"by the relay", address=request.reply_to))
     channel = connect(responder_node).channel()
     [(_, properties, _)] = take(channel, queue.name, 1)
     channel.basic_publish("", properties.reply_to, b"by 0-9-1", pika.BasicProperties(correlation_id="7"))
@@ -259,13 +261,13 @@ def test_rabbitmq_client_manages_queues_exchanges_and_bindings(environment, mana
         manager.declare_queue(rabbitmq.QuorumQueueSpecification(new_name, max_len=8))
     manager.delete_queue(new_name)
     manager.delete_exchange(new_name)
-    assert not exists(api, new_name) and api.ask("GET", f"exchanges/%2F/{new_name}")[0] == 404
+    assert not queue_exists(api, new_name) and api.ask("GET", f"exchanges/%2F/{new_name}")[0] == 404
 
 
 def management_link(session):
     """Attaches the pair of links, and returns a function that sends a request and returns its status and body."""
     fields = {
-        "name": "management", "snd_settle_mode": SETTLED, "properties": symbols({"paired": True}),
+        "name": "management", "snd_settle_mode": SETTLED, "properties": with_symbol_keys({"paired": True}),
         "source": composite("source", address="/management"), "target": composite("target", address="/management")}
     sender, receiver, ids = session.attach(SENDER, **fields), session.attach(RECEIVER, **fields), itertools.count()
     sender.expect("flow")
@@ -323,7 +325,7 @@ def test_exclusive_queue_declared_over_the_management_link_belongs_to_its_connec
     assert (status, queue["name"], queue["vhost"], queue["exclusive"]) == (201, new_name, "/", True)
     assert management_link(other)("DELETE", f"/queues/{new_name}")[0] == 400
     owner.wire.stream.close()
-    management().wait(lambda: not exists(management(), new_name))
+    management().wait(lambda: not queue_exists(management(), new_name))
 
 
 def test_management_requests_need_permissions(wire_connect, management, new_queue, new_name):
@@ -340,4 +342,4 @@ def test_management_requests_need_permissions(wire_connect, management, new_queu
             assert request(method, path, body)[0] == 403, (method, path)
     finally:
         api.delete(f"users/{new_name}")
-    assert exists(api, queue.name) and not exists(api, new_name)
+    assert queue_exists(api, queue.name) and not queue_exists(api, new_name)

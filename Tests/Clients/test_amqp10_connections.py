@@ -2,7 +2,7 @@
 import struct
 
 import pytest
-from amqp10 import data, exchange_address, symbols
+from amqp10 import data_message, exchange_address, with_symbol_keys
 from amqp10_wire import (
     AMQP_HEADER,
     RECEIVER,
@@ -60,7 +60,7 @@ def test_server_announces_its_mechanisms_capabilities_and_limits(wire_connect):
     ids=["plain", "anonymous", "without-sasl"])
 def test_proton_logs_in(proton_connect, new_queue, options):
     client, queue = proton_connect(**options), new_queue()
-    client.publish(queue.address, data(b"hello", user_id=b"guest"))
+    client.publish(queue.address, data_message(b"hello", user_id=b"guest"))
     assert client.take(queue.address)[0].body == b"hello"
 
 
@@ -113,7 +113,7 @@ def test_refused_virtual_host_closes_the_connection_with_a_reason(wire_connect, 
     login = user()
     assert management().delete(f"permissions/%2F/{login['user']}") == 204
     for fields in {"hostname": "vhost:missing"}, login:
-        wire = wire_connect().log_in(properties=symbols({"product": "test"}), **fields)
+        wire = wire_connect().log_in(properties=with_symbol_keys({"product": "test"}), **fields)
         assert wire.opened.properties["amqp:connection-establishment-failed"] is True
         error = wire.expect("close").error
         assert error.condition in ("amqp:not-found", "amqp:not-allowed", "amqp:unauthorized-access")
@@ -144,7 +144,7 @@ def test_tls_carries_messages_and_a_client_certificate_identifies_the_user(node,
             domain.set_credentials(*map(str, authority.sign(subject, f"/CN={subject}")), None)
         return proton_connect(port=port, scheme="amqps", ssl_domain=domain, **options)
 
-    connect("alice", user=None, allowed_mechs="EXTERNAL").publish("q", data(b"x" * 300_000, user_id=b"alice"))
+    connect("alice", user=None, allowed_mechs="EXTERNAL").publish("q", data_message(b"x" * 300_000, user_id=b"alice"))
     assert connect().take("q")[0].body == b"x" * 300_000
     with pytest.raises(ConnectionException, match="unauthorized-access"):
         connect("nobody", user=None, allowed_mechs="EXTERNAL")
@@ -194,9 +194,9 @@ def test_idle_timeouts_apply_in_both_directions(node, wire_connect, proton_conne
 # Permissions
 
 def test_a_missing_permission_refuses_only_the_link(proton_connect, new_queue, user, name, management):
-    forbidden, allowed = new_queue(), new_queue()
-    allowed.bind("amq.direct", allowed.name)
-    client = proton_connect(**user(configure="^$", write=r"^amq\.direct$", read=f"^{allowed.name}$"))
+    forbidden, allowed_queue = new_queue(), new_queue()
+    allowed_queue.bind("amq.direct", allowed_queue.name)
+    client = proton_connect(**user(configure="^$", write=r"^amq\.direct$", read=f"^{allowed_queue.name}$"))
     for attach, address in [
         (client.receiver, forbidden.address), (client.sender, forbidden.address),
         (client.sender, exchange_address("amq.fanout")), (client.receiver, name),
@@ -206,8 +206,8 @@ def test_a_missing_permission_refuses_only_the_link(proton_connect, new_queue, u
     with pytest.raises(LinkDetached, match="unauthorized-access"):
         client.receiver(None, dynamic=True).receive()
     assert management().ask("GET", f"queues/%2F/{name}")[0] == 404
-    client.publish(exchange_address("amq.direct", allowed.name), b"allowed")
-    assert client.take(allowed.address)[0].body == b"allowed"
+    client.publish(exchange_address("amq.direct", allowed_queue.name), b"allowed")
+    assert client.take(allowed_queue.address)[0].body == b"allowed"
 
 
 def refusal_error(link, message):
@@ -227,10 +227,11 @@ def test_permissions_are_checked_for_each_relayed_message(wire_connect, new_queu
     public, secret = (exchange_address("amq.topic", f"{queue.name}.{key}") for key in ("public", "secret"))
     session = wire_connect().log_in(**login).begin()
     for address in queue.address, secret:
-        assert refusal_error(session.sender(None), data(b"forbidden", address=address)) == "amqp:unauthorized-access"
-    forged = data(b"forged", address=public, user_id=b"guest")
+        assert refusal_error(
+            session.sender(None), data_message(b"forbidden", address=address)) == "amqp:unauthorized-access"
+    forged = data_message(b"forged", address=public, user_id=b"guest")
     assert refusal_error(session.sender(None), forged) in ("amqp:unauthorized-access", "amqp:precondition-failed")
-    session.sender(None).publish(data(b"allowed", address=public))
+    session.sender(None).publish(data_message(b"allowed", address=public))
     assert bodies(session.receiver(queue.address).drain()) == [b"allowed"]
 
 
@@ -252,22 +253,22 @@ def test_alarm_withholds_publisher_credit_but_does_not_stop_consumers(warren_clu
     cluster = warren_cluster(3)
     cluster[0].declare("q")
     session = wire_connect(port=cluster[0].amqp).log_in().begin()
-    early = session.sender("/queues/q")
-    early.publish(b"before")
+    early_link = session.sender("/queues/q")
+    early_link.publish(b"before")
     cluster[2].kill()
     cluster[2].command += ["--set", "disk_free_limit.absolute=1PB"]
     cluster[2].start()
-    early.expect("flow", link_credit=0)
-    late = session.attach(SENDER, target=composite("target", address="/queues/q"))
+    early_link.expect("flow", link_credit=0)
+    late_link = session.attach(SENDER, target=composite("target", address="/queues/q"))
     receiver = session.receiver("/queues/q", credit=10)
     delivery = receiver.receive()
     session.settle(delivery.delivery_id)
     assert delivery.body == b"before"
     wait(lambda: cluster[0].get("queues/%2F/q").get("messages") == 0)
-    assert session.wire.is_silent("flow", handle=late.attached.handle, where=lambda flow: flow.link_credit)
+    assert session.wire.is_silent("flow", handle=late_link.attached.handle, where=lambda flow: flow.link_credit)
 
     cluster[2].kill()
-    for sender in early, late:
+    for sender in early_link, late_link:
         sender.expect("flow", where=lambda flow: flow.link_credit)
         sender.publish(b"after")
         assert receiver.receive().body == b"after"

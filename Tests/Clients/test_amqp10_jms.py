@@ -5,7 +5,7 @@ import uuid
 
 import pika
 import pytest
-from amqp10 import data, symbols
+from amqp10 import data_message, with_symbol_keys
 from amqp10_wire import AMQP_HEADER, RECEIVER, RELEASED, SENDER, UNSETTLED, bodies, composite, encode
 from local_cluster import OFFSET
 from mqtt_wire import MQTT
@@ -15,7 +15,7 @@ from stomp_wire import Stomp, local_port
 pytest_plugins = ["amqp10", "amqp10_wire"]
 QUEUE, TOPIC, TEMPORARY_QUEUE, TEMPORARY_TOPIC = 0, 1, 2, 3
 CAPABILITIES = {QUEUE: "queue", TOPIC: "topic", TEMPORARY_TOPIC: "temporary-topic"}
-FAILED = composite("modified", delivery_failed=True)
+DELIVERY_FAILED = composite("modified", delivery_failed=True)
 SELECTOR, NO_LOCAL = ulong(0x468C00000004), ulong(0x468C00000003)
 
 
@@ -30,7 +30,8 @@ class Client:
         self.wire, self.client_id = wire, client_id
         assert wire.authenticate(response=f"\0{user}\0{user}".encode()) == 0
         wire.exchange_headers(AMQP_HEADER)
-        wire.send("open", container_id=client_id or f"ID:{uuid.uuid4()}", properties=symbols({"product": product}))
+        wire.send(
+            "open", container_id=client_id or f"ID:{uuid.uuid4()}", properties=with_symbol_keys({"product": product}))
         assert "SHARED-SUBS" in wire.expect("open").offered_capabilities
         self.session = wire.begin()
         self.relay = self.session.sender(None)
@@ -40,7 +41,7 @@ class Client:
 
     def send(self, address, body, kind=TOPIC, state=None, annotations=None, **fields):
         """Sends as a `JMSContext` does, and returns the outcome."""
-        message = data(body, {"x-opt-jms-dest": byte(kind), **(annotations or {})}, address=address, **fields)
+        message = data_message(body, {"x-opt-jms-dest": byte(kind), **(annotations or {})}, address=address, **fields)
         return self.relay.outcome(message, state=state)
 
     def publish(self, address, *numbers):
@@ -54,7 +55,7 @@ class Client:
         if no_local:
             filters["no-local"] = Described(NO_LOCAL, "NoLocalFilter{}")
         source = composite(
-            "source", address=address, filter=symbols(filters) or None, default_outcome=FAILED,
+            "source", address=address, filter=with_symbol_keys(filters) or None, default_outcome=DELIVERY_FAILED,
             durable=2 if durable else 0, expiry_policy="never" if durable else "link-detach",
             distribution_mode="copy" if durable or browse else None)
         is_global = bool(shared) and not self.client_id
@@ -88,7 +89,7 @@ class Client:
         return composite("transactional_state", txn_id=txn_id), lambda: request("discharge", txn_id=txn_id, fail=False)
 
 
-def take(link):
+def drain_bodies(link):
     """Returns the bodies of all messages that a consumer can get, and accepts them."""
     assert link.attached.source, link.expect("detach")
     deliveries = link.drain()
@@ -109,7 +110,7 @@ def refusal_error(link):
     return link.failure()
 
 
-def queues(api, name):
+def matching_queue_names(api, name):
     return [queue["name"] for queue in api.get("queues/%2F") if name in queue["name"]]
 
 
@@ -117,7 +118,7 @@ def queues(api, name):
 def jms(wire_connect, management, name):
     """Returns a factory of `Client`s. Afterwards, deletes the queues whose names contain the test's name."""
     yield lambda client_id=None, node=1, user="guest", **more: Client(wire_connect(node), client_id, user, **more)
-    for queue in queues(management(), name):
+    for queue in matching_queue_names(management(), name):
         management().delete(f"queues/%2F/{urllib.parse.quote(queue, safe='')}")
 
 
@@ -134,13 +135,13 @@ def test_anonymous_relay_and_named_producer_reach_the_same_destination(jms, name
     state, commit = client.transaction() if is_transacted else (None, None)
     # The second message is in flight while the first one waits for its queue.
     sent = [
-        client.relay.send(data(body, {"x-opt-jms-dest": byte(kind)}, address=address), state=state)
+        client.relay.send(data_message(body, {"x-opt-jms-dest": byte(kind)}, address=address), state=state)
         for body in (b"1", b"2")]
     outcomes = [client.session.disposition(delivery_id).state for delivery_id in sent]
     outcomes.append(client.producer(address, kind).outcome(b"3", state=state))
     assert [(outcome.outcome if is_transacted else outcome).kind for outcome in outcomes] == ["accepted"] * 3
     assert not is_transacted or commit().kind == "accepted"
-    assert take(subscriber or client.session.receiver(source)) == [b"1", b"2", b"3"]
+    assert drain_bodies(subscriber or client.session.receiver(source)) == [b"1", b"2", b"3"]
 
 
 def test_queue_and_topic_with_the_same_name_are_different_destinations(jms, name):
@@ -148,14 +149,14 @@ def test_queue_and_topic_with_the_same_name_are_different_destinations(jms, name
     queue, topic = client.consumer(name, QUEUE), client.consumer(name)
     for body, kind in (b"q1", QUEUE), (b"t1", TOPIC), (b"q2", QUEUE):
         assert client.send(name, body, kind).kind == "accepted"
-    assert (take(queue), take(topic)) == ([b"q1", b"q2"], [b"t1"])
+    assert (drain_bodies(queue), drain_bodies(topic)) == ([b"q1", b"q2"], [b"t1"])
 
 
 def test_relay_rejects_a_jms_message_for_a_missing_queue_and_releases_other_messages(jms, management, name):
     client = jms()
     assert client.send(f"/queues/{name}", b"x", QUEUE).error.condition == "amqp:not-found"
-    assert client.relay.outcome(data(b"x", address=name)).kind == "released"
-    assert queues(management(), name) == []
+    assert client.relay.outcome(data_message(b"x", address=name)).kind == "released"
+    assert matching_queue_names(management(), name) == []
 
 
 @pytest.mark.parametrize(("product", "kind"), [("QpidJMS", TOPIC), ("another client", QUEUE)])
@@ -163,7 +164,7 @@ def test_relay_honours_the_jms_destination_annotation_only_for_jms_clients(jms, 
     client = jms(product=product)
     consumers = {each: client.consumer(name, each) for each in (QUEUE, TOPIC)}
     assert client.send(name, b"x", annotations={"x-routing-key": "former"}).kind == "accepted"
-    assert take(consumers[kind]) == [b"x"]
+    assert drain_bodies(consumers[kind]) == [b"x"]
 
 
 def test_a_reply_to_a_deleted_temporary_queue_does_not_fail_its_transaction(jms, name):
@@ -178,7 +179,7 @@ def test_a_topic_without_subscribers_accepts_messages(jms, name):
     client = jms()
     assert client.producer(name, TOPIC).outcome(b"x").kind == "accepted"
     sent = [
-        client.relay.send(data(b"x", annotations, address=f"/topic/{name}"))
+        client.relay.send(data_message(b"x", annotations, address=f"/topic/{name}"))
         for annotations in ({"x-opt-jms-dest": byte(TOPIC)}, None)]
     assert [client.session.disposition(delivery_id).state.kind for delivery_id in sent] == ["accepted", "released"]
 
@@ -200,7 +201,7 @@ def test_temporary_topic_delivers_to_all_its_subscribers(jms):
     subscribers = [owner.consumer(address, TEMPORARY_TOPIC) for address in (first, first, second)]
     assert other.send(first, b"1", TEMPORARY_TOPIC).kind == "accepted"
     other.producer(first, TEMPORARY_TOPIC).publish(b"2")
-    assert [take(subscriber) for subscriber in subscribers] == [[b"1", b"2"], [b"1", b"2"], []]
+    assert [drain_bodies(subscriber) for subscriber in subscribers] == [[b"1", b"2"], [b"1", b"2"], []]
 
 
 # Selectors
@@ -212,7 +213,7 @@ def test_each_subscription_gets_the_messages_that_match_its_selector(jms, name):
     subscribers = {selector: client.consumer(name, selector=selector) for selector in expected}
     assert all(list(link.attached.source.filter) == ["jms-selector"] for link in subscribers.values())
     jms(node=2).publish(name, 1, 2, 3)
-    assert {selector: take(link) for selector, link in subscribers.items()} == expected
+    assert {selector: drain_bodies(link) for selector, link in subscribers.items()} == expected
 
 
 def test_message_excluded_by_a_selector_is_not_stored(jms, management, name):
@@ -234,7 +235,7 @@ def test_selectors_apply_to_the_messages_of_every_protocol(jms, connect, new_que
             channel.basic_publish("amq.topic", name, f"amqp {colour}", pika.BasicProperties(headers={"colour": colour}))
             mqtt.publish(name, f"mqtt {colour}".encode(), user_properties=[("colour", colour)])
             stomp.publish(f"/topic/{name}", f"stomp {colour}".encode(), colour=colour)
-    assert take(subscriber) == [b"amqp red", b"mqtt red", b"stomp red"] * 2
+    assert drain_bodies(subscriber) == [b"amqp red", b"mqtt red", b"stomp red"] * 2
     for identifier in "unwanted", "wanted":
         channel.basic_publish("", expiring.name, identifier, pika.BasicProperties(correlation_id=identifier))
     subscriber.grant(1)
@@ -246,8 +247,8 @@ def test_selector_applies_to_messages_replayed_by_a_recent_history_exchange(jms,
     assert management().put(f"exchanges/%2F/{name}", {"type": "x-recent-history"}) == 201
     request.addfinalizer(lambda: management().delete(f"exchanges/%2F/{name}"))
     client.publish(topic, 1, 2, 3)
-    management().wait(lambda: len(take(client.consumer(topic))) == 3)
-    assert take(client.consumer(topic, selector="n <> 2")) == [b"1", b"3"]
+    management().wait(lambda: len(drain_bodies(client.consumer(topic))) == 3)
+    assert drain_bodies(client.consumer(topic, selector="n <> 2")) == [b"1", b"3"]
 
 
 def test_no_local_excludes_messages_published_by_the_same_client(jms, name):
@@ -258,8 +259,8 @@ def test_no_local_excludes_messages_published_by_the_same_client(jms, name):
     other.publish(name, 2)
     again = jms(name, node=2)
     again.publish(name, 3)
-    assert take(subscriber) == [b"2", b"3"]
-    assert take(again.consumer(name, no_local=True, durable="d")) == [b"2"]
+    assert drain_bodies(subscriber) == [b"2", b"3"]
+    assert drain_bodies(again.consumer(name, no_local=True, durable="d")) == [b"2"]
 
 
 def test_a_browser_applies_its_selector(jms, new_queue):
@@ -276,7 +277,7 @@ def test_a_filter_that_cannot_be_applied_is_refused(jms, new_queue, name, queue_
     for selector in "n = ", "JMSRedelivered", 5:
         assert refusal_error(client.consumer(name, selector=selector)) == "amqp:invalid-field"
     for descriptor, value in (symbol("amqp:sql-filter"), "n = 2"), (ulong(0x468C00000001), "a.*"):
-        link = client.session.receiver(f"/topic/{name}", filter=symbols({"f": Described(descriptor, value)}))
+        link = client.session.receiver(f"/topic/{name}", filter=with_symbol_keys({"f": Described(descriptor, value)}))
         assert refusal_error(link) == "amqp:not-implemented"
 
 
@@ -297,13 +298,13 @@ def test_a_durable_subscription_collects_messages_until_it_is_deleted(jms, manag
     assert jms(name).unsubscribe("d") == "amqp:resource-locked"
     close_durable_consumer(subscriber)
     client.publish(name, 1, 2)
-    assert take(jms(name + "-other").consumer(name, durable="d")) == []
+    assert drain_bodies(jms(name + "-other").consumer(name, durable="d")) == []
     later = jms(name, node=3)
     subscriber = later.consumer(name, durable="d")
-    assert take(subscriber) == [b"1", b"2"]
+    assert drain_bodies(subscriber) == [b"1", b"2"]
     close_durable_consumer(subscriber)
     assert later.unsubscribe("d") is None
-    assert queues(management(3), name) == [f"jms-durable:{name}-other:d"]
+    assert matching_queue_names(management(3), name) == [f"jms-durable:{name}-other:d"]
     assert later.unsubscribe("d") == "amqp:not-found"
 
 
@@ -318,7 +319,7 @@ def test_a_changed_durable_subscription_starts_empty(jms, name, change):
     if topic != name:
         publisher.publish(name, 6)
     publisher.publish(topic, 1, 2)
-    assert take(subscriber) == ([b"2"] if "selector" in change else [b"1", b"2"])
+    assert drain_bodies(subscriber) == ([b"2"] if "selector" in change else [b"1", b"2"])
 
 
 @pytest.mark.parametrize("is_durable", [False, True], ids=["volatile", "durable"])
@@ -332,12 +333,12 @@ def test_the_consumers_of_a_shared_subscription_share_its_messages(jms, manageme
     clients[0].publish(name, 0, 1, 2, 3)
     first.grant(1)
     clients[0].session.settle((delivery := first.receive()).delivery_id)
-    assert (delivery.body, take(second)) == (b"1", [b"2", b"3"])
+    assert (delivery.body, drain_bodies(second)) == (b"1", [b"2", b"3"])
     (close_durable_consumer if is_durable else type(first).detach)(first)
     assert not is_durable or clients[0].unsubscribe(name) == "amqp:resource-locked"
     (close_durable_consumer if is_durable else type(second).detach)(second)
     assert not is_durable or clients[1].unsubscribe(name) is None
-    management().wait(lambda: not queues(management(), name))
+    management().wait(lambda: not matching_queue_names(management(), name))
 
 
 def test_subscription_does_not_replace_another_subscription_type_or_an_ordinary_queue(jms, management, name):
@@ -347,7 +348,7 @@ def test_subscription_does_not_replace_another_subscription_type_or_an_ordinary_
     client.publish(name, 1)
     assert refusal_error(client.consumer(name, durable="d", shared="d")) == "amqp:precondition-failed"
     assert refusal_error(client.consumer(name, durable="q")) == client.unsubscribe("q") == "amqp:precondition-failed"
-    assert take(client.consumer(name, durable="d")) == [b"1"]
+    assert drain_bodies(client.consumer(name, durable="d")) == [b"1"]
 
 
 def test_subscriptions_and_the_relay_check_permissions(jms, management, name, request):
@@ -362,8 +363,8 @@ def test_subscriptions_and_the_relay_check_permissions(jms, management, name, re
     for address, subscription in (name, "other"), ("forbidden", "mine"):
         assert refusal_error(client.consumer(address, durable=subscription)) == "amqp:unauthorized-access"
     assert client.send(name, b"x", QUEUE).error.condition == "amqp:unauthorized-access"
-    assert take(client.consumer(name, durable="mine")) == [b"1"]
-    assert queues(api, name) == [f"jms-durable:{name}:mine"]
+    assert drain_bodies(client.consumer(name, durable="mine")) == [b"1"]
+    assert matching_queue_names(api, name) == [f"jms-durable:{name}:mine"]
 
 
 def test_subscriptions_and_the_relay_respect_the_queue_limit(node, wire_connect):
@@ -380,7 +381,7 @@ def test_subscriptions_and_the_relay_respect_the_queue_limit(node, wire_connect)
 
 ENDINGS = {
     "crash": (lambda link, ids: link.session.wire.stream.close(), 1),
-    "failed": (lambda link, ids: link.session.settle(ids[0], ids[-1], FAILED), 1),
+    "failed": (lambda link, ids: link.session.settle(ids[0], ids[-1], DELIVERY_FAILED), 1),
     "released": (lambda link, ids: link.session.settle(ids[0], ids[-1], RELEASED), 0),
     # Qpid JMS leaves the messages that it has only prefetched unsettled when a consumer is closed.
     "closed": (lambda link, ids: link.detach(), 0),

@@ -3,7 +3,7 @@ import os
 import uuid
 
 import pytest
-from amqp10 import data, symbols
+from amqp10 import data_message, with_symbol_keys
 from amqp10_wire import FIRST, RELEASED, SECOND, SENDER, SETTLED, bodies, composite, encode
 from proton import Delivery, Described, Message, int32, symbol, uint, ulong
 from proton.reactor import AtMostOnce
@@ -71,8 +71,8 @@ def test_the_session_window_counts_the_frames_of_a_message(wire_connect, new_que
 
 
 def test_messages_blocked_by_a_closed_window_go_to_other_consumers(wire_connect, wire_session, filled_queue):
-    stalled = wire_connect().log_in().begin(window=1).receiver(filled_queue.address, credit=10)
-    stalled.receive()
+    stalled_link = wire_connect().log_in().begin(window=1).receiver(filled_queue.address, credit=10)
+    stalled_link.receive()
     assert sorted(bodies(receive(wire_session.receiver(filled_queue.address, credit=10), 9))) == TEN_BODIES[1:]
 
 
@@ -233,17 +233,18 @@ def test_a_lost_connection_counts_as_a_failed_delivery_and_a_detach_does_not(wir
     receiver = wire_session.receiver(queue.address, credit=1)
     receiver.receive()
     receiver.detach()
-    lost = wire_connect().log_in()
-    message = lost.begin().receiver(queue.address, credit=1).receive().message
+    lost_connection = wire_connect().log_in()
+    message = lost_connection.begin().receiver(queue.address, credit=1).receive().message
     assert (message.first_acquirer, message.delivery_count) == (False, 0)
-    lost.stream.close()
+    lost_connection.stream.close()
     assert wire_session.receiver(queue.address, credit=1).receive().message.delivery_count == 1
 
 
 def test_a_publisher_gets_an_outcome_for_each_message(wire_session, new_queue):
     queue = new_queue(queue_type="classic", max_length=1, overflow="reject-publish")
     relay = wire_session.sender(None)
-    ids = [relay.send(data(b"x", address=to)) for to in (queue.address, "/exchanges/amq.direct/unbound", queue.address)]
+    ids = [relay.send(data_message(b"x", address=to))
+           for to in (queue.address, "/exchanges/amq.direct/unbound", queue.address)]
     stored, unroutable, refused = (wire_session.disposition(delivery_id) for delivery_id in ids)
     assert stored.settled and unroutable.settled and refused.settled
     assert (stored.state.kind, unroutable.state.kind) == ("accepted", "released")
@@ -252,7 +253,7 @@ def test_a_publisher_gets_an_outcome_for_each_message(wire_session, new_queue):
 
 
 def test_consumer_timeout_requeues_the_delivery_and_detaches_the_link(wire_session, filled_queue):
-    properties = symbols({"rabbitmq:consumer-timeout": uint(500)})
+    properties = with_symbol_keys({"rabbitmq:consumer-timeout": uint(500)})
     slow, other = (
         wire_session.receiver(filled_queue.address, 1, properties=properties),
         wire_session.receiver(filled_queue.address))
@@ -287,7 +288,7 @@ def test_proton_sends_and_receives_at_most_once_beyond_the_first_credit(proton_c
     client, queue, sent = proton_connect(), new_queue(), [b"%d" % number for number in range(4500)]
     sender = client.sender(queue.address, AtMostOnce())
     for body in sent:
-        sender.send(data(body))
+        sender.send(data_message(body))
     assert [message.body for message in client.receiver(queue.address, AtMostOnce()).take(len(sent))] == sent
     queue.await_counts(ready=0)
 
@@ -319,11 +320,12 @@ def test_the_bare_message_and_the_footer_arrive_unchanged(wire_session, new_queu
     non_canonical = b"\0\xa3\x11amqp:amqp-value:*\xb1\0\0\0\2hi"
     sent = [
         properties + section(0x74, {"n": int32(1)}) + section(0x75, b"one") + section(0x75, b"two")
-        + section(0x78, symbols({"x-checksum": b"1234"})),
+        + section(0x78, with_symbol_keys({"x-checksum": b"1234"})),
         section(0x76, [1, "a"]) + section(0x76, [None]), properties + non_canonical, section(0x77, None)]
     queue = new_queue()
     sender = wire_session.sender(queue.address)
-    annotations = section(0x71, symbols({"x-hop": "one hop"})) + section(0x72, symbols({"x-kept": "yes"}))
+    annotations = section(
+        0x71, with_symbol_keys({"x-hop": "one hop"})) + section(0x72, with_symbol_keys({"x-kept": "yes"}))
     for bare in sent:
         assert wire_session.disposition(sender.start(annotations + bare)).state.kind == "accepted"
     for delivery, bare in zip(wire_session.receiver(queue.address).drain(), sent, strict=True):
@@ -344,10 +346,10 @@ def test_large_messages_are_split_into_frames_of_the_negotiated_size(proton_conn
 def test_frames_of_several_links_may_interleave_and_an_aborted_message_is_dropped(wire_session, new_queue):
     queue = new_queue()
     one, two = wire_session.sender(queue.address), wire_session.sender(queue.address)
-    kept, aborted = data(b"kept").encode(), data(b"aborted").encode()
-    kept_id = one.start(kept[:5], more=True)
+    kept_payload, aborted = data_message(b"kept").encode(), data_message(b"aborted").encode()
+    kept_id = one.start(kept_payload[:5], more=True)
     two.start(aborted[:5], more=True)
-    one.transfer(kept[5:], more=True)
+    one.transfer(kept_payload[5:], more=True)
     two.transfer(aborted[5:], aborted=True)
     one.transfer(b"")
     assert wire_session.disposition(kept_id).state.kind == "accepted"
@@ -359,11 +361,11 @@ def test_a_message_above_the_size_limit_detaches_its_link(node, wire_connect):
     session = wire_connect(port=node("max_message_size=5000").amqp).log_in().begin()
     complete, unfinished, other = (session.sender("q") for _ in range(3))
     assert complete.attached.max_message_size == 5000
-    largest = b"x" * (5000 - len(data(b"x" * 1000).encode()) + 1000)
+    largest = b"x" * (5000 - len(data_message(b"x" * 1000).encode()) + 1000)
     complete.send(largest + b"x")
     assert complete.failure() == "amqp:link:message-size-exceeded"
     # The server does not wait for the last frame.
-    unfinished.start(data(b"x" * 50_000).encode()[:3000], more=True)
+    unfinished.start(data_message(b"x" * 50_000).encode()[:3000], more=True)
     unfinished.transfer(b"x" * 3000, more=True)
     assert unfinished.failure() == "amqp:link:message-size-exceeded"
     other.publish(largest)
@@ -383,10 +385,10 @@ def test_a_deleted_queue_detaches_receivers_and_releases_messages(wire_session, 
     sender, receiver = wire_session.sender(queue.address), wire_session.receiver(queue.address, credit=1)
     idle = wire_session.receiver(queue.address)
     sender.publish(b"held")
-    held = receiver.receive()
+    held_delivery = receiver.receive()
     queue.delete()
     detaches = [wire_session.wire.expect("detach") for _ in range(2)]
     assert {(detach.handle, detach.error.condition) for detach in detaches} == {
         (link.attached.handle, "amqp:resource-deleted") for link in (receiver, idle)}
-    wire_session.settle(held.delivery_id)
+    wire_session.settle(held_delivery.delivery_id)
     assert sender.outcome(b"late").kind == "released"

@@ -8,7 +8,7 @@ from proton import ConnectionException
 
 from api_users import get
 from conftest import Management
-from manual import blocks, sections
+from manual import code_blocks, sections
 from scraping import scrape_port, total
 from single import BINARY
 
@@ -80,7 +80,7 @@ def test_anonymous_clients_are_refused_unless_auth_mechanisms_lists_anonymous(no
 def test_manual_example_of_stream_filters_runs(node):
     broker = node()
     assert broker.ask("PUT", "queues/%2F/sales", {"durable": True, "arguments": {"x-queue-type": "stream"}})[0] == 201
-    program, = blocks(sections("streams")["Filters"], "python")
+    program, = code_blocks(sections("streams")["Filters"], "python")
     # The added condition is true only if UTC() returns the current time.
     program = program.replace("5672", str(broker.amqp)).replace("> 100", "> 100 AND UTC() > 1700000000000")
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)

@@ -3,7 +3,7 @@ import subprocess
 import time
 
 import pytest
-from amqp10 import data, filters, symbols
+from amqp10 import data_message, source_filters, with_symbol_keys
 from amqp10_wire import REJECTED, bodies, composite
 from proton import Delivery, Described, int32, symbol, timestamp, ulong
 from single import BINARY
@@ -12,7 +12,7 @@ pytest_plugins = ["amqp10", "amqp10_wire"]
 FROM_FIRST = {"rabbitmq:stream-offset-spec": "first"}
 
 
-def now():
+def now_milliseconds():
     return int(time.time() * 1000)
 
 
@@ -26,14 +26,14 @@ def filter_set(mapping):
 
 def test_messages_of_higher_priority_come_first(proton_connect, new_queue):
     client, queue = proton_connect(), new_queue()
-    client.publish(queue.address, *(data(b"%d" % priority, priority=priority) for priority in (0, 4, 20, 3, 5)))
+    client.publish(queue.address, *(data_message(b"%d" % priority, priority=priority) for priority in (0, 4, 20, 3, 5)))
     assert [message.priority for message in client.take(queue.address, 5)] == [20, 5, 4, 3, 0]
 
 
 def test_a_consumer_of_higher_priority_is_served_while_it_has_credit(wire_session, new_queue):
     queue = new_queue()
     low, high = (
-        wire_session.receiver(queue.address, properties=symbols({"rabbitmq:priority": int32(priority)}))
+        wire_session.receiver(queue.address, properties=with_symbol_keys({"rabbitmq:priority": int32(priority)}))
         for priority in (-1, 5))
     for receiver in low, high:
         receiver.grant(3, echo=True)
@@ -46,7 +46,7 @@ def test_single_active_consumers_are_told_whether_they_are_active(wire_connect, 
     queue = new_queue(single_active_consumer=True)
 
     def attach(priority=0):
-        properties = symbols({"rabbitmq:priority": int32(priority)})
+        properties = with_symbol_keys({"rabbitmq:priority": int32(priority)})
         return wire_connect().log_in().begin().receiver(queue.address, credit=10, properties=properties)
 
     def is_active(receiver):
@@ -74,7 +74,8 @@ def test_single_active_consumers_are_told_whether_they_are_active(wire_connect, 
 def test_a_repeated_publishing_id_is_accepted_but_not_stored(proton_connect, new_queue):
     client, queue = proton_connect(), new_queue()
     client.publish(queue.address, *(
-        data(b"%d" % number, {"x-publisher-name": "orders", "x-publishing-id": number}) for number in (1, 2, 1, 3)))
+        data_message(b"%d" % number, {"x-publisher-name": "orders", "x-publishing-id": number})
+        for number in (1, 2, 1, 3)))
     assert [message.body for message in client.receiver(queue.address).drain()] == [b"1", b"2", b"3"]
 
 
@@ -82,30 +83,32 @@ def test_a_repeated_publishing_id_is_accepted_but_not_stored(proton_connect, new
 
 @pytest.mark.parametrize("annotation", ["x-opt-delivery-delay", "x-opt-delivery-time"])
 def test_a_publisher_delays_a_message(proton_connect, new_queue, annotation):
-    client, queue, due = proton_connect(), new_queue(), now() + 700
+    client, queue, due = proton_connect(), new_queue(), now_milliseconds() + 700
     values = [700, 600_000] if annotation.endswith("delay") else [due, timestamp(due + 600_000)]
-    client.publish(queue.address, data(b"soon", {annotation: values[0]}), data(b"late", {annotation: values[1]}))
+    client.publish(
+        queue.address, data_message(b"soon", {annotation: values[0]}), data_message(b"late", {annotation: values[1]}))
     receiver = client.receiver(queue.address)
     [message] = receiver.take()
-    assert message.body == b"soon" and now() >= due - 50
-    client.publish(queue.address, data(b"past", {annotation: 0 if annotation.endswith("delay") else due}))
+    assert message.body == b"soon" and now_milliseconds() >= due - 50
+    client.publish(queue.address, data_message(b"past", {annotation: 0 if annotation.endswith("delay") else due}))
     assert [message.body for message in receiver.drain()] == [b"past"]
 
 
 def test_a_consumer_delays_a_redelivery(proton_connect, new_queue):
     client, queue = proton_connect(), new_queue()
     client.publish(queue.address, b"soon", b"late")
-    receiver, due = client.receiver(queue.address), now() + 700
+    receiver, due = client.receiver(queue.address), now_milliseconds() + 700
     for (_, delivery), moment in zip([receiver.receive(), receiver.receive()], (due, due + 600_000), strict=True):
         receiver.settle(delivery, Delivery.MODIFIED, annotations={"x-opt-delivery-time": timestamp(moment)})
-    assert receiver.take()[0].body == b"soon" and now() >= due - 50
+    assert receiver.take()[0].body == b"soon" and now_milliseconds() >= due - 50
     assert receiver.drain() == []
 
 
 def test_modified_merges_annotations_and_a_dead_letter_keeps_them(proton_connect, new_queue):
     client, dead = proton_connect(), new_queue()
     queue = new_queue(dead_letter_exchange="", dead_letter_routing_key=dead.name)
-    client.publish(queue.address, data(b"body", {"x-opt-kept": 1, "x-opt-step": "published"}, subject="subject"))
+    client.publish(
+        queue.address, data_message(b"body", {"x-opt-kept": 1, "x-opt-step": "published"}, subject="subject"))
     receiver = client.receiver(queue.address)
     receiver.settle(
         receiver.receive()[1], Delivery.MODIFIED, annotations={"x-opt-step": "one", "x-opt-list": [1, {"a": b"\0"}]})
@@ -123,7 +126,7 @@ def test_modified_outcome_with_an_annotation_without_the_x_prefix_fails_the_link
     queue = new_queue()
     wire_session.sender(queue.address).publish(b"kept")
     receiver = wire_session.receiver(queue.address, credit=1)
-    state = composite("modified", message_annotations=symbols({"reserved": 1}))
+    state = composite("modified", message_annotations=with_symbol_keys({"reserved": 1}))
     wire_session.settle(receiver.receive().delivery_id, state=state)
     assert receiver.failure() == "amqp:invalid-field"
     queue.await_counts(ready=1)
@@ -133,8 +136,8 @@ def test_dead_letter_carries_its_death_history_in_annotations(wire_session, new_
     dead = new_queue()
     rejecting = new_queue(dead_letter_exchange="", dead_letter_routing_key=dead.name)
     expiring = new_queue(dead_letter_exchange="", dead_letter_routing_key=rejecting.name)
-    began = now()
-    wire_session.sender(expiring.address).publish(data(b"body", ttl=0.05, id=ulong(7)))
+    began = now_milliseconds()
+    wire_session.sender(expiring.address).publish(data_message(b"body", ttl=0.05, id=ulong(7)))
     wire_session.settle(wire_session.receiver(rejecting.address, credit=1).receive().delivery_id, state=REJECTED)
     dead_letter = wire_session.receiver(dead.address, credit=1).receive()
     annotations = dead_letter.message.annotations
@@ -145,17 +148,17 @@ def test_dead_letter_carries_its_death_history_in_annotations(wire_session, new_
     assert [(death["queue"], death["reason"], death["count"], death.get("ttl")) for death in deaths] == [
         (rejecting.name, "rejected", 1, None), (expiring.name, "expired", 1, 50)]
     assert list(deaths[1]["routing-keys"].elements) == [expiring.name] and deaths[1]["exchange"] == ""
-    assert began - 1000 <= deaths[1]["first-time"] <= deaths[0]["last-time"] <= now()
+    assert began - 1000 <= deaths[1]["first-time"] <= deaths[0]["last-time"] <= now_milliseconds()
 
 
 def test_a_restart_keeps_added_annotations_and_a_backup_keeps_the_message(warren_cluster, wire_connect, tmp_path):
     [first], [second] = warren_cluster().nodes, warren_cluster().nodes
     first.declare("q")
-    message = data(b"x" * 50_000, {"x-opt-sent": 1}, id=ulong(7), subject="subject", properties={"n": int32(1)})
+    message = data_message(b"x" * 50_000, {"x-opt-sent": 1}, id=ulong(7), subject="subject", properties={"n": int32(1)})
     session = wire_connect(port=first.amqp).log_in().begin()
     session.sender("/queues/q").publish(message)
     receiver = session.receiver("/queues/q", credit=2)
-    state = composite("modified", delivery_failed=True, message_annotations=symbols({"x-opt-added": "yes"}))
+    state = composite("modified", delivery_failed=True, message_annotations=with_symbol_keys({"x-opt-added": "yes"}))
     session.settle(receiver.receive().delivery_id, state=state)
     # The redelivery shows that the outcome is stored.
     receiver.receive()
@@ -186,7 +189,7 @@ def test_a_stream_is_read_from_an_offset(proton_connect, new_queue):
         client.publish(stream.address, b"%d" % number)
     starts = [("first", 0), (ulong(2), 2), ("last", 4), ("next", 5), (timestamp(0), 0), ("1h", 0), (None, 5)]
     receivers = [
-        client.receiver(stream.address, *[filters({"rabbitmq:stream-offset-spec": spec})] * (spec is not None))
+        client.receiver(stream.address, *[source_filters({"rabbitmq:stream-offset-spec": spec})] * (spec is not None))
         for spec, _ in starts]
     client.publish(stream.address, b"5")
     for receiver, (_, start) in zip(receivers, starts, strict=True):
@@ -202,20 +205,22 @@ def test_distribution_mode_copy_is_accepted_for_a_stream(wire_session, new_queue
 
 
 ORDERS = [
-    data(b"0", {"x-stream-filter-value": "eu"}, subject="order.new", priority=9, properties={"size": 1, "to": "Paris"}),
-    data(b"1", {"x-stream-filter-value": "us"}, subject="order.paid", group_id="g", properties={"size": 20}),
-    data(b"2", {"x-stream-filter-value": "eu"}, subject="refund.paid", properties={"size": 2.5, "to": "Parma"}),
-    data(b"3"),
+    data_message(
+        b"0", {"x-stream-filter-value": "eu"}, subject="order.new", priority=9, properties={"size": 1, "to": "Paris"}),
+    data_message(b"1", {"x-stream-filter-value": "us"}, subject="order.paid", group_id="g", properties={"size": 20}),
+    data_message(b"2", {"x-stream-filter-value": "eu"}, subject="refund.paid", properties={"size": 2.5, "to": "Parma"}),
+    data_message(b"3"),
 ]
 
 
 @pytest.mark.parametrize("wanted, offsets", [
     ({"rabbitmq:stream-filter": "eu"}, [0, 2]),
     ({"rabbitmq:stream-filter": ["us", "asia"], "rabbitmq:stream-match-unfiltered": True}, [1, 3]),
-    ({"amqp:properties-filter": symbols({"subject": "&p:order."})}, [0, 1]),
-    ({"amqp:properties-filter": symbols({"subject": "&s:paid", "group-id": "g"})}, [1]),
+    ({"amqp:properties-filter": with_symbol_keys({"subject": "&p:order."})}, [0, 1]),
+    ({"amqp:properties-filter": with_symbol_keys({"subject": "&s:paid", "group-id": "g"})}, [1]),
     ({"amqp:application-properties-filter": {"size": 20}}, [1]),
-    ({"amqp:properties-filter": symbols({"subject": "&s:paid"}), "amqp:application-properties-filter": {"to": "&p:P"}},
+    ({"amqp:properties-filter": with_symbol_keys({"subject": "&s:paid"}),
+      "amqp:application-properties-filter": {"to": "&p:P"}},
      [2]),
     ({"amqp:sql-filter": "size > 2 AND p.subject LIKE '%.paid'"}, [1, 2]),
     ({"amqp:sql-filter": "h.priority > 4 OR size IS NULL"}, [0, 3]),
@@ -234,7 +239,7 @@ def test_a_stream_filter_selects_messages(wire_session, new_queue, wanted, offse
 
 def test_messages_that_a_filter_skips_use_no_credit(proton_connect, wire_session, new_queue):
     stream = new_queue(queue_type="stream")
-    proton_connect().publish(stream.address, *(data(b"%d" % n, properties={"n": n}) for n in range(1, 3001)))
+    proton_connect().publish(stream.address, *(data_message(b"%d" % n, properties={"n": n}) for n in range(1, 3001)))
     receiver = wire_session.receiver(
         stream.address, credit=2, filter=filter_set({**FROM_FIRST, "amqp:sql-filter": "n % 1000 = 0"}))
     assert [receiver.receive().body for _ in range(2)] == [b"1000", b"2000"] and receiver.is_silent(0.2)
@@ -254,7 +259,7 @@ def test_ignored_filter_is_omitted_from_the_attach_response(wire_session, new_qu
 
 
 @pytest.mark.parametrize("wanted", [
-    {"amqp:sql-filter": "size > 100"}, {"amqp:properties-filter": symbols({"subject": "no"})},
+    {"amqp:sql-filter": "size > 100"}, {"amqp:properties-filter": with_symbol_keys({"subject": "no"})},
     {"amqp:application-properties-filter": {"a": 1}}], ids=["sql", "properties", "application"])
 def test_a_queue_refuses_a_filter_that_would_exclude_messages(wire_session, new_queue, wanted):
     receiver = wire_session.receiver(new_queue().address, filter=filter_set(wanted))
@@ -262,7 +267,7 @@ def test_a_queue_refuses_a_filter_that_would_exclude_messages(wire_session, new_
 
 
 @pytest.mark.parametrize("wanted", [
-    {"amqp:sql-filter": "size >"}, {"amqp:properties-filter": symbols({"no-such-field": 1})},
+    {"amqp:sql-filter": "size >"}, {"amqp:properties-filter": with_symbol_keys({"no-such-field": 1})},
     {"rabbitmq:stream-offset-spec": "sometime"}], ids=["sql", "properties", "offset"])
 def test_invalid_filter_is_never_reported_as_applied(wire_session, new_queue, wanted):
     receiver = wire_session.receiver(new_queue(queue_type="stream").address, filter=filter_set(wanted))

@@ -4,19 +4,19 @@ annotations.
 import time
 
 import pytest
-from amqp10 import data
+from amqp10 import data_message
 from proton import int32, symbol, timestamp, ulong
 
 pytest_plugins = ["amqp10"]
 DELAY = 400
 
 
-def now():
+def now_milliseconds():
     return int(time.time() * 1000)
 
 
 def message_with(directives, section):
-    return data(b"job", directives) if section == "annotations" else data(b"job", properties=directives)
+    return data_message(b"job", directives) if section == "annotations" else data_message(b"job", properties=directives)
 
 
 @pytest.mark.parametrize("section", ["annotations", "properties"])
@@ -24,9 +24,10 @@ def message_with(directives, section):
 def test_a_republished_message_is_never_dropped(proton_connect, new_queue, section, is_bare):
     client, queue = proton_connect(), new_queue()
     receiver = client.receiver(queue.address)
-    numbered = [{"x-publisher-name": "orders", "x-publishing-id": number} for number in (0, int32(1), ulong(2))]
+    publisher_headers = [
+        {"x-publisher-name": "orders", "x-publishing-id": number} for number in (0, int32(1), ulong(2))]
     others = [{"x-delay": 1}, {"x-trace": "t"}, {"x-stream-filter-value": "red"}]
-    for directives in numbered + others:
+    for directives in publisher_headers + others:
         published = message_with({"x-before": 1, **directives, "x-after": 2}, section)
         client.publish(queue.address, published)
         for _ in range(2):
@@ -40,7 +41,7 @@ def test_a_republished_message_is_never_dropped(proton_connect, new_queue, secti
             assert message.properties == {
                 key: value for key, value in published.properties.items() if key != "x-publishing-id"}
     # Duplicates from the original publisher are still detected.
-    client.publish(queue.address, *(message_with(directives, section) for directives in numbered))
+    client.publish(queue.address, *(message_with(directives, section) for directives in publisher_headers))
     assert receiver.drain() == []
 
 
@@ -51,13 +52,13 @@ def test_a_message_is_delayed_again_only_on_request(proton_connect, new_queue, n
     client, queue = proton_connect(), new_queue()
     receiver, message = client.receiver(queue.address), message_with({"x-other": 1}, section)
     for attempt in range(2):
-        start = now()
+        start = now_milliseconds()
         # The broker recognizes a new delay in an application property only by its changed value.
         delay = DELAY + attempt if section == "properties" else DELAY
         getattr(message, section)[symbol(name) if section == "annotations" else name] = (
             timestamp(start + delay) if name.endswith("time") else delay)
         client.publish(queue.address, message)
         [message] = receiver.take()
-        assert now() >= start + DELAY - 50
+        assert now_milliseconds() >= start + DELAY - 50
     client.publish(queue.address, message)
     assert len(receiver.drain()) == 1

@@ -1,6 +1,6 @@
 """AMQP 1.0 local transactions."""
 import pytest
-from amqp10 import data
+from amqp10 import data_message
 from amqp10_wire import ACCEPTED, RECEIVER, REJECTED, RELEASED, bodies, composite, encode, frame
 from proton import Described, symbol, ulong
 from proton.handlers import TransactionHandler
@@ -60,10 +60,10 @@ def test_messages_appear_only_when_their_transaction_commits(wire_session, coord
     relay, receiver = wire_session.sender(None), wire_session.receiver(one.address)
     txn_id = coordinator.declare()
     for queue, body in (one, b"1"), (two, b"2"), (one, b"3"):
-        state = relay.outcome(data(body, address=queue.address), state=in_transaction(txn_id))
+        state = relay.outcome(data_message(body, address=queue.address), state=in_transaction(txn_id))
         assert (state.kind, state.txn_id, state.outcome.kind) == ("transactional_state", txn_id, "accepted")
-    relay.send(data(b"presettled", address=one.address), state=in_transaction(txn_id), settled=True)
-    relay.publish(data(b"outside", address=one.address))
+    relay.send(data_message(b"presettled", address=one.address), state=in_transaction(txn_id), settled=True)
+    relay.publish(data_message(b"outside", address=one.address))
     assert bodies(receiver.drain()) == [b"outside"]
     coordinator.commit(txn_id)
     assert bodies(receiver.drain()) == [b"1", b"3", b"presettled"]
@@ -132,7 +132,7 @@ def test_channel_can_be_reused_immediately_after_a_commit(wire_session, coordina
 
 def test_commit_during_a_large_message_does_not_leak_a_memory_reservation(
         wire_session, coordinator, proton_connect, new_queue):
-    address, large = new_queue().address, data(b"x" * 300_000).encode()
+    address, large = new_queue().address, data_message(b"x" * 300_000).encode()
     inside, outside = wire_session.sender(address), wire_session.sender(address)
 
     def send_all_but_the_end(link, **fields):
@@ -169,7 +169,7 @@ def test_a_rejection_takes_effect_at_the_commit(wire_session, coordinator, new_q
 def test_a_transaction_may_hold_more_messages_than_a_link_has_credit(proton_connect, new_queue):
     client, queue, events = proton_connect(), new_queue(), BlockingTransactions()
     sender, transaction = client.sender(queue.address), events.declare(client)
-    deliveries = [transaction.send(sender.link, data(b"x")) for _ in range(4500)]
+    deliveries = [transaction.send(sender.link, data_message(b"x")) for _ in range(4500)]
     client.wait(lambda: deliveries[-1].remote_state)
     events.finish(client, transaction.commit)
     queue.await_counts(ready=4500)
@@ -197,14 +197,14 @@ def test_a_commit_is_rolled_back_if_an_exchange_is_gone(wire_session, coordinato
 
 
 def test_an_unknown_transaction_is_refused(wire_session, coordinator, new_queue):
-    queue, finished = new_queue(), coordinator.declare()
-    coordinator.commit(finished)
-    for txn_id in b"unknown", finished:
+    queue, finished_txn = new_queue(), coordinator.declare()
+    coordinator.commit(finished_txn)
+    for txn_id in b"unknown", finished_txn:
         outcome = coordinator.request("discharge", txn_id=txn_id)
         assert outcome.error.condition == "amqp:transaction:unknown-id"
         outcome = wire_session.sender(queue.address).outcome(b"lost", state=in_transaction(txn_id))
         assert getattr(outcome, "outcome", outcome).error.condition == "amqp:transaction:unknown-id"
-    assert coordinator.declare() != finished
+    assert coordinator.declare() != finished_txn
     assert wire_session.receiver(queue.address).drain() == []
 
 
@@ -242,13 +242,13 @@ def test_refused_message_rolls_its_transaction_back(wire_session, coordinator, n
     source, target = new_queue(), new_queue()
     _, job = take_job(wire_session, source)
     relay, txn_id = wire_session.sender(None), coordinator.declare()
-    state, result = in_transaction(txn_id), data(b"result", address=target.address)
+    state, result = in_transaction(txn_id), data_message(b"result", address=target.address)
     wire_session.settle(job, state=in_transaction(txn_id, ACCEPTED))
     relay.outcome(result, state=state)
     if flaw == "malformed":
         assert wire_session.disposition(relay.start(b"\xff\xff", state=state)).state.kind == "rejected"
     elif flaw == "bad address":
-        assert relay.outcome(data(b"nowhere"), state=state).kind == "rejected"
+        assert relay.outcome(data_message(b"nowhere"), state=state).kind == "rejected"
     elif flaw == "oversized":
         relay.start(bytes(100_000), state=state, more=True)
         for _ in range(relay.attached.max_message_size // 100_000):
@@ -272,9 +272,9 @@ def test_an_aborted_message_does_not_fail_its_transaction(wire_session, coordina
     sender = wire_session.sender(queue.address)
     sender.start(b"\0", state=in_transaction(txn_id), more=True)
     sender.transfer(b"", state=in_transaction(txn_id), aborted=True)
-    whole = data(b"whole").encode()
-    sender.start(whole[:5], state=in_transaction(txn_id), more=True)
-    sender.transfer(whole[5:], state=in_transaction(txn_id))
+    payload_bytes = data_message(b"whole").encode()
+    sender.start(payload_bytes[:5], state=in_transaction(txn_id), more=True)
+    sender.transfer(payload_bytes[5:], state=in_transaction(txn_id))
     coordinator.commit(txn_id)
     assert bodies(wire_session.receiver(queue.address).drain()) == [b"whole"]
 
@@ -436,7 +436,7 @@ def test_proton_moves_a_message_between_queues_in_a_transaction(proton_connect, 
     for finish in "abort", "commit":
         transaction = events.declare(client)
         message, delivery = receiver.receive()
-        transaction.send(sender.link, data(message.body + b" before " + finish.encode()))
+        transaction.send(sender.link, data_message(message.body + b" before " + finish.encode()))
         transaction.accept(delivery)
         events.finish(client, getattr(transaction, finish))
     assert events.seen == ["declared", "aborted", "declared", "committed"]

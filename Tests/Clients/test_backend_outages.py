@@ -6,10 +6,10 @@ import time
 
 import pytest
 from api_users import api
-from login_service import ALICE, CHAIN, LoginService
+from login_service import ALICE, BACKEND_CHAIN, LoginService
 from mqtt_wire import MQTT, PUBACK, V311
 from oauth_provider import Provider
-from protocols import PROTOCOLS, Ended, publish
+from protocols import PROTOCOLS, EndedByServer, publish
 from single import Node, free_port
 from slapd import PEOPLE, Slapd, dn, password
 from waiting import wait_for
@@ -61,25 +61,27 @@ def service(stack):
 
 
 @pytest.fixture
-def site(stack, tmp_path, service):
-    return MultiProtocolNode(stack, tmp_path, *CHAIN, *service.settings, "mqtt.disconnect_on_unauthorized=false")
+def multi_protocol_node(stack, tmp_path, service):
+    return MultiProtocolNode(
+        stack, tmp_path, *BACKEND_CHAIN, *service.settings, "mqtt.disconnect_on_unauthorized=false")
 
 
-def test_first_publish_waits_until_the_backend_recovers(site, service):
-    clients = {protocol: site.connect(protocol, **ALICE) for protocol in ADAPTERS}
+def test_first_publish_waits_until_the_backend_recovers(multi_protocol_node, service):
+    clients = {protocol: multi_protocol_node.connect(protocol, **ALICE) for protocol in ADAPTERS}
     service.fault = (503, "")
     with concurrent.futures.ThreadPoolExecutor(len(clients)) as pool:
         sent = [pool.submit(publish, client, protocol.name, b"1", b"2") for protocol, client in clients.items()]
-        site.await_failed_checks()
+        multi_protocol_node.await_failed_checks()
         service.fault = None
     assert [each.exception() for each in sent] == [None] * len(clients)
     for protocol in ADAPTERS:
-        site.assert_stored(protocol, [b"1", b"2"])
+        multi_protocol_node.assert_stored(protocol, [b"1", b"2"])
 
 
-def test_long_outage_causes_a_temporary_error_and_no_publish_is_acknowledged(site, service):
-    clients = {protocol: site.connect(protocol, **ALICE) for protocol in ADAPTERS}
-    old, subscriber = site.mqtt().connect("old", version=V311, **ALICE), site.mqtt().connect(**ALICE)
+def test_long_outage_causes_a_temporary_error_and_no_publish_is_acknowledged(multi_protocol_node, service):
+    clients = {protocol: multi_protocol_node.connect(protocol, **ALICE) for protocol in ADAPTERS}
+    old, subscriber = multi_protocol_node.mqtt().connect(
+        "old", version=V311, **ALICE), multi_protocol_node.mqtt().connect(**ALICE)
     service.fault = (503, "")
     with concurrent.futures.ThreadPoolExecutor(len(clients) + 1) as pool:
         sent = {protocol: pool.submit(publish, client, protocol.name, b"x") for protocol, client in clients.items()}
@@ -89,66 +91,68 @@ def test_long_outage_causes_a_temporary_error_and_no_publish_is_acknowledged(sit
             old.expect(PUBACK)
     assert codes.result() == [0x80]
     for protocol, outcome in sent.items():
-        with pytest.raises(Ended, match=protocol.reason("(?i)internal.error.*login backend", "code 6", "code 0x80")):
+        with pytest.raises(
+                EndedByServer, match=protocol.reason("(?i)internal.error.*login backend", "code 6", "code 0x80")):
             outcome.result()
 
 
-def test_backend_failure_during_a_login_causes_a_temporary_error(site, service):
+def test_backend_failure_during_a_login_causes_a_temporary_error(multi_protocol_node, service):
     service.fault = (503, "")
     for protocol in ADAPTERS:
         reason = protocol.reason("(?i)internal.error.*login backend is unavailable", "code 15", "code 0x88")
-        with pytest.raises(Ended, match="SASL code .*4" if protocol.is_amqp10 else reason):
-            site.connect(protocol, **ALICE)
+        with pytest.raises(EndedByServer, match="SASL code .*4" if protocol.is_amqp10 else reason):
+            multi_protocol_node.connect(protocol, **ALICE)
     service.fault = None
     service.answer = lambda kind, _: "broken" if kind == "vhost" else "allow"
     for protocol in ADAPTERS:
-        with pytest.raises(Ended, match=protocol.reason("login backend is unavailable", "code 15", "code 0x88")):
-            site.connect(protocol, **ALICE)
+        with pytest.raises(
+                EndedByServer, match=protocol.reason("login backend is unavailable", "code 15", "code 0x88")):
+            multi_protocol_node.connect(protocol, **ALICE)
 
 
-def test_the_http_api_answers_503_if_a_permission_cannot_be_checked(site, service):
+def test_the_http_api_answers_503_if_a_permission_cannot_be_checked(multi_protocol_node, service):
     message = {"properties": {}, "routing_key": "amqp", "payload": "x", "payload_encoding": "string"}
     peek = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
     for failing, listing in [("resource", 200), ("vhost", 503)]:
         service.answer = lambda kind, _, failing=failing: "broken" if kind == failing else "allow management"
-        assert api(site.server, "PUT", "queues/%2F/new", {"durable": True})[0] == 503
-        assert api(site.server, "POST", "exchanges/%2F/amq.default/publish", message)[0] == 503
-        assert api(site.server, "POST", "queues/%2F/amqp/get", peek)[0] == 503
-        assert api(site.server, "GET", "queues")[0] == listing
+        assert api(multi_protocol_node.server, "PUT", "queues/%2F/new", {"durable": True})[0] == 503
+        assert api(multi_protocol_node.server, "POST", "exchanges/%2F/amq.default/publish", message)[0] == 503
+        assert api(multi_protocol_node.server, "POST", "queues/%2F/amqp/get", peek)[0] == 503
+        assert api(multi_protocol_node.server, "GET", "queues")[0] == listing
 
 
 @pytest.mark.long
 def test_long_outage_disconnects_an_mqtt_publisher_at_qos_0(stack, tmp_path, service):
-    client = MultiProtocolNode(stack, tmp_path, *CHAIN, *service.settings).mqtt().connect(**ALICE)
+    client = MultiProtocolNode(stack, tmp_path, *BACKEND_CHAIN, *service.settings).mqtt().connect(**ALICE)
     service.fault = (503, "")
     client.send("mqtt", qos=0)
     assert client.ending() == 0x80
 
 
-def test_backend_statuses_401_and_403_deny_access(site, service):
-    client = site.mqtt().connect(**ALICE)
+def test_backend_statuses_401_and_403_deny_access(multi_protocol_node, service):
+    client = multi_protocol_node.mqtt().connect(**ALICE)
     assert client.publish("mqtt") == 0
     for status in (401, 403):
         service.fault = (status, "")
         assert client.publish(f"topic/{status}") == 0x87
 
 
-def test_backend_filters_the_backlog_of_a_session_taken_over_from_another_user(site, service):
+def test_backend_filters_the_backlog_of_a_session_taken_over_from_another_user(multi_protocol_node, service):
     session = {"clean": False, "session_expiry": 600}
-    owner = site.mqtt().connect("one", **session).subscribe("#")
+    owner = multi_protocol_node.mqtt().connect("one", **session).subscribe("#")
     for topic in ("first", "secret", "last"):
         assert owner.publish(topic) == 0 and owner.message().topic == topic
     owner.unsubscribe("#")
     owner.disconnect()
     service.denies = lambda _, parameters: parameters.get("routing_key") == "secret"
-    client = site.mqtt().connect("one", **ALICE, **session)
+    client = multi_protocol_node.mqtt().connect("one", **ALICE, **session)
     assert [client.take().topic, client.take().topic] == ["first", "last"]
 
 
 class FailingService:
     """A login backend that answers 503 when it is down. The classes below offer the same four methods and settings."""
 
-    chain, revocation_time = CHAIN, REVOCATION_TIME
+    chain, revocation_time = BACKEND_CHAIN, REVOCATION_TIME
 
     def __init__(self, stack, _):
         self.service = stack.enter_context(LoginService())
@@ -233,13 +237,13 @@ class SteadyPublisher(threading.Thread):
             while True:
                 self.publish_one()
                 time.sleep(0.2)
-        except (Ended, OSError) as error:
+        except (EndedByServer, OSError) as error:
             self.end = error
 
 
-def publish_through_an_outage_and_a_revocation(backend, site):
+def publish_through_an_outage_and_a_revocation(backend, multi_protocol_node):
     login = backend.login()
-    publishers = [SteadyPublisher(site.connect(protocol, **login), protocol) for protocol in ADAPTERS]
+    publishers = [SteadyPublisher(multi_protocol_node.connect(protocol, **login), protocol) for protocol in ADAPTERS]
     began = time.monotonic()
     for each in publishers:
         each.publish_one()
@@ -256,7 +260,7 @@ def publish_through_an_outage_and_a_revocation(backend, site):
     assert_all_keep_publishing()
     # A token carries its permissions, so no check needs its provider.
     if not isinstance(backend, TokenProvider):
-        site.await_failed_checks()
+        multi_protocol_node.await_failed_checks()
         assert_all_keep_publishing()
     backend.set_down(False)
     # The cached permissions are renewed within this time. A revocation just after the renewal takes longest to apply.
@@ -266,7 +270,7 @@ def publish_through_an_outage_and_a_revocation(backend, site):
     wait_for(lambda: all(each.end for each in publishers), backend.revocation_time)
     for each in publishers:
         assert not isinstance(each.end, TimeoutError) and "backend" not in str(each.end)
-        site.assert_stored(each.protocol, each.confirmed)
+        multi_protocol_node.assert_stored(each.protocol, each.confirmed)
 
 
 @pytest.mark.long

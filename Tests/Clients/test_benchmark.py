@@ -3,7 +3,7 @@ import subprocess
 
 import pytest
 from Benchmark import system, tables
-from Benchmark.plan import BROKERS, CASES, SECTIONS, select, turns
+from Benchmark.plan import BROKERS, CASES, SECTIONS, run_order, select
 from Benchmark.results import Results, Run, RunFailed
 from leader_faults import pid_of
 from local_cluster import NODES, OFFSET, wait_for
@@ -40,8 +40,8 @@ def test_sections_share_cases_and_cases_share_clusters():
 
 
 def test_brokers_take_turns_and_skip_completed_runs():
-    assert "".join(turns({"a": 0, "b": 0, "c": 0}, 3)) == "abcbcacab"
-    assert "".join(turns({"a": 1, "b": 2, "c": 5}, 3)) == "aab"
+    assert "".join(run_order({"a": 0, "b": 0, "c": 0}, 3)) == "abcbcacab"
+    assert "".join(run_order({"a": 1, "b": 2, "c": 5}, 3)) == "aab"
 
 
 @pytest.mark.parametrize(("seconds", "resume", "kept"), [(3, True, 2), (4, True, 0), (3, False, 0)])
@@ -58,7 +58,7 @@ def test_table_shows_ranges_failures_and_the_best_result(results):
         "| Window 100: median confirm, ms | 4 | **2, 1 of 2 failed** | 4 | 0.5× |", "",
         "Runs: 1 or 2 or 3, with `--seconds 3`. warren 1.0, rabbitmq 1.0, nats 1.0. 2 cores.", "",
         "- `distant-window-100` failed on RabbitMQ: &lt;!-- end --&gt;"]
-    assert tables.behind(results).splitlines()[2:] == [
+    assert tables.losing_rows_table(results).splitlines()[2:] == [
         "| Network delay | Window 100, messages/s | 30,000 | NATS, not syncing: 160,000 |",
         "| Network delay | Window 100: median confirm, ms | 4 | RabbitMQ: 2 |"]
 
@@ -104,7 +104,7 @@ def test_results_of_a_slow_build_are_labelled_and_not_published(results, build):
 
 def test_every_section_is_published():
     pages = (ROOT / "README.md").read_text() + (ROOT / "docs/benchmarks.md").read_text()
-    assert {match[2] for match in tables.MARKED.finditer(pages)} == {*SECTIONS, "behind"}
+    assert {match[2] for match in tables.MARKED_TABLE.finditer(pages)} == {*SECTIONS, "behind"}
 
 
 def test_partition_helper_finds_every_connection_between_nodes():

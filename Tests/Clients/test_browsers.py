@@ -40,22 +40,22 @@ Promise.all([
 """
 
 
-class Site:
+class WebServer:
     """Serves an empty page, or proxies requests to `node` if that is set."""
 
     node = None
 
     def __init__(self):
-        site = self
+        web_server = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def answer(self):
-                if not site.node:
+                if not web_server.node:
                     return self.reply(200, b"<!doctype html><title>a site</title>", "text/html")
                 body = self.rfile.read(int(self.headers.get("content-length", 0)))
                 headers = {key: value for key, value in self.headers.items() if key.lower() != "host"}
                 request = urllib.request.Request(
-                    f"http://127.0.0.1:{site.node.http}{self.path}", body or None, headers, method=self.command)
+                    f"http://127.0.0.1:{web_server.node.http}{self.path}", body or None, headers, method=self.command)
                 try:
                     with urllib.request.urlopen(request) as answer:
                         self.reply(answer.status, answer.read(), answer.headers["content-type"])
@@ -85,13 +85,13 @@ def browser():
 
 
 @pytest.fixture
-def site():
-    site = Site()
-    yield site
-    site.server.shutdown()
+def web_server():
+    web_server = WebServer()
+    yield web_server
+    web_server.server.shutdown()
 
 
-def users(node):
+def user_names(node):
     return {user["name"] for user in node.get("users")[1]}
 
 
@@ -100,41 +100,41 @@ def wait(browser, condition):
 
 
 @pytest.mark.parametrize("name", ["http://broker.test", "https://broker.test", "http://localhost"])
-def test_cross_site_requests_are_refused_unless_the_origin_is_trusted(tmp_path, browser, site, name):
+def test_cross_site_requests_are_refused_unless_the_origin_is_trusted(tmp_path, browser, web_server, name):
     authority = Authority(tmp_path)
     certificate, key = authority.sign("server", "/CN=broker.test")
     https = free_port()
     node = Node(
         tmp_path, f"management.ssl.port={https}", "management.ssl.ip=127.0.0.1",
         f"management.ssl.certfile={certificate}", f"management.ssl.keyfile={key}",
-        f"management.trusted_origins=http://friend.test:{site.port}")
+        f"management.trusted_origins=http://friend.test:{web_server.port}")
     try:
         address = f"{name}:{https if name.startswith('https') else node.http}"
         browser.get(address.replace("://", "://guest:guest@") + "/api/whoami")
         assert "administrator" in browser.page_source
         for foreign in ("http://evil.test", "http://localhost"):
-            browser.get(f"{foreign}:{site.port}/")
+            browser.get(f"{foreign}:{web_server.port}/")
             browser.execute_script(FORM, address)
             wait(browser, lambda: browser.current_url.startswith(address))
             assert "cross-site request refused" in browser.page_source
-            browser.get(f"{foreign}:{site.port}/")
+            browser.get(f"{foreign}:{web_server.port}/")
             browser.execute_async_script(FETCHES, address)
-            assert users(node) == {"guest"}
+            assert user_names(node) == {"guest"}
         # The same form succeeds from a trusted origin, so the refusals above were caused by the origin.
-        browser.get(f"http://friend.test:{site.port}/")
+        browser.get(f"http://friend.test:{web_server.port}/")
         browser.execute_script(FORM, address)
-        wait(browser, lambda: users(node) == {"guest", "form"})
+        wait(browser, lambda: user_names(node) == {"guest", "form"})
     finally:
         node.stop()
 
 
-def test_console_behind_a_proxy_works_only_from_a_trusted_origin(tmp_path, browser, site):
-    node = Node(tmp_path, f"management.trusted_origins=http://console.test:{site.port}")
-    site.node = node
+def test_console_behind_a_proxy_works_only_from_a_trusted_origin(tmp_path, browser, web_server):
+    node = Node(tmp_path, f"management.trusted_origins=http://console.test:{web_server.port}")
+    web_server.node = node
 
     def declare(host, queue):
         """Logs in and declares a queue through the console. Returns the form's status text."""
-        browser.get(f"http://{host}:{site.port}/")
+        browser.get(f"http://{host}:{web_server.port}/")
         wait(browser, lambda: browser.find_elements(By.NAME, "password"))
         browser.find_element(By.NAME, "name").send_keys("guest")
         browser.find_element(By.NAME, "password").send_keys("guest\n")
@@ -179,7 +179,7 @@ def log_in(browser, node):
     wait(browser, lambda: "Busiest queues" in browser.page_source)
 
 
-def save(browser, form, **values):
+def submit_form(browser, form, **values):
     """Fills in the given fields, submits the form, and returns its status text."""
     element = browser.find_element(By.CSS_SELECTOR, f"form[aria-label='{form}']")
     answer = element.find_element(By.TAG_NAME, "output")
@@ -195,7 +195,7 @@ def save(browser, form, **values):
     return wait(browser, lambda: answer.text)
 
 
-def edit(browser, what, form, field, shown):
+def open_edit_form(browser, what, form, field, shown):
     """Clicks the Edit button of `what` and waits until the form's field has the value `shown`."""
     browser.find_element(By.CSS_SELECTOR, f"button[aria-label='Edit {what}']").click()
     element = browser.find_element(By.CSS_SELECTOR, f"form[aria-label='{form}'] [name={field}]")
@@ -214,24 +214,25 @@ def test_console_forms_preserve_unchanged_fields(tmp_path, browser):
         log_in(browser, node)
         browser.execute_script("location.hash = '#/access'")
         wait(browser, lambda: browser.find_elements(By.CSS_SELECTOR, "button[aria-label='Edit user ops']"))
-        assert save(browser, "User", name="ops", password="new") == "User ops is there."
+        assert submit_form(browser, "User", name="ops", password="new") == "User ops is there."
         user = node.get("users/ops")[1]
         assert sorted(user["tags"]) == ["monitoring", "own", "policymaker"] and user["password_hash"] != before
-        edit(browser, "user ops", "User", "monitoring", True)
-        assert save(browser, "User", monitoring=True) == "User ops is there."
-        changed = node.get("users/ops")[1]
-        assert sorted(changed["tags"]) == ["own", "policymaker"] and changed["password_hash"] == user["password_hash"]
-        assert save(browser, "User", name="nobody") == "A new user needs a password."
-        edit(browser, "permissions of ops in /", "Permissions", "write", "^a")
-        save(browser, "Permissions", write="^c")
+        open_edit_form(browser, "user ops", "User", "monitoring", True)
+        assert submit_form(browser, "User", monitoring=True) == "User ops is there."
+        changed_user = node.get("users/ops")[1]
+        assert sorted(
+            changed_user["tags"]) == ["own", "policymaker"] and changed_user["password_hash"] == user["password_hash"]
+        assert submit_form(browser, "User", name="nobody") == "A new user needs a password."
+        open_edit_form(browser, "permissions of ops in /", "Permissions", "write", "^a")
+        submit_form(browser, "Permissions", write="^c")
         permissions = node.get("permissions/%2F/ops")[1]
         assert [permissions[kind] for kind in ("configure", "write", "read")] == ["", "^c", "^b"]
-        save(browser, "Virtual host", name="shop")
+        submit_form(browser, "Virtual host", name="shop")
         assert node.get("vhosts/shop")[1]["description"] == "of the shop"
         browser.execute_script("location.hash = '#/policies'")
         wait(browser, lambda: browser.find_elements(By.CSS_SELECTOR, "button[aria-label='Edit policy cap']"))
-        edit(browser, "policy cap", "Policy", "pattern", "^q")
-        save(browser, "Policy", pattern="^r")
+        open_edit_form(browser, "policy cap", "Policy", "pattern", "^q")
+        submit_form(browser, "Policy", pattern="^r")
         assert node.get("policies/%2F/cap")[1] == {**policy, "pattern": "^r", "vhost": "/", "name": "cap"}
     finally:
         node.stop()

@@ -7,7 +7,7 @@ import signal
 import subprocess
 
 import pytest
-from builds import FASTER, build_at
+from builds import FASTER_BUILD_OPTION, build_at
 from checkout import Checkout
 from local_cluster import amqp_port
 from single import BINARY, ROOT
@@ -36,11 +36,11 @@ def test_a_failed_build_shows_the_errors(checkout):
 
 @pytest.mark.parametrize("command", ["Cluster/build", "Tests/unit Raft", "Tests/fuzz amqp"])
 def test_a_failed_build_says_if_this_swift_is_untested(checkout, command):
-    tested = re.search(r"tested with Swift (\d[\d.]*\d)", (ROOT / "README.md").read_text())[1]
+    tested_version = re.search(r"tested with Swift (\d[\d.]*\d)", (ROOT / "README.md").read_text())[1]
     (checkout.root / "broken").touch()
-    remark = f"Warren is tested with Swift {tested}, not with this Swift 6.4"
+    remark = f"Warren is tested with Swift {tested_version}, not with this Swift 6.4"
     assert remark in checkout.run(*command.split()).stderr
-    checkout.add_tools({"swift.version": tested})
+    checkout.add_tools({"swift.version": tested_version})
     done = checkout.run(*command.split())
     assert done.returncode == 1 and "the build failed" in done.stderr and "is tested with" not in done.stderr
 
@@ -156,10 +156,10 @@ def test_the_simulator_is_built_on_first_use_and_after_a_change(checkout):
 
     assert [simulate(), simulate()] == ["warren-simulator --seed 1\n"] * 2
     assert len(checkout.builds()) == 1
-    changed = checkout.root / "Sources/Changed.swift"
-    changed.touch()
+    changed_file = checkout.root / "Sources/Changed.swift"
+    changed_file.touch()
     later = (checkout.root / ".build/release/warren-simulator").stat().st_mtime + 1
-    os.utime(changed, (later, later))
+    os.utime(changed_file, (later, later))
     assert simulate() == "warren-simulator --seed 1\n"
     assert len(checkout.builds()) == 2
 
@@ -194,14 +194,14 @@ def test_ctrl_c_ends_the_simulator():
 
 def test_bench_names_the_kind_of_build(connect):
     build = connect()._impl.server_properties["build"]
-    assert build in ["full", *FASTER] and build_at(amqp_port(1)) == build
+    assert build in ["full", *FASTER_BUILD_OPTION] and build_at(amqp_port(1)) == build
     done = subprocess.run(
         [BINARY, "bench", "--amqp", f"amqp://127.0.0.1:{amqp_port(1)}", "--rate", "100", "--seconds", "0.2",
          "--warmup", "0"], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.splitlines()[0].endswith(f"({build} build)")
     assert re.findall(r"'Cluster/build (--\w+)' makes a faster one", " ".join(done.stdout.split())) == (
-        [FASTER[build]] if build in ("demo", "debug") else [])
+        [FASTER_BUILD_OPTION[build]] if build in ("demo", "debug") else [])
 
 
 APT = """#!/bin/sh

@@ -35,9 +35,9 @@ def test_the_plain_manifest_is_current():
 
 
 def test_names_and_immutable_fields_match_the_released_manifest():
-    released, current = Manifest((ROOT / "Tests/Clients/kubernetes-0.2.0.yaml").read_text()), Manifest()
-    assert released.objects.keys() <= current.objects.keys()
-    assert released.set | {"template": None} == current.set | {"template": None}
+    released_manifest, current = Manifest((ROOT / "Tests/Clients/kubernetes-0.2.0.yaml").read_text()), Manifest()
+    assert released_manifest.objects.keys() <= current.objects.keys()
+    assert released_manifest.set | {"template": None} == current.set | {"template": None}
 
 
 def test_only_a_change_of_the_settings_restarts_the_pods(custom_manifest):

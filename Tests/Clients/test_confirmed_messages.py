@@ -7,7 +7,7 @@ import time
 import amqp
 import pika
 import pytest
-from channels import PERSISTENT, bodies, confirming, count, wait_for
+from channels import PERSISTENT, confirming, drain_bodies, message_count, wait_for
 from local_cluster import amqp_port
 from wire import HEADER, Wire, frame, long, method, short
 
@@ -21,7 +21,7 @@ def test_new_queue_accepts_messages_through_every_node(connect, name):
         queue = f"{name}-{number}"
         declarer.queue_declare(queue, durable=True)
         publishers[number % 2].basic_publish("", queue, b"x", PERSISTENT)
-        missing += count(declarer, queue) != 1
+        missing += message_count(declarer, queue) != 1
         declarer.queue_delete(queue)
     assert missing == 0
 
@@ -34,7 +34,7 @@ def test_a_new_binding_routes_through_every_node(connect, name):
     for number in range(200):
         declarer.queue_bind(name, name, str(number))
         publishers[number % 2].basic_publish(name, str(number), b"x", PERSISTENT)
-    assert count(declarer, name) == 200
+    assert message_count(declarer, name) == 200
     declarer.queue_delete(name)
     declarer.exchange_delete(name)
 
@@ -70,13 +70,13 @@ def test_dead_letter_reaches_each_target_once_although_one_target_is_full(connec
         method = next(channel.consume(source, inactivity_timeout=5))[0]
         channel.basic_reject(method.delivery_tag, requeue=False)
     channel.cancel()
-    wait_for(lambda: count(channel, archive) >= 10, what="the dead letters")
+    wait_for(lambda: message_count(channel, archive) >= 10, what="the dead letters")
     # Refused dead letters are retried every second.
     time.sleep(3.5)
-    assert sorted(bodies(channel, archive)) == [b"%d" % number for number in range(10)]
+    assert sorted(drain_bodies(channel, archive)) == [b"%d" % number for number in range(10)]
     # The first dead letter can arrive as soon as the queue has room.
-    found = [body for body in bodies(channel, small) if body != b"full"]
-    wait_for(lambda: found.extend(bodies(channel, small)) or len(found) >= 10,
+    found = [body for body in drain_bodies(channel, small) if body != b"full"]
+    wait_for(lambda: found.extend(drain_bodies(channel, small)) or len(found) >= 10,
              what="the letters that had no room", seconds=30)
     assert sorted(found) == [b"%d" % number for number in range(10)]
     for queue in (source, archive, small):
@@ -98,7 +98,7 @@ def test_failed_commit_keeps_the_acknowledged_message_in_its_queue(connect, name
     with pytest.raises(pika.exceptions.NackError):
         for _ in range(100):
             publisher.basic_publish("", small, b"order" if small == source else b"full", PERSISTENT)
-    before = count(channel, source)
+    before = message_count(channel, source)
     mover = connect(1).channel()
     mover.tx_select()
     method, _, body = mover.basic_get(source)
@@ -108,8 +108,8 @@ def test_failed_commit_keeps_the_acknowledged_message_in_its_queue(connect, name
     mover.basic_ack(method.delivery_tag)
     with pytest.raises(pika.exceptions.ChannelClosedByBroker):
         mover.tx_commit()
-    wait_for(lambda: count(channel, source) >= before, what="the order")
-    assert b"order" in bodies(channel, source)
+    wait_for(lambda: message_count(channel, source) >= before, what="the order")
+    assert b"order" in drain_bodies(channel, source)
     for queue in {source, small}:
         channel.queue_delete(queue)
 
@@ -144,7 +144,7 @@ def test_pipelined_commits_are_all_answered(connect, name):
     assert wire.frame()[2][:4] == struct.pack(">HH", 90, 11)
     wire.send(*(publish_frames(name) + [method(1, 90, 20)]) * 5)
     assert [wire.frame()[2][:4] for _ in range(5)] == [struct.pack(">HH", 90, 21)] * 5
-    assert count(connect(1).channel(), name) == 5
+    assert message_count(connect(1).channel(), name) == 5
 
 
 def with_publishing_id(number):
@@ -159,19 +159,19 @@ def test_moved_or_republished_message_is_not_dropped_as_a_duplicate(connect, man
     for number in range(5):
         channel.basic_publish("", name, b"%d" % number, with_publishing_id(number))
         channel.basic_publish("", name, b"again", with_publishing_id(number))
-    assert count(channel, name) == 5
+    assert message_count(channel, name) == 5
     api = management(1)
     for source, destination in [(name, parking), (parking, name)]:
         status, answer = api.ask("POST", f"queues/%2F/{source}/move", {"destination": destination})
         assert (status, answer) == (200, {"messages": 5})
-    assert count(channel, name) == 5
+    assert message_count(channel, name) == 5
     # A worker republishes each delivery with its original headers and one additional header.
     for _ in range(5):
         method, properties, body = channel.basic_get(name)
         properties.headers["retries"] = 1
         channel.basic_publish("", name, body, properties)
         channel.basic_ack(method.delivery_tag)
-    assert bodies(channel, name) == [b"%d" % number for number in range(5)]
+    assert drain_bodies(channel, name) == [b"%d" % number for number in range(5)]
     for queue in (name, parking):
         channel.queue_delete(queue)
 
@@ -183,10 +183,10 @@ def test_moved_message_ignores_its_cc_header(connect, management, name):
         channel.queue_declare(queue, durable=True)
     properties = pika.BasicProperties(delivery_mode=2, headers={"CC": [audit]})
     channel.basic_publish("", name, b"x", properties)
-    wait_for(lambda: count(channel, audit) == 1 == count(channel, name), what="the copy")
+    wait_for(lambda: message_count(channel, audit) == 1 == message_count(channel, name), what="the copy")
     status, answer = management(1).ask("POST", f"queues/%2F/{name}/move", {"destination": parking})
     assert (status, answer) == (200, {"messages": 1})
-    assert [count(channel, queue) for queue in (name, audit, parking)] == [0, 1, 1]
+    assert [message_count(channel, queue) for queue in (name, audit, parking)] == [0, 1, 1]
     method, properties, body = channel.basic_get(parking, auto_ack=True)
     assert (method.exchange, method.routing_key, body) == ("", parking, b"x")
     assert properties.headers["CC"] == [audit]
@@ -208,7 +208,7 @@ def test_refused_move_does_not_count_as_a_failed_delivery(connect, management, n
     for _ in range(8):
         status, answer = management(1).ask("POST", f"queues/%2F/{name}/move", {"destination": parking})
         assert status == 400 and "full" in answer["reason"]
-    wait_for(lambda: count(channel, name) == 1, what="the message")
+    wait_for(lambda: message_count(channel, name) == 1, what="the message")
     for queue in (name, parking):
         channel.queue_delete(queue)
 
@@ -233,8 +233,8 @@ def test_prefetched_messages_survive_many_clean_connection_closes(connect, name,
             done.append(jobs[0].body.encode() if isinstance(jobs[0].body, str) else jobs[0].body)
             if cancels:
                 worker.basic_cancel(jobs[0].delivery_info["consumer_tag"], nowait=True)
-    wait_for(lambda: count(channel, name) == 35, what="the other jobs")
-    assert sorted(done + bodies(channel, name)) == sorted(b"%d" % number for number in range(60))
+    wait_for(lambda: message_count(channel, name) == 35, what="the other jobs")
+    assert sorted(done + drain_bodies(channel, name)) == sorted(b"%d" % number for number in range(60))
     channel.queue_delete(name)
 
 
@@ -250,18 +250,18 @@ def test_redeclaring_a_queue_restarts_its_expiry(connect, name):
         channel.queue_declare(queue, durable=True, arguments=arguments)
         # Redeclare between 15 ms before and 14 ms after the expiry.
         time.sleep((lease - 15 + number % 30) / 1_000)
-        declared = time.monotonic()
+        declared_at = time.monotonic()
         keeper.queue_declare(queue, durable=True, arguments=arguments)
         channel.basic_publish("", queue, b"x", PERSISTENT)
         time.sleep(0.05)
         try:
-            is_there = count(channel, queue) == 1
+            is_there = message_count(channel, queue) == 1
             channel.queue_delete(queue)
         except pika.exceptions.ChannelClosedByBroker:
             is_there = False
             channel = confirming(connect(1))
         # On a busy machine, the renewed lease may have expired too.
-        lost += not is_there and time.monotonic() - declared < lease / 1_000
+        lost += not is_there and time.monotonic() - declared_at < lease / 1_000
     assert lost == 0
 
 
@@ -272,17 +272,17 @@ def test_policy_is_in_force_as_soon_as_its_request_returns(connect, management, 
     for number in range(60):
         queue = f"{name}-{number}"
         connect_to = 1 + number % 3
-        own = connect(connect_to).channel()
-        own.queue_declare(queue, durable=True)
-        own.basic_publish("", queue, b"x", PERSISTENT)
-        method = next(own.consume(queue, inactivity_timeout=5))[0]
+        owner_channel = connect(connect_to).channel()
+        owner_channel.queue_declare(queue, durable=True)
+        owner_channel.basic_publish("", queue, b"x", PERSISTENT)
+        method = next(owner_channel.consume(queue, inactivity_timeout=5))[0]
         policy = {
             "pattern": f"^{queue}$", "apply-to": "queues",
             "definition": {"dead-letter-exchange": "", "dead-letter-routing-key": f"{name}-dead"}}
         assert management(1 + (number + 1) % 3).put(f"policies/%2F/{queue}", policy) == 201
-        own.basic_reject(method.delivery_tag, requeue=False)
-        own.connection.close()
-    wait_for(lambda: count(channel, f"{name}-dead") == 60, what="the dead letters")
+        owner_channel.basic_reject(method.delivery_tag, requeue=False)
+        owner_channel.connection.close()
+    wait_for(lambda: message_count(channel, f"{name}-dead") == 60, what="the dead letters")
     for number in range(60):
         channel.queue_delete(f"{name}-{number}")
         management(1).delete(f"policies/%2F/{name}-{number}")
@@ -299,13 +299,13 @@ def test_x_death_header_from_a_publisher_does_not_trigger_cycle_detection(connec
         "x-message-ttl": 100, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": name})
     deaths = [{"queue": name, "reason": reason, "count": 1}]
     channel.basic_publish("", wait, b"x", pika.BasicProperties(delivery_mode=2, headers={"x-death": deaths}))
-    wait_for(lambda: count(channel, name) == 1, what="the message")
+    wait_for(lambda: message_count(channel, name) == 1, what="the message")
     # The message survives each further republish too.
     for _ in range(3):
         method, properties, body = channel.basic_get(name)
         channel.basic_publish("", wait, body, properties)
         channel.basic_ack(method.delivery_tag)
-        wait_for(lambda: count(channel, name) == 1, what="the message again")
+        wait_for(lambda: message_count(channel, name) == 1, what="the message again")
     for queue in (name, wait):
         channel.queue_delete(queue)
 
@@ -324,7 +324,7 @@ def test_dead_letter_cycle_drops_the_message(api, connect, name):
 
     def is_over():
         nonlocal empty
-        empty = empty + 1 if sum(count(channel, queue) for queue in queues) == 0 else 0
+        empty = empty + 1 if sum(message_count(channel, queue) for queue in queues) == 0 else 0
         return empty == 20
 
     wait_for(is_over, what="the end of the circle")
@@ -341,14 +341,14 @@ def test_cc_and_bcc_keys_are_matched_at_every_exchange(connect, name):
     channel.exchange_bind(topic, direct, "a")
     channel.queue_bind(name, topic, "b")
     channel.basic_publish(direct, "x", b"m", pika.BasicProperties(headers={"CC": ["a"], "BCC": ["b"]}))
-    wait_for(lambda: count(channel, name) == 1, what="the message")
+    wait_for(lambda: message_count(channel, name) == 1, what="the message")
     channel.queue_delete(name)
     for exchange in (direct, topic):
         channel.exchange_delete(exchange)
 
 
 def bodies_as_integers(channel, queue):
-    return [int(body) for body in bodies(channel, queue)]
+    return [int(body) for body in drain_bodies(channel, queue)]
 
 
 def test_returned_message_can_be_resent_with_the_same_publishing_id(connect, name):
@@ -381,7 +381,7 @@ def test_frames_pipelined_before_a_close_are_processed(connect, name, closes):
     answers = [struct.unpack(">HH", wire.frame()[2][:4]) for _ in range(2)]
     assert answers == [(50, 11), (10, 51) if closes == "connection" else (20, 41)]
     channel = connect(1).channel()
-    wait_for(lambda: count(channel, name) == 50, what="all messages")
+    wait_for(lambda: message_count(channel, name) == 50, what="all messages")
     channel.queue_delete(name)
 
 
@@ -407,7 +407,7 @@ def test_publishing_ids_spread_over_two_queues_are_deduplicated_in_both(connect,
         for number in range(1_200):
             channel.basic_publish("", queues[number % 2], b"x", with_publishing_id(number))
     for queue in queues:
-        assert count(channel, queue) == 600
+        assert message_count(channel, queue) == 600
         channel.queue_delete(queue)
 
 
@@ -422,17 +422,17 @@ def test_messages_over_the_delivery_limit_do_not_count_towards_max_length(connec
         channel.basic_publish("", name, b"good", PERSISTENT)
     with pytest.raises(pika.exceptions.NackError):
         channel.basic_publish("", name, b"too much", PERSISTENT)
-    assert bodies(channel, name) == [b"good"] * 2
+    assert drain_bodies(channel, name) == [b"good"] * 2
     channel.queue_delete(name)
 
 
 def test_delayed_message_regains_its_position_when_it_is_due(connect, name):
     channel = confirming(connect(1))
     channel.queue_declare(name, durable=True)
-    delayed = pika.BasicProperties(delivery_mode=2, headers={"x-delay": 200})
+    delay_properties = pika.BasicProperties(delivery_mode=2, headers={"x-delay": 200})
     for number in range(5):
-        channel.basic_publish("", name, b"%d" % number, delayed if number == 3 else PERSISTENT)
-    wait_for(lambda: count(channel, name) == 5, what="the delayed message")
+        channel.basic_publish("", name, b"%d" % number, delay_properties if number == 3 else PERSISTENT)
+    wait_for(lambda: message_count(channel, name) == 5, what="the delayed message")
     assert bodies_as_integers(channel, name) == list(range(5))
     channel.queue_delete(name)
 
@@ -448,9 +448,9 @@ def test_dead_letters_that_had_to_wait_keep_their_order(connect, name):
     for number in range(30):
         channel.basic_publish("", name, b"%d" % number, PERSISTENT)
     channel.connection.sleep(1.5)
-    assert count(channel, dead) == 0
+    assert message_count(channel, dead) == 0
     channel.queue_bind(dead, dead, "k")
-    wait_for(lambda: count(channel, dead) == 30, what="the dead letters")
+    wait_for(lambda: message_count(channel, dead) == 30, what="the dead letters")
     assert bodies_as_integers(channel, dead) == list(range(30))
     for queue in (name, dead):
         channel.queue_delete(queue)
@@ -466,17 +466,17 @@ def test_auto_delete_does_not_cancel_a_concurrent_new_consumer(connect, name):
         last = leaving.channel()
         last.queue_declare(queue, durable=True, auto_delete=True)
         last.basic_consume(queue, lambda *_: None)
-        own = confirming(coming)
+        owner_channel = confirming(coming)
         cancelled = []
-        own.add_on_cancel_callback(cancelled.append)
+        owner_channel.add_on_cancel_callback(cancelled.append)
         last.close()
         try:
-            own.basic_consume(queue, lambda *_: None)
-            own.basic_publish("", queue, b"x", PERSISTENT, mandatory=True)
+            owner_channel.basic_consume(queue, lambda *_: None)
+            owner_channel.basic_publish("", queue, b"x", PERSISTENT, mandatory=True)
             coming.process_data_events(0.05)
             lost += len(cancelled)
-            own.queue_delete(queue)
-            own.close()
+            owner_channel.queue_delete(queue)
+            owner_channel.close()
         except (pika.exceptions.ChannelClosedByBroker, pika.exceptions.UnroutableError):
             pass
     assert lost == 0

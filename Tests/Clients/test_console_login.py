@@ -21,7 +21,7 @@ SETTINGS = {
     "management.oauth_token_endpoint_params.tenant": "shop"}
 
 
-def arguments(settings):
+def setting_arguments(settings):
     return [f"{key}={value}" for key, value in settings.items()]
 
 
@@ -33,7 +33,7 @@ def provider(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory, provider):
-    node = Node(tmp_path_factory.mktemp("node"), *arguments({**provider.settings(), **SETTINGS}))
+    node = Node(tmp_path_factory.mktemp("node"), *setting_arguments({**provider.settings(), **SETTINGS}))
     yield node
     node.stop()
 
@@ -85,13 +85,16 @@ def test_a_user_logs_in_and_out(console, browser, provider, node):
     assert not browser.find_elements(By.NAME, "password")
     console.log_in()
     assert browser.current_url == console.address + "#/queues"
-    asked, redeemed = provider.parameters["/authorize"], provider.parameters["/token"]
-    assert asked["redirect_uri"] == console.address + "js/oidc-oauth/login-callback.html"
-    assert (asked["scope"], asked["audience"]) == (SETTINGS["management.oauth_scopes"], "rabbitmq")
-    assert (redeemed["client_secret"], redeemed["tenant"]) == (SECRET, "shop")
-    stored = console.stored()
-    assert set(stored) == {"authorization", "renewal"} and SECRET not in f"{stored} {asked}"
-    for secret in (SECRET, redeemed["code"], provider.issued[-1], json.loads(stored["renewal"])["refresh_token"]):
+    authorize_request, token_request = provider.parameters["/authorize"], provider.parameters["/token"]
+    assert authorize_request["redirect_uri"] == console.address + "js/oidc-oauth/login-callback.html"
+    assert (
+        authorize_request["scope"], authorize_request["audience"]) == (SETTINGS["management.oauth_scopes"], "rabbitmq")
+    assert (token_request["client_secret"], token_request["tenant"]) == (SECRET, "shop")
+    session_storage = console.stored()
+    assert set(
+        session_storage) == {"authorization", "renewal"} and SECRET not in f"{session_storage} {authorize_request}"
+    for secret in (SECRET, token_request["code"], provider.issued[-1],
+                   json.loads(session_storage["renewal"])["refresh_token"]):
         assert secret not in node.text()
     assert node.get("auth")[1] == {"oauth_enabled": True}
     console.press("Log out")
@@ -101,14 +104,15 @@ def test_a_user_logs_in_and_out(console, browser, provider, node):
 
 def test_expired_token_is_refreshed_once_or_leads_to_the_login_page(console, browser, provider):
     console.log_in()
-    expired, count = "Bearer " + provider.token(exp=1), provider.requests["/token"]
-    console.store(authorization=expired)
+    expired_header, count = "Bearer " + provider.token(exp=1), provider.requests["/token"]
+    console.store(authorization=expired_header)
     browser.refresh()
     console.wait_for("alice on")
     assert provider.requests["/token"] == count + 1
     assert provider.parameters["/token"]["grant_type"] == "refresh_token"
     assert console.stored()["authorization"] == "Bearer " + provider.issued[-1]
-    console.store(authorization=expired, renewal=json.dumps({"resource": "rabbitmq", "refresh_token": "revoked"}))
+    console.store(
+        authorization=expired_header, renewal=json.dumps({"resource": "rabbitmq", "refresh_token": "revoked"}))
     browser.refresh()
     console.wait_for("Log in to rabbitmq")
     assert console.stored() == {}
@@ -138,7 +142,7 @@ def test_token_endpoint_distinguishes_provider_failures_from_bad_requests(node, 
 
 def test_resource_servers_have_their_own_clients(tmp_path, provider):
     prefix = "management.oauth_resource_servers"
-    node = Node(tmp_path, *arguments({
+    node = Node(tmp_path, *setting_arguments({
         **provider.settings(), **SETTINGS, "management.oauth_disable_basic_auth": "false",
         "auth_oauth2.resource_servers.1.id": "sales", f"{prefix}.1.id": "sales", f"{prefix}.1.label": "Sales",
         f"{prefix}.1.oauth_client_id": "sales-console", f"{prefix}.rabbitmq.disabled": "true"}))
@@ -158,7 +162,7 @@ def test_resource_servers_have_their_own_clients(tmp_path, provider):
     ({"auth_backends.2": "internal"}, False, "needs oauth2 in auth_backends"),
     ({"management.oauth_enabled": "false", "management.oauth_provider_url": "nonsense"}, True, "has no effect")])
 def test_oauth_settings_are_validated_only_if_oauth_is_enabled(provider, changes, is_valid, text):
-    settings = arguments({**provider.settings(), **SETTINGS, **changes})
+    settings = setting_arguments({**provider.settings(), **SETTINGS, **changes})
     done = subprocess.run(
         [BINARY, "config", "check", *(part for each in settings for part in ("--set", each))],
         capture_output=True, text=True, timeout=30, check=False)

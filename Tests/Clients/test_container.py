@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 import manual
-from containers import BASE, FILE_LIMIT, PROCESS_LIMIT, Podman, until
+from containers import BASE_IMAGE, FILE_LIMIT, PROCESS_LIMIT, Podman, wait_for
 from machine import mounted
 from nameserver import private_network
 from single import ROOT
@@ -23,7 +23,7 @@ from single import ROOT
 pytestmark = [
     pytest.mark.long,
     pytest.mark.skipif(
-        os.geteuid() != 0 or not shutil.which("podman") or not BASE.exists(),
+        os.geteuid() != 0 or not shutil.which("podman") or not BASE_IMAGE.exists(),
         reason="needs root, Podman and the base image")]
 
 RABBITMQ_COMPOSE = """
@@ -93,7 +93,7 @@ def start(podman, *options):
 
 
 def test_docker_command_from_the_manual_keeps_messages_in_its_volume(podman):
-    script = manual.blocks(manual.sections("installation")["Docker"], "sh")[0].replace("\\\n", "")
+    script = manual.code_blocks(manual.sections("installation")["Docker"], "sh")[0].replace("\\\n", "")
     line = next(line for line in script.splitlines() if line.startswith("docker run"))
     command = shlex.split(line.replace("65536", f"{FILE_LIMIT} --ulimit nproc={PROCESS_LIMIT}"))[1:]
     podman(*command)
@@ -127,7 +127,7 @@ def test_clients_connect_over_each_address_family(podman, families):
     assert ("eth0" in podman("exec", "node", "cat", "/proc/net/route").stdout) == ("4" in families)
     for host in map(hosts.get, families):
         # The bridge cannot use a new IPv6 address until it has checked for duplicates.
-        until(lambda: not subprocess.check_output(["ip", "-6", "address", "show", "tentative"]))
+        wait_for(lambda: not subprocess.check_output(["ip", "-6", "address", "show", "tentative"]))
         publish(b"hello", host)
         assert take_all(host) == [b"hello"]
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{host}:15672/") as console:
@@ -177,7 +177,7 @@ def test_a_compose_file_for_rabbitmq_works(podman, tmp_path):
 
 def test_health_check_follows_a_changed_management_port(podman):
     podman("run", "--detach", "--name=node", "--env=WARREN_MANAGEMENT_TCP_PORT=8080", "warren")
-    until(lambda: podman("healthcheck", "run", "node", check=False).returncode == 0, seconds=30)
+    wait_for(lambda: podman("healthcheck", "run", "node", check=False).returncode == 0, seconds=30)
 
 
 @pytest.mark.parametrize(
@@ -249,13 +249,13 @@ def test_a_configured_data_directory_is_kept(podman, tmp_path):
 
 
 def test_warren_volume_takes_precedence_over_a_rabbitmq_volume(podman):
-    own, other = "--volume=own:/var/lib/warren", "--volume=other:/var/lib/rabbitmq"
-    start(podman, own, other)
+    volume_option, other = "--volume=own:/var/lib/warren", "--volume=other:/var/lib/rabbitmq"
+    start(podman, volume_option, other)
     publish(b"kept")
-    start(podman, own)
+    start(podman, volume_option)
     assert take_all() == [b"kept"]
     start(podman, other)
-    done = podman("run", "--timeout=30", own, other, "warren", check=False)
+    done = podman("run", "--timeout=30", volume_option, other, "warren", check=False)
     assert done.returncode == 1 and "both /var/lib/warren and /var/lib/rabbitmq/warren" in done.stderr
 
 
@@ -318,7 +318,7 @@ def test_nodes_that_know_only_a_seed_exit_with_instructions_that_form_a_cluster(
     publish(b"after", "127.0.0.1:5673")
     assert "warren queue rebalance" in lines[-1]
     podman("exec", "one", "warren", "queue", "rebalance")
-    until(lambda: [len(queue["online"]) for queue in json.loads(
+    wait_for(lambda: [len(queue["online"]) for queue in json.loads(
         podman("exec", "three", "warren", "queue", "list", "--format=json").stdout)] == [3])
     podman("kill", "one")
     assert take_all("127.0.0.1:5674") == [b"before", b"after"]
@@ -329,7 +329,7 @@ def test_plugins_are_enabled_in_a_dockerfile_and_in_a_running_container(podman, 
         "FROM warren\nRUN rabbitmq-plugins enable --offline rabbitmq_management rabbitmq_mqtt\n")
     podman("build", "--pull-never", "--format=docker", "--tag=derived", tmp_path)
     podman("run", "--detach", "--name=node", "derived")
-    until(lambda: "Server startup complete" in podman.log("node"))
+    wait_for(lambda: "Server startup complete" in podman.log("node"))
     podman("exec", "node", "rabbitmq-diagnostics", "check_protocol_listener", "mqtt")
     podman("exec", "node", "rabbitmq-plugins", "enable", "rabbitmq_stomp")
     podman("exec", "node", "rabbitmq-diagnostics", "check_protocol_listener", "stomp")
@@ -351,7 +351,7 @@ def test_testcontainers_rabbitmq_module_starts_the_image(podman):
         "TESTCONTAINERS_HOST_OVERRIDE": "127.0.0.1", "TESTCONTAINERS_CONNECTION_MODE": "docker_host"}
     with subprocess.Popen(["podman", "system", "service", "--time=0", f"unix://{path}"], env=variables) as service:
         try:
-            until(path.exists)
+            wait_for(path.exists)
             output = subprocess.check_output([sys.executable, "-c", TESTCONTAINERS], env=variables, timeout=300)
         finally:
             service.terminate()

@@ -8,7 +8,7 @@ import pika
 import pytest
 from channels import publish_and_close
 from conftest import Management
-from protocols import PROTOCOLS, Ended, is_silent, publish
+from protocols import PROTOCOLS, EndedByServer, is_silent, publish
 from proton import Described, symbol, ulong
 from single import free_port
 from waiting import wait_for
@@ -22,7 +22,7 @@ plain_sockets = pytest.mark.parametrize(
 
 
 @pytest.fixture
-def serve(node, protocol):
+def start_node(node, protocol):
     def start(*settings):
         port = free_port()
         server = node(*protocol.listener(port), *settings)
@@ -47,13 +47,13 @@ def resident_bytes(server):
         return next(int(line.split()[1]) << 10 for line in status if line.startswith("RssAnon"))
 
 
-def stalled_readers(server, dial, protocol, count, key):
+def stalled_readers(server, open_client, protocol, count, key):
     """Returns subscribers to `key` that do not read. Small receive buffers keep most of the data in the node."""
     if protocol.is_stream:
         declare(server, protocol, key)
     readers = []
     for number in range(count):
-        reader = dial(server.port).log_in()
+        reader = open_client(server.port).log_in()
         reader.stream.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
         if protocol.is_mqtt:
             reader.acknowledges = True
@@ -72,9 +72,9 @@ def broadcast(server, key, *bodies):
 
 
 @plain_sockets
-def test_large_body_is_stored_once_for_all_slow_receivers(serve, dial, protocol):
-    server, body = serve(LIMIT), os.urandom(8 * MIB)
-    readers = stalled_readers(server, dial, protocol, 30, "all")
+def test_large_body_is_stored_once_for_all_slow_receivers(start_node, open_client, protocol):
+    server, body = start_node(LIMIT), os.urandom(8 * MIB)
+    readers = stalled_readers(server, open_client, protocol, 30, "all")
     before = resident_bytes(server)
     broadcast(server, "all", body)
     # The first byte shows that the node has begun to send.
@@ -85,8 +85,8 @@ def test_large_body_is_stored_once_for_all_slow_receivers(serve, dial, protocol)
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
-def test_large_body_is_shared_when_frame_max_is_small(serve, protocol):
-    server, body = serve(LIMIT), os.urandom(12 * MIB)
+def test_large_body_is_shared_when_frame_max_is_small(start_node, protocol):
+    server, body = start_node(LIMIT), os.urandom(12 * MIB)
     parameters = pika.ConnectionParameters("127.0.0.1", server.port, frame_max=8192, heartbeat=0)
     channels = [pika.BlockingConnection(parameters).channel() for _ in range(20)]
     for number, channel in enumerate(channels):
@@ -103,12 +103,12 @@ def test_large_body_is_shared_when_frame_max_is_small(serve, protocol):
 @pytest.mark.long
 @plain_sockets
 @pytest.mark.parametrize("size", [1000, 300_000])
-def test_stalled_receivers_keep_the_node_within_its_memory_bound(serve, dial, protocol, size):
+def test_stalled_receivers_keep_the_node_within_its_memory_bound(start_node, open_client, protocol, size):
     """With `-s`, also prints a healthy client's rate with stalled receivers, relative to its rate without them."""
     # The clients send no heartbeats, and in AMQP 1.0 only the server can turn them off.
-    server = serve(LIMIT, "heartbeat=0")
+    server = start_node(LIMIT, "heartbeat=0")
     declare(server, protocol, "healthy")
-    healthy = dial(server.port).log_in()
+    healthy = open_client(server.port).log_in()
     healthy.subscribe("healthy", prefetch=100)
 
     def rate():
@@ -120,7 +120,7 @@ def test_stalled_receivers_keep_the_node_within_its_memory_bound(serve, dial, pr
         return 4000 / (time.monotonic() - began)
 
     alone = rate()
-    stalled_readers(server, dial, protocol, 100, "all")
+    stalled_readers(server, open_client, protocol, 100, "all")
     broadcast(server, "all", *(os.urandom(size) for _ in range(8_000_000 // size)))
     wait(lambda: server.get("health/checks/alarms")[0] == 200)
     print(f"\n{protocol.name}, {size} bytes: {rate() / alone:.2f} of the rate, peak {peak_bytes(server) // MIB} MiB")
@@ -128,44 +128,44 @@ def test_stalled_receivers_keep_the_node_within_its_memory_bound(serve, dial, pr
 
 
 @pytest.fixture
-def alarmed(serve, protocol, dial, tmp_path):
+def alarmed_node(start_node, protocol, open_client, tmp_path):
     """A node with a disk alarm. Its queue `q` holds the messages 0 to 2, which were published before the alarm."""
     same = f"data_dir={tmp_path / 'kept'}", f"cluster_formation.classic_config.nodes.1=warren@127.0.0.1:{free_port()}"
-    server = serve(*same)
+    server = start_node(*same)
     declare(server, protocol, "q")
-    client = dial(server.port).log_in()
+    client = open_client(server.port).log_in()
     if protocol.is_mqtt:
         client.declare("q")
     publish(client, "q", b"0", b"1", b"2")
     client.stream.close()
     server.stop()
-    server = serve(*same, "disk_free_limit.absolute=1PB")
+    server = start_node(*same, "disk_free_limit.absolute=1PB")
     wait(lambda: server.get("health/checks/alarms")[0] == 503)
     return server
 
 
-def test_messages_from_short_connections_are_not_stored_during_an_alarm(alarmed, dial):
+def test_messages_from_short_connections_are_not_stored_during_an_alarm(alarmed_node, open_client):
     for _ in range(3):
-        client = dial(alarmed.port).log_in()
+        client = open_client(alarmed_node.port).log_in()
         client.send("q", b"during")
         assert is_silent(client, client.await_confirms, 0.1)
         client.stream.close()
-    assert alarmed.get("queues/%2F/q")[1]["messages"] == 3
+    assert alarmed_node.get("queues/%2F/q")[1]["messages"] == 3
 
 
 @plain_sockets
-def test_blocked_publisher_that_disconnects_during_an_alarm_is_removed(alarmed, dial):
-    client = dial(alarmed.port).log_in()
-    assert alarmed.put("vhost-limits/%2F/max-connections", {"value": 1})[0] < 300
+def test_blocked_publisher_that_disconnects_during_an_alarm_is_removed(alarmed_node, open_client):
+    client = open_client(alarmed_node.port).log_in()
+    assert alarmed_node.put("vhost-limits/%2F/max-connections", {"value": 1})[0] < 300
     client.send("q", b"during")
     client.stream.close()
-    wait(lambda: not alarmed.get("connections")[1])
+    wait(lambda: not alarmed_node.get("connections")[1])
 
 
 @pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if each.name in ("amqp10", "stomp", "mqtt")], ids=lambda each: each.name)
-def test_client_with_a_blocked_publish_keeps_consuming_during_an_alarm(alarmed, dial):
-    client = dial(alarmed.port).log_in()
+def test_client_with_a_blocked_publish_keeps_consuming_during_an_alarm(alarmed_node, open_client):
+    client = open_client(alarmed_node.port).log_in()
     client.subscribe("q", prefetch=1)
     client.send("q", b"status")
     for body in (b"0", b"1", b"2"):
@@ -175,8 +175,8 @@ def test_client_with_a_blocked_publish_keeps_consuming_during_an_alarm(alarmed, 
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
-def test_other_channels_keep_consuming_during_an_alarm(alarmed):
-    connection = alarmed.connect()
+def test_other_channels_keep_consuming_during_an_alarm(alarmed_node):
+    connection = alarmed_node.connect()
     publisher, consumer = connection.channel(), connection.channel()
     publisher.basic_publish("", "q", b"status")
     consumer.basic_qos(prefetch_count=1)
@@ -189,8 +189,8 @@ def test_other_channels_keep_consuming_during_an_alarm(alarmed):
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_stream], ids=lambda each: each.name)
-def test_a_stream_reader_gets_credit_during_an_alarm(alarmed, dial):
-    client = dial(alarmed.port).log_in()
+def test_a_stream_reader_gets_credit_during_an_alarm(alarmed_node, open_client):
+    client = open_client(alarmed_node.port).log_in()
     assert client.wire.subscribe(1, "q", credit=0) == 1
     client.send("q", b"status")
     client.wire.credit(1, 10)
@@ -198,8 +198,8 @@ def test_a_stream_reader_gets_credit_during_an_alarm(alarmed, dial):
 
 
 @plain_sockets
-def test_slow_senders_of_large_messages_do_not_block_other_publishers(serve, dial, protocol):
-    server = serve(LIMIT, "stream.frame_max=16777216")
+def test_slow_senders_of_large_messages_do_not_block_other_publishers(start_node, open_client, protocol):
+    server = start_node(LIMIT, "stream.frame_max=16777216")
     declare(server, protocol, "q")
 
     class Interrupted(Exception):
@@ -220,13 +220,13 @@ def test_slow_senders_of_large_messages_do_not_block_other_publishers(serve, dia
             if self.left <= 0:
                 raise Interrupted
 
-    slow = [dial(server.port).stream for _ in range(16)]
+    slow = [open_client(server.port).stream for _ in range(16)]
     for stream in slow:
-        with contextlib.suppress(Interrupted, Ended):
+        with contextlib.suppress(Interrupted, EndedByServer):
             throttled = Throttle(stream)
             client = protocol.client(throttled, None) if protocol.is_mqtt else protocol.client(throttled)
             client.log_in().send("q", bytes(15 * MIB))
-    healthy = dial(server.port).log_in()
+    healthy = open_client(server.port).log_in()
     # Stay below the 30 s after which the node admits a body even without free memory.
     healthy.stream.settimeout(15)
     publish(healthy, "q", os.urandom(8 * MIB))
@@ -252,8 +252,8 @@ def stalled_queue(warren_cluster, protocol):
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
 @pytest.mark.parametrize(("size", "count"), [
     pytest.param(100, 4000, marks=pytest.mark.long), (64 << 10, 130), pytest.param(MIB, 12, marks=pytest.mark.long)])
-def test_a_stalled_queue_delays_only_its_own_links(stalled_queue, dial, size, count):
-    busy, other = dial(stalled_queue.port).log_in(), dial(stalled_queue.port).log_in()
+def test_a_stalled_queue_delays_only_its_own_links(stalled_queue, open_client, size, count):
+    busy, other = open_client(stalled_queue.port).log_in(), open_client(stalled_queue.port).log_in()
     for client in (busy, other):
         publish(client, "slow", b"first")
     stalled_queue.stall()
@@ -261,15 +261,15 @@ def test_a_stalled_queue_delays_only_its_own_links(stalled_queue, dial, size, co
         for body in bodies:
             client.send("slow", body)
         client.waiting.clear()
-        client.awaited.clear()
+        client.unconfirmed.clear()
         for _ in range(3):
             publish(client, "healthy", b"x")
 
 
 @pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if each.name in ("stomp", "mqtt")], ids=lambda each: each.name)
-def test_stalled_queue_does_not_delay_acknowledgements(stalled_queue, dial):
-    client = dial(stalled_queue.port).log_in()
+def test_stalled_queue_does_not_delay_acknowledgements(stalled_queue, open_client):
+    client = open_client(stalled_queue.port).log_in()
     client.subscribe("healthy", prefetch=1)
     publish(client, "slow", b"first")
     stalled_queue.stall()
@@ -298,8 +298,8 @@ def test_stalled_queue_does_not_delay_other_channels(stalled_queue):
 @pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
 @pytest.mark.parametrize("scope", ["channel", pytest.param("connection", marks=pytest.mark.long)])
 def test_stalled_queue_blocks_a_publisher_that_reopens_its_channel_or_connection_for_each_message(
-        stalled_queue, dial, scope):
-    client = dial(stalled_queue.port).log_in()
+        stalled_queue, open_client, scope):
+    client = open_client(stalled_queue.port).log_in()
     stalled_queue.stall()
     with pytest.raises(TimeoutError):
         for _ in range(200):
@@ -307,17 +307,17 @@ def test_stalled_queue_blocks_a_publisher_that_reopens_its_channel_or_connection
             client.send("slow", bytes(MIB if scope == "channel" else 200_000))
             client.reopen_channel()
             if scope == "connection":
-                client = dial(stalled_queue.port).log_in()
+                client = open_client(stalled_queue.port).log_in()
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.name == "mqtt"], ids=lambda each: each.name)
 @pytest.mark.parametrize(("limit", "count"), [(128, 30_000), pytest.param(256, 400_000, marks=pytest.mark.long)])
-def test_largest_backlogs_of_clean_sessions_are_dropped_under_memory_pressure(serve, dial, limit, count):
-    server = serve(f"vm_memory_high_watermark.absolute={limit}MiB")
-    slow = [dial(server.port).log_in() for _ in range(30)]
+def test_largest_backlogs_of_clean_sessions_are_dropped_under_memory_pressure(start_node, open_client, limit, count):
+    server = start_node(f"vm_memory_high_watermark.absolute={limit}MiB")
+    slow = [open_client(server.port).log_in() for _ in range(30)]
     for client in slow:
         assert client.wire.try_subscribe("t") == [1]
-    publisher = dial(server.port).log_in()
+    publisher = open_client(server.port).log_in()
     for _ in range(count // 1000):
         publish(publisher, "t", *[b"xy"] * 1000)
     assert "the node needs their memory" in server.text() and "memory alarm" not in server.text()
@@ -325,21 +325,21 @@ def test_largest_backlogs_of_clean_sessions_are_dropped_under_memory_pressure(se
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.name == "mqtt"], ids=lambda each: each.name)
-def test_backlog_of_a_few_large_messages_is_dropped_under_memory_pressure(serve, dial):
-    server = serve("vm_memory_high_watermark.absolute=128MiB")
-    slow = dial(server.port).log_in()
+def test_backlog_of_a_few_large_messages_is_dropped_under_memory_pressure(start_node, open_client):
+    server = start_node("vm_memory_high_watermark.absolute=128MiB")
+    slow = open_client(server.port).log_in()
     slow.subscribe("unused", prefetch=1)
     assert slow.wire.try_subscribe("t") == [1]
-    publish(dial(server.port).log_in(), "t", b"never acknowledged", *(os.urandom(MIB) for _ in range(50)))
+    publish(open_client(server.port).log_in(), "t", b"never acknowledged", *(os.urandom(MIB) for _ in range(50)))
     wait(lambda: "the node needs their memory" in server.text())
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
 @pytest.mark.parametrize("credit", [0, 1])
-def test_stream_links_without_credit_do_not_read_ahead(serve, dial, credit):
-    server = serve(LIMIT)
+def test_stream_links_without_credit_do_not_read_ahead(start_node, open_client, credit):
+    server = start_node(LIMIT)
     assert server.put("queues/%2F/log", {"durable": True, "arguments": {"x-queue-type": "stream"}})[0] == 201
-    client, offset = dial(server.port).log_in(), symbol("rabbitmq:stream-offset-spec")
+    client, offset = open_client(server.port).log_in(), symbol("rabbitmq:stream-offset-spec")
     publish(client, "log", *(os.urandom(50_000) for _ in range(300)))
     session, before = client.wire.begin(), resident_bytes(server)
     for number in range(200):
@@ -352,16 +352,16 @@ def test_stream_links_without_credit_do_not_read_ahead(serve, dial, credit):
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
-def test_sessions_with_closed_windows_keep_one_copy_of_a_message(serve, dial):
-    server = serve(LIMIT)
+def test_sessions_with_closed_windows_keep_one_copy_of_a_message(start_node, open_client):
+    server = start_node(LIMIT)
     assert server.put("queues/%2F/log", {"durable": True, "arguments": {"x-queue-type": "stream"}})[0] == 201
-    client = dial(server.port).log_in()
+    client = open_client(server.port).log_in()
     wire, sessions = client.wire, []
     for _ in range(32):
         sessions.append(wire.begin(window=1))
         sessions[-1].receiver("/queues/log", credit=1)
     before = resident_bytes(server)
-    publish(dial(server.port).log_in(), "log", os.urandom(15_000_000))
+    publish(open_client(server.port).log_in(), "log", os.urandom(15_000_000))
     wire.expect("transfer")
     wait(lambda: resident_bytes(server) - before < 150 * MIB)
     assert peak_bytes(server) < 384 * MIB

@@ -14,7 +14,7 @@ from single import BINARY
 
 FILES = pathlib.Path(__file__).with_name("definitions")
 # The errors for the unsupported items of `3.13.json`.
-REFUSED = [
+EXPECTED_REFUSALS = [
     "user 'audit': password_hash is not a base64-encoded salt and digest for our_bcrypt",
     "exchange 'selected' in vhost 'shop': unknown exchange type 'x-jms-topic'",
     "invalid arg 'x-max-priority' for queue 'invoices' in vhost 'shop'",
@@ -33,11 +33,11 @@ def api(management):
         api.delete(f"global-parameters/{name}")
 
 
-def read(version):
+def read_definitions(version):
     return json.loads((FILES / f"{version}.json").read_text())
 
 
-def items(document, section):
+def shop_items(document, section):
     return sorted((item for item in document.get(section, []) if item.get("vhost") == "shop"), key=json.dumps)
 
 
@@ -49,13 +49,13 @@ def by_name(items):
     ("3.0", "order.1", "fed.events"), ("3.6", "", "by-customer"), ("3.8", "order.1", "events"),
     ("4.3", "order.1", "events")])
 def test_definitions_survive_import_and_export(api, connect, version, key, exchange):
-    document = read(version)
+    document = read_definitions(version)
     assert api.ask("POST", "definitions", document) == (204, None)
     exported = api.get("definitions")
     for parameter in document["parameters"]:
         if parameter["component"] != "operator_policy":
             assert parameter in exported["parameters"]
-    assert {policy["name"] for policy in items(exported, "policies")} == {
+    assert {policy["name"] for policy in shop_items(exported, "policies")} == {
         policy["name"] for policy in document["policies"]}
     credentials = pika.PlainCredentials("orders", "for orders")
     channel = connect(1, virtual_host="shop", credentials=credentials).channel()
@@ -66,15 +66,15 @@ def test_definitions_survive_import_and_export(api, connect, version, key, excha
     assert api.ask("POST", "definitions", exported) == (204, None)
     assert api.get("definitions") == exported
     assert api.delete("vhosts/shop") == 204
-    assert items(api.get("definitions"), "parameters") == []
+    assert shop_items(api.get("definitions"), "parameters") == []
     assert api.ask("POST", "definitions", exported) == (204, None)
     assert api.get("definitions") == exported
 
 
 def test_imported_shovel_can_be_listed_and_deleted(api):
-    assert api.ask("POST", "definitions", read("4.3")) == (204, None)
+    assert api.ask("POST", "definitions", read_definitions("4.3")) == (204, None)
     shovel, = api.get("parameters/shovel/shop")
-    assert shovel == read("4.3")["parameters"][0] == api.get("parameters/shovel/shop/to-archive")
+    assert shovel == read_definitions("4.3")["parameters"][0] == api.get("parameters/shovel/shop/to-archive")
     assert shovel in api.get("parameters")
     assert not [item for item in api.get("global-parameters") if "kept" in item["name"]]
     assert api.ask("PUT", "parameters/shovel/shop/another", {"value": {}})[0] == 400
@@ -84,31 +84,31 @@ def test_imported_shovel_can_be_listed_and_deleted(api):
 
 
 def test_unsupported_items_are_all_reported_and_skipped_on_request(api):
-    document = read("3.13")
+    document = read_definitions("3.13")
     status, refusal = api.ask("POST", "definitions", document)
     assert status == 400 and refusal["reason"].startswith("3 items cannot be imported: ")
-    assert all(line in refusal["reason"] for line in REFUSED)
+    assert all(line in refusal["reason"] for line in EXPECTED_REFUSALS)
     assert refusal["reason"].endswith(". Use ?skip-unsupported=true to import everything else")
     assert api.ask("GET", "vhosts/shop")[0] == 404
 
     status, report = api.ask("POST", "definitions?skip-unsupported=true", document)
     assert status == 200 and not report.get("kept")
-    assert all(line.startswith(start) for line, start in zip(report["skipped"], REFUSED, strict=False))
+    assert all(line.startswith(start) for line, start in zip(report["skipped"], EXPECTED_REFUSALS, strict=False))
     assert [line.partition(": ")[2] for line in report["skipped"][3:]] == [
         "there is no exchange 'selected' in vhost 'shop'"]
     exported = api.get("definitions")
-    queues = by_name(items(exported, "queues"))
+    queues = by_name(shop_items(exported, "queues"))
     assert set(queues) == {"orders", "invoices", "log"}
     assert queues["log"]["arguments"] == {"x-queue-type": "stream", "x-max-age": "7D"}
     assert queues["invoices"]["arguments"] == {"x-queue-type": "quorum", "x-delivery-limit": 7}
-    assert [item["name"] for item in items(exported, "exchanges")] == ["later"]
+    assert [item["name"] for item in shop_items(exported, "exchanges")] == ["later"]
     assert by_name(exported["users"])["audit"]["password_hash"] == ""
     assert by_name(exported["vhosts"])["shop"]["tags"] == ["production"]
     # Another import keeps a password that was set after the first one.
     assert api.put("users/audit", {"password": "new", "tags": ""}) == 204
-    given = api.get("users/audit")["password_hash"]
+    password_hash = api.get("users/audit")["password_hash"]
     assert api.ask("POST", "definitions?skip-unsupported=true", document)[0] == 200
-    assert api.get("users/audit")["password_hash"] == given != ""
+    assert api.get("users/audit")["password_hash"] == password_hash != ""
 
 
 def warren(*arguments, **options):
@@ -164,7 +164,7 @@ def test_item_without_a_name_is_reported_by_its_position(api):
 
 
 def test_unsupported_items_stop_the_start_unless_skip_unsupported_is_set(node, tmp_path):
-    document, path = read("3.13"), tmp_path / "definitions.json"
+    document, path = read_definitions("3.13"), tmp_path / "definitions.json"
     document["users"].insert(0, {"name": "guest", "password": "guest", "tags": "administrator"})
     document["vhosts"].append({"name": "/"})
     document["permissions"].insert(0, {"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"})
@@ -172,7 +172,8 @@ def test_unsupported_items_stop_the_start_unless_skip_unsupported_is_set(node, t
     with pytest.raises(pika.exceptions.AMQPError):
         node(f"load_definitions={path}")
     log = (tmp_path / "log").read_text()
-    assert f"load_definitions = {path}: 3 items cannot be imported: " in log and all(line in log for line in REFUSED)
+    assert f"load_definitions = {path}: 3 items cannot be imported: " in log and all(
+        line in log for line in EXPECTED_REFUSALS)
     started = node(f"load_definitions={path}", "definitions.skip_unsupported=true")
-    assert "skipped: " + REFUSED[0] in started.text()
+    assert "skipped: " + EXPECTED_REFUSALS[0] in started.text()
     assert {queue["name"] for queue in Management(started.http).get("queues/shop")} == {"orders", "invoices", "log"}

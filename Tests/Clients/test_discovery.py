@@ -11,7 +11,7 @@ import urllib.request
 
 import pytest
 
-from nameserver import AAAA, SRV, A, NameServer, private_network, service
+from nameserver import A, AAAA, SRV, NameServer, private_network, srv_record
 from single import BINARY
 
 ROUNDS = int(os.environ.get("WARREN_DISCOVERY_ROUNDS", "3"))
@@ -42,7 +42,7 @@ class Cluster:
         records = {(NAME, self.kind): list(addresses.values())}
         if self.kind == SRV:
             records = {(f"n{node}.{NAME}", A): [address] for node, address in addresses.items()}
-            records[SERVICE, SRV] = [service(f"n{node}.{NAME}", self.port(node)) for node in addresses]
+            records[SERVICE, SRV] = [srv_record(f"n{node}.{NAME}", self.port(node)) for node in addresses]
         for node in to:
             self.servers[node].records = None if nodes is None else records
 

@@ -12,7 +12,7 @@ _numbers = itertools.count(1)
 FULL_AT_50 = {"x-max-length": 50, "x-overflow": "reject-publish"}
 
 
-class Site:
+class VirtualHost:
     """A new virtual host with the topic exchange `x` and the queue `q`."""
 
     def __init__(self, broker, *keys, arguments=None, vhost=None):
@@ -110,12 +110,12 @@ def clusters(tmp_path_factory):
 
 
 @pytest.fixture
-def site():
-    """Returns a factory of `Site`s, and deletes their virtual hosts afterwards."""
+def new_vhost():
+    """Returns a factory of `VirtualHost`s, and deletes their virtual hosts afterwards."""
     sites = []
 
     def make(*arguments, **options):
-        sites.append(Site(*arguments, **options))
+        sites.append(VirtualHost(*arguments, **options))
         return sites[-1]
 
     yield make
@@ -134,8 +134,8 @@ def brokers(request, clusters):
 
 
 def test_federated_exchange_propagates_bindings_and_survives_a_disconnect_and_a_full_queue(
-        brokers, clusters, site, proxy):
-    up, down = site(brokers[0]), site(brokers[1], "k", arguments=FULL_AT_50)
+        brokers, clusters, new_vhost, proxy):
+    up, down = new_vhost(brokers[0]), new_vhost(brokers[1], "k", arguments=FULL_AT_50)
     link_proxy = proxy(up.broker.amqp)
     down.federate("exchanges", up.uri(link_proxy.port), prefetch_count=10)
     down.await_running()
@@ -165,8 +165,8 @@ def test_federated_exchange_propagates_bindings_and_survives_a_disconnect_and_a_
 
 
 def test_federated_queue_pulls_for_its_consumers_and_survives_a_disconnect_and_a_full_queue(
-        brokers, clusters, site, proxy):
-    up, down = site(brokers[0], "k"), site(brokers[1], arguments=FULL_AT_50)
+        brokers, clusters, new_vhost, proxy):
+    up, down = new_vhost(brokers[0], "k"), new_vhost(brokers[1], arguments=FULL_AT_50)
     link_proxy = proxy(up.broker.amqp)
     up.publish([b"first"])
     down.federate("queues", up.uri(link_proxy.port), prefetch_count=100)
@@ -183,8 +183,8 @@ def test_federated_queue_pulls_for_its_consumers_and_survives_a_disconnect_and_a
         assert bodies == numbered(0, 400)
 
 
-def test_upstream_queue_is_deleted_with_the_link_unless_cleanup_mode_is_never(clusters, site):
-    up, down = site(clusters[0]), site(clusters[1], "k")
+def test_upstream_queue_is_deleted_with_the_link_unless_cleanup_mode_is_never(clusters, new_vhost):
+    up, down = new_vhost(clusters[0]), new_vhost(clusters[1], "k")
     down.federate("exchanges", up.uri(), trust_user_id=True)
     down.await_running()
     queue, = up.link_objects("queues")
@@ -210,9 +210,9 @@ def test_upstream_queue_is_deleted_with_the_link_unless_cleanup_mode_is_never(cl
     assert down.bodies_through(b"kept") == [b"kept"]
 
 
-def test_deleting_an_upstream_that_never_ran_does_not_connect_to_it(clusters, site, proxy):
+def test_deleting_an_upstream_that_never_ran_does_not_connect_to_it(clusters, new_vhost, proxy):
     """A restored copy of a cluster has such upstreams, and their queues belong to the original."""
-    up, down = site(clusters[0]), site(clusters[1], "k")
+    up, down = new_vhost(clusters[0]), new_vhost(clusters[1], "k")
     link_proxy = proxy(up.broker.amqp)
     path = f"parameters/federation-upstream/{down.vhost}/up"
     down.broker.put(path, {"value": {"uri": up.uri(link_proxy.port)}, "paused": True})
@@ -225,8 +225,8 @@ def test_deleting_an_upstream_that_never_ran_does_not_connect_to_it(clusters, si
     assert link_proxy.accepted == 0
 
 
-def test_messages_and_bindings_stop_at_the_hop_limit(clusters, site):
-    chain = [site(clusters[0], f"k{number}") for number in range(4)]
+def test_messages_and_bindings_stop_at_the_hop_limit(clusters, new_vhost):
+    chain = [new_vhost(clusters[0], f"k{number}") for number in range(4)]
     for up, down in itertools.pairwise(chain):
         down.federate("exchanges", f"amqp:///{up.vhost}", max_hops=2)
     chain[0].await_propagated(("k1", 2), ("k2", 1))
@@ -242,9 +242,9 @@ def test_messages_and_bindings_stop_at_the_hop_limit(clusters, site):
 
 
 @pytest.mark.parametrize("with_rabbitmq", [pytest.param(False, marks=pytest.mark.long), True])
-def test_ring_of_federated_exchanges_delivers_one_copy_to_each_site(with_rabbitmq, clusters, site, request):
-    ring = [site(clusters[0], "k"), site(clusters[1], "k")]
-    ring.append(site(request.getfixturevalue("rabbitmq") if with_rabbitmq else clusters[0], "k"))
+def test_ring_of_federated_exchanges_delivers_one_copy_to_each_site(with_rabbitmq, clusters, new_vhost, request):
+    ring = [new_vhost(clusters[0], "k"), new_vhost(clusters[1], "k")]
+    ring.append(new_vhost(request.getfixturevalue("rabbitmq") if with_rabbitmq else clusters[0], "k"))
     for number, down in enumerate(ring):
         down.federate("exchanges", ring[number - 1].uri(), max_hops=10)
     for one in ring:
@@ -261,7 +261,7 @@ def test_ring_of_federated_exchanges_delivers_one_copy_to_each_site(with_rabbitm
 
 def test_clusters_with_the_same_name_are_distinguished(clusters, warren_cluster):
     chain = [warren_cluster(name="warren")[0] for _ in range(2)] + [clusters[0]]
-    sites = [Site(broker, "k", vhost="same") for broker in chain]
+    sites = [VirtualHost(broker, "k", vhost="same") for broker in chain]
     for up, down in itertools.pairwise(sites):
         down.federate("exchanges", up.uri(), max_hops=2)
     sites[2].set_upstream(sites[0].uri(), "direct")
@@ -272,8 +272,8 @@ def test_clusters_with_the_same_name_are_distinguished(clusters, warren_cluster)
     clusters[0].delete("vhosts/same")
 
 
-def test_mutually_federated_queues_move_messages_only_towards_a_consumer(clusters, site):
-    one, other = site(clusters[0], "k"), site(clusters[1], "k")
+def test_mutually_federated_queues_move_messages_only_towards_a_consumer(clusters, new_vhost):
+    one, other = new_vhost(clusters[0], "k"), new_vhost(clusters[1], "k")
     one.federate("queues", other.uri())
     other.federate("queues", one.uri())
     with other.channel() as channel:
@@ -293,10 +293,10 @@ def test_mutually_federated_queues_move_messages_only_towards_a_consumer(cluster
 
 
 @pytest.mark.parametrize("kind", ["exchanges", "queues"])
-def test_killing_the_node_of_a_link_loses_and_duplicates_no_message(kind, clusters, site, warren_cluster):
+def test_killing_the_node_of_a_link_loses_and_duplicates_no_message(kind, clusters, new_vhost, warren_cluster):
     cluster = warren_cluster(3)
     wait_for(lambda: all(flag["state"] == "enabled" for flag in cluster[0].get("feature-flags")))
-    up, down = site(clusters[0], *["k"] * (kind == "queues")), Site(cluster[0], "k", arguments=FULL_AT_50)
+    up, down = new_vhost(clusters[0], *["k"] * (kind == "queues")), VirtualHost(cluster[0], "k", arguments=FULL_AT_50)
     down.federate(kind, up.uri(), prefetch_count=40)
     link, = down.await_running()
     victim = cluster.named(link["node"])
@@ -307,8 +307,8 @@ def test_killing_the_node_of_a_link_loses_and_duplicates_no_message(kind, cluste
     assert down.bodies_through(b"last") == [b"last"]
 
 
-def test_a_renamed_cluster_keeps_its_upstream_queue(clusters, warren_cluster, site):
-    up, down = site(clusters[0]), site(warren_cluster()[0], "k")
+def test_a_renamed_cluster_keeps_its_upstream_queue(clusters, warren_cluster, new_vhost):
+    up, down = new_vhost(clusters[0]), new_vhost(warren_cluster()[0], "k")
     down.federate("exchanges", up.uri())
     down.await_running()
     down.broker.put(f"federation-upstreams/{down.vhost}/up/pause")
@@ -322,8 +322,8 @@ def test_a_renamed_cluster_keeps_its_upstream_queue(clusters, warren_cluster, si
     assert len(up.link_objects("queues")) == 1
 
 
-def test_late_request_from_an_old_connection_does_not_unbind_the_upstream_queue(clusters, site):
-    up, down = site(clusters[0]), site(clusters[1], "k")
+def test_late_request_from_an_old_connection_does_not_unbind_the_upstream_queue(clusters, new_vhost):
+    up, down = new_vhost(clusters[0]), new_vhost(clusters[1], "k")
     down.federate("exchanges", up.uri())
     down.await_running()
     (first,) = up.link_objects("exchanges")

@@ -12,8 +12,8 @@ import stream_wire
 from api_users import api
 from authority import Authority
 from conftest import Management
-from login_service import ALICE, CHAIN, LoginService
-from protocols import PROTOCOLS, Ended, is_silent, publish
+from login_service import ALICE, BACKEND_CHAIN, LoginService
+from protocols import PROTOCOLS, EndedByServer, is_silent, publish
 from single import BINARY, free_port
 
 pytest_plugins = ["protocols"]
@@ -44,11 +44,11 @@ def logs_in(server, *credentials):
 
 
 @adapters
-def test_http_backend_decides_logins_and_permissions(node, service, protocol, dial):
+def test_http_backend_decides_logins_and_permissions(node, service, protocol, open_client):
     port = free_port()
-    server = node(*CHAIN, *service.settings, *protocol.listener(port))
+    server = node(*BACKEND_CHAIN, *service.settings, *protocol.listener(port))
     assert server.put("queues/%2F/q", protocol.queue)[0] == 201
-    consumer, publisher = dial(port).log_in(**ALICE), dial(port).log_in(**ALICE)
+    consumer, publisher = open_client(port).log_in(**ALICE), open_client(port).log_in(**ALICE)
     consumer.subscribe("q")
     bodies = [b"%d" % number for number in range(50)]
     publish(publisher, "q", *bodies)
@@ -60,17 +60,18 @@ def test_http_backend_decides_logins_and_permissions(node, service, protocol, di
     assert len(service.requests) < 20
     publisher.declare("declared")
 
-    with pytest.raises(Ended):
-        dial(port).log_in("alice", "wrong-password")
+    with pytest.raises(EndedByServer):
+        open_client(port).log_in("alice", "wrong-password")
     service.denies = lambda kind, _: kind == "vhost"
-    with pytest.raises(Ended):
-        dial(port).log_in(**ALICE)
+    with pytest.raises(EndedByServer):
+        open_client(port).log_in(**ALICE)
     for missing, operation in [
             ("configure", lambda client: client.declare("new")), ("write", lambda client: publish(client, "q", b"x")),
             ("read", lambda client: client.subscribe("q"))]:
         service.denies = lambda _, parameters, missing=missing: parameters.get("permission") == missing
-        client = dial(port).log_in(**ALICE)
-        with pytest.raises(Ended, match=protocol.reason(f"ACCESS_REFUSED - {missing} access", "code 16", "code 0x87")):
+        client = open_client(port).log_in(**ALICE)
+        with pytest.raises(
+                EndedByServer, match=protocol.reason(f"ACCESS_REFUSED - {missing} access", "code 16", "code 0x87")):
             operation(client)
     assert server.get("queues/%2F/new")[0] == 404 and is_silent(consumer, consumer.receive, 0.1)
     assert "secret" not in server.text() and "wrong-password" not in server.text()
@@ -78,7 +79,7 @@ def test_http_backend_decides_logins_and_permissions(node, service, protocol, di
 
 @pytest.mark.parametrize("method", ["get", "post"])
 def test_backend_requests_have_the_same_parameters_as_in_rabbitmq(node, service, method):
-    server = node(*CHAIN, *service.settings, f"auth_http.http_method={method}")
+    server = node(*BACKEND_CHAIN, *service.settings, f"auth_http.http_method={method}")
     assert not logs_in(server, "a&b=c é+", "p%20&username=alice")
     name = "orders & más?"
     with connect(server) as connection:
@@ -107,7 +108,7 @@ def test_backend_requests_have_the_same_parameters_as_in_rabbitmq(node, service,
 
 
 def test_server_named_queue_is_authorized_under_its_generated_name(node, service):
-    with connect(node(*CHAIN, *service.settings)) as connection:
+    with connect(node(*BACKEND_CHAIN, *service.settings)) as connection:
         arguments = {"x-dead-letter-exchange": "amq.direct"}
         name = connection.channel().queue_declare("", exclusive=True, arguments=arguments).method.queue
     assert [each["name"] for each in service.asked("resource")] == [name, name, "amq.direct"]
@@ -115,7 +116,7 @@ def test_server_named_queue_is_authorized_under_its_generated_name(node, service
 
 def test_stream_metadata_and_large_super_streams_wait_for_the_service(node, service):
     protocol, port = next(each for each in PROTOCOLS if each.is_stream), free_port()
-    server = node(*CHAIN, *service.settings, *protocol.listener(port))
+    server = node(*BACKEND_CHAIN, *service.settings, *protocol.listener(port))
     assert server.put("queues/%2F/log", protocol.queue)[0] == 201
     with protocol.open_stream(port) as stream:
         client = stream_wire.StreamWire(stream)
@@ -129,7 +130,7 @@ def test_stream_metadata_and_large_super_streams_wait_for_the_service(node, serv
 def test_will_is_published_after_its_permission_was_evicted_from_the_cache(node, service):
     """The long topics evict the will's permission from the connection's cache."""
     port = free_port()
-    node(*CHAIN, *service.settings, "auth_http.http_method=post", f"mqtt.listeners.tcp.1=127.0.0.1:{port}")
+    node(*BACKEND_CHAIN, *service.settings, "auth_http.http_method=post", f"mqtt.listeners.tcp.1=127.0.0.1:{port}")
     watcher, wire = mqtt_wire.MQTT.open(port), mqtt_wire.MQTT.open(port)
     with contextlib.closing(watcher), contextlib.closing(wire):
         watcher.connect().subscribe("will")
@@ -141,7 +142,7 @@ def test_will_is_published_after_its_permission_was_evicted_from_the_cache(node,
 
 
 def test_user_test_command_reports_a_backend_failure(node, service):
-    server = node(*CHAIN, service.settings[0])
+    server = node(*BACKEND_CHAIN, service.settings[0])
     done = subprocess.run(
         [BINARY, "user", "test", "alice", "--node", f"http://127.0.0.1:{server.http}"], input="secret\n",
         capture_output=True, text=True, check=True)
@@ -149,7 +150,7 @@ def test_user_test_command_reports_a_backend_failure(node, service):
 
 
 def test_the_http_api_uses_the_backend(node, service):
-    server = node(*CHAIN, *service.settings)
+    server = node(*BACKEND_CHAIN, *service.settings)
     assert server.put("vhosts/hidden", {})[0] == 201
     service.denies = lambda _, parameters: parameters.get("vhost") == "hidden" or parameters.get("name") == "forbidden"
     assert api(server, "GET", "whoami")[1]["tags"] == ["management"]
@@ -164,7 +165,7 @@ def test_the_http_api_uses_the_backend(node, service):
 
 
 def test_the_http_api_can_have_its_own_chain(node, service):
-    server = node(*CHAIN, *service.settings, "http_dispatch.auth_backends.1=internal")
+    server = node(*BACKEND_CHAIN, *service.settings, "http_dispatch.auth_backends.1=internal")
     assert logs_in(server) and api(server, "GET", "whoami")[0] == 401
 
 
@@ -209,7 +210,7 @@ def test_cache_drops_an_internal_user_who_is_demoted_or_deleted(node):
 
 
 def test_access_is_denied_if_the_path_for_its_check_is_not_set(node, service):
-    server = node(*CHAIN, *service.settings[:2])
+    server = node(*BACKEND_CHAIN, *service.settings[:2])
     with connect(server) as connection, pytest.raises(pika.exceptions.ChannelClosedByBroker, match="ACCESS_REFUSED"):
         connection.channel().queue_declare("q", durable=True)
 
@@ -224,7 +225,7 @@ def test_a_cached_login_expires(node, service):
 
 
 def test_backend_failure_refuses_logins_and_logs_the_cause(node, service):
-    server = node(*CHAIN, *service.settings)
+    server = node(*BACKEND_CHAIN, *service.settings)
     with connect(server) as connection:
         for fault, cause in [
                 ((500, "allow"), "the status 500"), ((302, "allow"), "the status 302"),
@@ -247,16 +248,16 @@ def test_unreachable_backend_falls_through_to_the_next_one(node):
 
 
 @amqp
-def test_a_hanging_service_delays_only_its_own_logins(node, service, dial):
-    server = node(*CHAIN, *service.settings, "auth_http.request_timeout=1000")
-    connected = dial(server.amqp).log_in(**ALICE)
-    connected.declare("q")
-    publish(connected, "q", b"before")
+def test_a_hanging_service_delays_only_its_own_logins(node, service, open_client):
+    server = node(*BACKEND_CHAIN, *service.settings, "auth_http.request_timeout=1000")
+    open_connection = open_client(server.amqp).log_in(**ALICE)
+    open_connection.declare("q")
+    publish(open_connection, "q", b"before")
     service.is_answering.clear()
     with concurrent.futures.ThreadPoolExecutor(40) as pool:
         waiting = [pool.submit(logs_in, server) for _ in range(40)]
         wait(lambda: len(service.asked("user")) > 1)
-        publish(connected, "q", b"meanwhile")
+        publish(open_connection, "q", b"meanwhile")
         assert logs_in(server, "guest", "guest")
         assert not any(each.result() for each in waiting)
     wait(lambda: "no answer within 1000 ms" in server.text())
@@ -269,9 +270,10 @@ def test_the_certificate_of_the_service_is_verified(node, tmp_path_factory, is_t
     authority = Authority(tmp_path_factory.mktemp("own"))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*authority.sign("service", "/CN=localhost"))
-    trusted = authority if is_trusted else Authority(tmp_path_factory.mktemp("other"))
+    trusted_authority = authority if is_trusted else Authority(tmp_path_factory.mktemp("other"))
     with LoginService(context) as service:
-        server = node(*CHAIN, *service.settings, f"auth_http.ssl_options.cacertfile={trusted.directory}/ca.pem")
+        server = node(
+            *BACKEND_CHAIN, *service.settings, f"auth_http.ssl_options.cacertfile={trusted_authority.directory}/ca.pem")
         assert logs_in(server) == is_trusted == bool(service.requests)
 
 

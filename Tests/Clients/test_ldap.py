@@ -10,18 +10,18 @@ import pika
 import pytest
 
 from authority import Authority
-from channels import confirming, declares, publishes
+from channels import confirming, declare_operation, publish_operation
 from http_requests import http_request
-from slapd import BASE, GROUPS, PEOPLE, SERVICE, Slapd, dn, password
+from slapd import BASE_DN, GROUPS, PEOPLE, SERVICE_DN, Slapd, dn, password
 from waiting import wait_for
 
 PATTERN = f"user_dn_pattern=uid=${{username}},{PEOPLE}"
-LOOKUP = ("user_dn_pattern=${username}@example.com", "dn_lookup_attribute=mail", f"dn_lookup_base={BASE}")
+LOOKUP = ("user_dn_pattern=${username}@example.com", "dn_lookup_attribute=mail", f"dn_lookup_base={BASE_DN}")
 SPECIAL_NAME = "a*(b),c+d"
 
 
 def account(key):
-    return f"{key}.user_dn={SERVICE}", f"{key}.password={password('service')}"
+    return f"{key}.user_dn={SERVICE_DN}", f"{key}.password={password('service')}"
 
 
 @pytest.fixture
@@ -37,8 +37,9 @@ def broker(node, slapd):
     started = []
 
     def start(*settings, chain=("auth_backends.2=ldap",)):
-        own = dict(setting.split("=", 1) for setting in ("servers.1=127.0.0.1", f"port={slapd.port}", *settings))
-        keys = [f"auth_ldap.{key}={value}" for key, value in own.items()]
+        base_settings = dict(
+            setting.split("=", 1) for setting in ("servers.1=127.0.0.1", f"port={slapd.port}", *settings))
+        keys = [f"auth_ldap.{key}={value}" for key, value in base_settings.items()]
         started.append(node("auth_backends.1=internal", *chain, *keys))
         return started[-1]
 
@@ -84,7 +85,7 @@ def wait_for_log(server, text):
 
 def test_simple_bind_grants_all_permissions_but_no_tags(broker):
     server = broker(PATTERN)
-    assert is_allowed(server, "alice", declares("q")) and is_allowed(server, "alice", publishes("key"))
+    assert is_allowed(server, "alice", declare_operation("q")) and is_allowed(server, "alice", publish_operation("key"))
     assert tags(server, "alice") is None
     assert not logs_in(server, "alice", password("bob"))
     assert not logs_in(server, "nobody")
@@ -117,7 +118,7 @@ def test_a_dn_lookup_must_find_exactly_one_entry(broker, settings):
 
 
 def test_domain_prefix_is_split_from_the_user_name(broker):
-    server = broker(f"user_bind_pattern=uid=${{ad_user}},ou=${{ad_domain}},{BASE}")
+    server = broker(f"user_bind_pattern=uid=${{ad_user}},ou=${{ad_domain}},{BASE_DN}")
     assert logs_in(server, "people\\alice", password("alice"))
     assert not logs_in(server, "groups\\alice", password("alice"))
 
@@ -128,11 +129,11 @@ def test_tls_verifies_the_server(broker, slapd, tmp_path, monkeypatch, mode, cas
     # libldap's own configuration must not turn the verification off.
     monkeypatch.setenv("LDAPTLS_REQCERT", "never")
     Authority(tmp_path)
-    trusted = f"ssl_options.cacertfile={slapd.authority}"
+    ca_setting = f"ssl_options.cacertfile={slapd.authority}"
     settings = {
-        "trusted": [trusted, "ssl_options.verify=verify_peer"], "unverified": ["ssl_options.verify=verify_none"],
+        "trusted": [ca_setting, "ssl_options.verify=verify_peer"], "unverified": ["ssl_options.verify=verify_none"],
         "untrusted": [f"ssl_options.cacertfile={tmp_path / 'ca.pem'}"],
-        "another name": [trusted, "ssl_options.sni=other.example.com"]}[case]
+        "another name": [ca_setting, "ssl_options.sni=other.example.com"]}[case]
     port = slapd.tls_port if mode == "use_ssl" else slapd.port
     server = broker(PATTERN, f"{mode}=true", f"port={port}", *settings)
     if case in ("trusted", "unverified"):
@@ -154,8 +155,9 @@ def test_group_settings_follow_nested_groups(broker):
     assert tags(server, "carol") is None
     assert logs_in(server, "alice", vhost="private") and not logs_in(server, "bob", vhost="private")
     assert logs_in(server, SPECIAL_NAME) and not logs_in(server, "carol")
-    assert is_allowed(server, "alice", declares("q")) and not is_allowed(server, "bob", declares("other"))
-    assert is_allowed(server, "bob", publishes("key"))
+    assert is_allowed(
+        server, "alice", declare_operation("q")) and not is_allowed(server, "bob", declare_operation("other"))
+    assert is_allowed(server, "bob", publish_operation("key"))
     assert not is_allowed(server, "alice", lambda channel: channel.basic_get("q"))
 
 
@@ -171,18 +173,21 @@ def test_queries_decide_tags_virtual_hosts_resources_and_topics(broker):
         'queries.topic_access={match, {string, "${routing_key}"}, {string, "^${username}[.]"}}.')
     assert (tags(server, "alice"), tags(server, "bob")) == (["administrator", "monitoring"], ["management"])
     assert not logs_in(server, "carol")
-    assert is_allowed(server, "bob", declares("bob-q")) and not is_allowed(server, "bob", declares("alice-q"))
-    assert is_allowed(server, "bob", publishes("bob.key")) and not is_allowed(server, "bob", publishes("alice.key"))
+    assert is_allowed(
+        server, "bob", declare_operation("bob-q")) and not is_allowed(server, "bob", declare_operation("alice-q"))
+    assert is_allowed(
+        server, "bob", publish_operation("bob.key")) and not is_allowed(server, "bob", publish_operation("alice.key"))
     assert not is_allowed(server, "bob", lambda channel: channel.basic_get("bob-q"))
-    assert is_allowed(server, SPECIAL_NAME, declares(f"{SPECIAL_NAME}-q")) and not is_allowed(
-        server, SPECIAL_NAME, declares("b,cd-q"))
+    assert is_allowed(server, SPECIAL_NAME, declare_operation(f"{SPECIAL_NAME}-q")) and not is_allowed(
+        server, SPECIAL_NAME, declare_operation("b,cd-q"))
 
 
 def test_ldap_authenticates_and_stored_permissions_authorize(broker):
     server = broker(PATTERN, chain=["auth_backends.2.authn=ldap", "auth_backends.2.authz=internal"])
     server.put("users/alice", {"password_hash": "", "tags": "monitoring"})
     server.put("permissions/%2F/alice", {"configure": "^mine", "write": "", "read": ""})
-    assert is_allowed(server, "alice", declares("mine")) and not is_allowed(server, "alice", declares("other"))
+    assert is_allowed(
+        server, "alice", declare_operation("mine")) and not is_allowed(server, "alice", declare_operation("other"))
     assert tags(server, "alice") == ["monitoring"]
     assert not logs_in(server, "alice", "wrong") and not logs_in(server, "bob")
 
@@ -197,10 +202,10 @@ def test_access_is_denied_until_a_stopped_ldap_server_restarts(broker, slapd):
     slapd.close()
     assert not logs_in(server, "alice")
     with pytest.raises((pika.exceptions.ChannelClosedByBroker, pika.exceptions.ConnectionClosedByBroker)):
-        declares("q")(channel)
+        declare_operation("q")(channel)
     wait_for_log(server, "Connection refused")
     slapd.start()
-    assert is_allowed(server, "alice", declares("q"))
+    assert is_allowed(server, "alice", declare_operation("q"))
 
 
 def test_servers_that_refuse_or_hang_are_skipped(broker, slapd):
@@ -213,9 +218,9 @@ def test_servers_that_refuse_or_hang_are_skipped(broker, slapd):
 
 
 def test_a_wrong_service_password_is_logged_as_the_cause(broker):
-    server = broker(*LOOKUP, f"dn_lookup_bind.user_dn={SERVICE}", "dn_lookup_bind.password=secret-of-nobody")
+    server = broker(*LOOKUP, f"dn_lookup_bind.user_dn={SERVICE_DN}", "dn_lookup_bind.password=secret-of-nobody")
     assert not logs_in(server, "alice")
-    wait_for_log(server, f"the bind as '{SERVICE}' failed: Invalid credentials")
+    wait_for_log(server, f"the bind as '{SERVICE_DN}' failed: Invalid credentials")
 
 
 def test_only_a_node_that_uses_ldap_needs_the_library(broker, node, tmp_path, monkeypatch):
@@ -251,8 +256,10 @@ def test_the_queries_of_advanced_config_apply(broker, tmp_path, monkeypatch):
     monkeypatch.setenv("WARREN_RABBITMQ_DIR", str(tmp_path))
     server = broker(PATTERN)
     assert not logs_in(server, "carol")
-    assert is_allowed(server, "bob", declares("bob.q")) and not is_allowed(server, "bob", declares("bob-q"))
-    assert is_allowed(server, "bob", publishes("open")) and not is_allowed(server, "bob", publishes("other"))
+    assert is_allowed(
+        server, "bob", declare_operation("bob.q")) and not is_allowed(server, "bob", declare_operation("bob-q"))
+    assert is_allowed(
+        server, "bob", publish_operation("open")) and not is_allowed(server, "bob", publish_operation("other"))
     assert (tags(server, "alice"), tags(server, "bob")) == (["monitoring"], None)
 
 
@@ -272,11 +279,11 @@ def test_a_changed_password_causes_one_rejected_bind(broker, slapd):
     wait_for(lambda: sum("amq.direct" in line for line in server.text().splitlines()) >= 8, 30, describe=server.text)
     with connect(server, "alice", "secret-of-today") as connection:
         channel = confirming(connection)
-        publishes("key")(channel)
+        publish_operation("key")(channel)
     assert slapd.rejected_binds() == 1
     # A login shows that the password is valid again, as after an account was unlocked.
     slapd.change_password("alice", password("alice"))
-    assert is_allowed(server, "alice", publishes("key"))
+    assert is_allowed(server, "alice", publish_operation("key"))
 
 
 def test_a_silently_dropped_connection_is_replaced(broker, slapd):

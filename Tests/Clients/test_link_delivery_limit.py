@@ -45,19 +45,20 @@ def wait_for_consumer_timeouts(source, queue, arguments, count):
 @pytest.mark.parametrize(("origin", "protocol"), [
     ("warren", "amqp10"), ("warren", "amqp091"), ("impatient_rabbitmq", "amqp091")])
 def test_consumer_timeouts_drop_nothing_while_the_target_is_full(request, warren, name, origin, protocol):
-    source, moved = request.getfixturevalue(origin), f"{name}-moved"
+    source, target_queue = request.getfixturevalue(origin), f"{name}-moved"
     timeout = {"x-consumer-timeout": 500, "x-delivery-limit-action": "drop"} if source is warren else {}
     source.declare(name, {"x-delivery-limit": 1} | timeout)
     source.publish(name, numbered(0, 20))
     end = {"src_queue": name} if protocol == "amqp091" else {
         "src_protocol": protocol, "src_address": queue_address(name)}
     with contextlib.ExitStack() as stack:
-        with full_queue(warren, moved):
-            shovel = stack.enter_context(Shovel(warren, name, source.uri(), dest_queue=moved, **end))
+        with full_queue(warren, target_queue):
+            shovel = stack.enter_context(Shovel(warren, name, source.uri(), dest_queue=target_queue, **end))
             shovel.wait_until(detailed_state="refused")
             wait_for_consumer_timeouts(source, f"{name}-clock", timeout, 4)
-        wait_for(lambda: warren.depth(moved) >= 21, describe=lambda: (warren.depth(moved), shovel.status()))
-        assert len(collect(warren, moved, numbered(0, 20))) <= 22
+        wait_for(
+            lambda: warren.depth(target_queue) >= 21, describe=lambda: (warren.depth(target_queue), shovel.status()))
+        assert len(collect(warren, target_queue, numbered(0, 20))) <= 22
 
 
 def test_lost_connections_drop_nothing_while_the_target_takes_few_messages(warren, rabbitmq, proxy, name):
@@ -95,7 +96,7 @@ def test_lost_connections_drop_nothing_while_the_target_takes_few_messages(warre
 @pytest.mark.parametrize(("origin", "protocol"), [("rabbitmq", "amqp091"), ("warren", "amqp10")])
 def test_link_forwards_messages_that_reached_their_delivery_limit_while_it_held_them(
         request, warren, proxy, name, origin, protocol):
-    source, moved = request.getfixturevalue(origin), f"{name}-moved"
+    source, target_queue = request.getfixturevalue(origin), f"{name}-moved"
     link = proxy(source.amqp)
     source.declare(name, {"x-delivery-limit": 1} | ({"x-delivery-limit-action": "drop"} if source is warren else {}))
     source.publish(name, numbered(0, 10))
@@ -106,21 +107,23 @@ def test_link_forwards_messages_that_reached_their_delivery_limit_while_it_held_
     end = {"src_queue": name} if protocol == "amqp091" else {
         "src_protocol": protocol, "src_address": queue_address(name)}
     with contextlib.ExitStack() as stack:
-        with full_queue(warren, moved):
-            shovel = stack.enter_context(Shovel(warren, name, source.uri(port=link.port), dest_queue=moved, **end))
+        with full_queue(warren, target_queue):
+            shovel = stack.enter_context(
+                Shovel(warren, name, source.uri(port=link.port), dest_queue=target_queue, **end))
             shovel.wait_until(detailed_state="refused", pending=10)
             link.cut()
             shovel.wait_until(state="terminated")
             link.restore()
-        wait_for(lambda: warren.depth(moved) >= 11, describe=lambda: (warren.depth(moved), shovel.status()))
-        collect(warren, moved, numbered(0, 10))
+        wait_for(
+            lambda: warren.depth(target_queue) >= 11, describe=lambda: (warren.depth(target_queue), shovel.status()))
+        collect(warren, target_queue, numbered(0, 10))
 
 
 @pytest.mark.parametrize(("origin", "protocol", "ending"), [
     ("warren", "amqp10", "cut"), ("warren", "amqp10", "pause"),
     pytest.param("rabbitmq", "amqp091", "pause", marks=LONG), pytest.param("rabbitmq", "amqp10", "pause", marks=LONG)])
 def test_stopping_a_link_does_not_count_as_a_failed_delivery(request, warren, proxy, name, origin, protocol, ending):
-    source, moved = request.getfixturevalue(origin), f"{name}-moved"
+    source, target_queue = request.getfixturevalue(origin), f"{name}-moved"
     # Earlier versions of RabbitMQ count every requeue, and have AMQP 1.0 only as a plugin.
     counts_requeues = source is not warren and source.get("overview")["rabbitmq_version"] < "4.3"
     if counts_requeues and protocol == "amqp10":
@@ -132,7 +135,7 @@ def test_stopping_a_link_does_not_count_as_a_failed_delivery(request, warren, pr
     end = {"src_queue": name} if protocol == "amqp091" else {
         "src_protocol": protocol, "src_address": queue_address(name)}
     uri = source.uri(port=link.port).removesuffix("/%2F")
-    with full_queue(warren, moved), Shovel(warren, name, uri, dest_queue=moved, **end) as shovel:
+    with full_queue(warren, target_queue), Shovel(warren, name, uri, dest_queue=target_queue, **end) as shovel:
         shovel.wait_until(detailed_state="refused", pending=10)
         if ending == "cut":
             link.cut()

@@ -49,9 +49,9 @@ def test_source_queue_does_not_expire_while_the_target_is_unreachable(
         wait_past_expiry(source, name, name, kind)
         target.restore()
         shovel.wait_until(state="running")
-        moved = warren.take(f"{name}-moved", 100, seconds=5)
-    assert [body for _, _, body in moved] == numbered(0, 100)
-    assert not any("x-delivery-count" in (properties.headers or {}) for _, properties, _ in moved)
+        moved_messages = warren.take(f"{name}-moved", 100, seconds=5)
+    assert [body for _, _, body in moved_messages] == numbered(0, 100)
+    assert not any("x-delivery-count" in (properties.headers or {}) for _, properties, _ in moved_messages)
 
 
 @LONG

@@ -15,7 +15,7 @@ from manual import sections
 from prometheus_client.parser import text_string_to_metric_families
 from single import BINARY, Node
 
-ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+ALL_PERMISSIONS = {"configure": ".*", "write": ".*", "read": ".*"}
 SECRET = "s3cr3t-password"
 
 
@@ -67,32 +67,32 @@ class VirtualHost:
 
 
 @pytest.fixture
-def hosts(management):
-    made = []
+def new_vhost(management):
+    created = []
 
     def make(name=None):
-        made.append(VirtualHost(management(), name))
-        return made[-1]
+        created.append(VirtualHost(management(), name))
+        return created[-1]
 
     yield make
-    for one in made:
+    for one in created:
         management().delete(f"vhosts/{one.name}")
 
 
 @pytest.fixture
-def host(hosts):
-    return hosts()
+def host(new_vhost):
+    return new_vhost()
 
 
 @pytest.fixture
-def user(api, host):
+def new_user(api, host):
     """Makes users who have permissions in `host` only."""
     names = []
 
     def make(tag):
         names.append(f"{host.name}-{tag}")
         assert api.put(f"users/{names[-1]}", {"password": "p", "tags": tag}) == 201
-        assert api.put(f"permissions/{host.name}/{names[-1]}", ALL) == 201
+        assert api.put(f"permissions/{host.name}/{names[-1]}", ALL_PERMISSIONS) == 201
         return User(names[-1])
 
     yield make
@@ -146,8 +146,8 @@ def test_a_protected_shovel_is_deleted_only_as_a_parameter(api, host):
 
 
 @pytest.mark.parametrize("name", ["vhost", "state"])
-def test_virtual_host_name_may_equal_a_route_segment(api, hosts, name):
-    host = hosts(name)
+def test_virtual_host_name_may_equal_a_route_segment(api, new_vhost, name):
+    host = new_vhost(name)
     assert host.put("pause", host.value(), paused=True) == 201
     host.shovel("pause", state="paused")
     assert api.put(f"shovels/{name}/pause/pause", None) == 204
@@ -168,9 +168,9 @@ def test_invalid_definitions_are_refused(api, host):
 
 
 def test_credentials_appear_only_in_parameters_and_exports(api, host):
-    wrong = f"amqp://guest:{SECRET}@127.0.0.1:{amqp_port(1)}/{host.name}"
-    assert host.put("s", host.value(**{"dest-uri": wrong})) == 201
-    assert host.put("u", {"uri": wrong}, "federation-upstream") == 201
+    wrong_uri = f"amqp://guest:{SECRET}@127.0.0.1:{amqp_port(1)}/{host.name}"
+    assert host.put("s", host.value(**{"dest-uri": wrong_uri})) == 201
+    assert host.put("u", {"uri": wrong_uri}, "federation-upstream") == 201
     host.federate(**{"federation-upstream": "u"})
     assert host.shovel("s", state="terminated", detailed_state="failed")["reason"]
     assert host.link(status="error")["error"]
@@ -181,13 +181,13 @@ def test_credentials_appear_only_in_parameters_and_exports(api, host):
     assert SECRET not in fine("shovel", "show", "s", "--vhost", host.name) + fine("federation", "list")
     assert all(SECRET in json.dumps(api.get(path)) for path in ["parameters", f"definitions/{host.name}"])
 
-    reserved = "global-parameters/internal_link_placement"
-    assert [api.ask(method, reserved, {"value": 1})[0] for method in ("GET", "PUT", "DELETE")] == [404, 400, 404]
+    reserved_path = "global-parameters/internal_link_placement"
+    assert [api.ask(method, reserved_path, {"value": 1})[0] for method in ("GET", "PUT", "DELETE")] == [404, 400, 404]
     assert "internal_link" not in json.dumps([api.get("global-parameters"), api.get("definitions")])
 
 
-def test_user_tags_have_the_access_that_the_manual_lists(api, host, hosts, user):
-    other = hosts()
+def test_user_tags_have_the_access_that_the_manual_lists(api, host, new_vhost, new_user):
+    other = new_vhost()
     for one in (host, other):
         assert one.put("s", host.value(), paused=True) == 201
         assert one.put("u", {"uri": host.uri}, "federation-upstream", paused=True) == 201
@@ -202,7 +202,7 @@ def test_user_tags_have_the_access_that_the_manual_lists(api, host, hosts, user)
             ("DELETE", "shovels/vhost/{}/new/restart"), ("PUT", "shovels/{}/new/resume"),
             ("DELETE", "shovels/vhost/{}/new"), ("PUT", "federation-upstreams/{}/u/pause"),
             ("PUT", "federation-upstreams/{}/u/resume")]}
-    users = [user(tag) for tag in ("management", "policymaker", "monitoring", "administrator")]
+    users = [new_user(tag) for tag in ("management", "policymaker", "monitoring", "administrator")]
 
     def access_scope(api_user, method, path, *body):
         own, foreign = (
@@ -215,8 +215,8 @@ def test_user_tags_have_the_access_that_the_manual_lists(api, host, hosts, user)
         assert " ".join(f"| {' | '.join([name, *('/'.join(word) for word in words)])} |".split()) in manual, words
 
 
-def test_a_local_uri_needs_access_to_its_virtual_host(api, host, hosts, user):
-    other, policymaker, administrator = hosts(), user("policymaker"), user("administrator")
+def test_a_local_uri_needs_access_to_its_virtual_host(api, host, new_vhost, new_user):
+    other, policymaker, administrator = new_vhost(), new_user("policymaker"), new_user("administrator")
 
     def put(who, uri):
         return who.ask("PUT", host.path("s"), {"value": host.value(**{"src-uri": uri}), "paused": True})[0]
@@ -233,8 +233,8 @@ def test_a_local_uri_needs_access_to_its_virtual_host(api, host, hosts, user):
     assert policymaker.ask("PUT", f"shovels/{host.name}/s/resume")[0] == 400
 
 
-def test_a_federation_link_is_listed_paused_and_restarted(api, host, hosts, management):
-    upstream = hosts()
+def test_a_federation_link_is_listed_paused_and_restarted(api, host, new_vhost, management):
+    upstream = new_vhost()
     upstream.federate()
     assert host.put("u", {"uri": upstream.uri}, "federation-upstream") == 201
     host.federate(**{"federation-upstream": "u"})
@@ -256,15 +256,15 @@ def test_a_federation_link_is_listed_paused_and_restarted(api, host, hosts, mana
 
 
 def test_import_starts_new_links_and_keeps_the_paused_state_of_existing_ones(api, host):
-    new, paused = host.item("new", host.value()), host.item("paused", host.value(), paused=True)
+    new, paused_item = host.item("new", host.value()), host.item("paused", host.value(), paused=True)
     arguments = {"x-queue-type": "quorum", "x-max-length": 7}
     queues = [{"vhost": host.name, "name": name, "arguments": arguments} for name in "ab"]
-    assert api.ask("POST", "definitions", {"parameters": [new, paused, new], "queues": queues}) == (204, None)
+    assert api.ask("POST", "definitions", {"parameters": [new, paused_item, new], "queues": queues}) == (204, None)
     host.shovel("new", state="running")
     assert [queue["arguments"] for queue in api.get(f"queues/{host.name}")] == [arguments] * 2
     assert import_parameters(api, {**new, "paused": True}, host.item("paused", host.value())) == []
-    assert api.get(f"parameters/shovel/{host.name}") == [new, paused]
-    assert all(one in api.get("definitions")["parameters"] for one in (new, paused))
+    assert api.get(f"parameters/shovel/{host.name}") == [new, paused_item]
+    assert all(one in api.get("definitions")["parameters"] for one in (new, paused_item))
 
     assert len(import_parameters(api, host.item("new", {}))) == 2
     assert api.get(host.path("new")) == new
@@ -273,8 +273,8 @@ def test_import_starts_new_links_and_keeps_the_paused_state_of_existing_ones(api
     assert api.put(f"shovels/{host.name}/invalid/resume", None) == 400
 
 
-def test_links_stored_by_an_earlier_release_stay_paused_until_resumed(api, host, hosts):
-    upstream = hosts()
+def test_links_stored_by_an_earlier_release_stay_paused_until_resumed(api, host, new_vhost):
+    upstream = new_vhost()
     upstream.federate()
     host.federate(**{"federation-upstream-set": "europe"})
     host.publish("a", 2)
@@ -328,43 +328,43 @@ def test_boot_definitions_start_links_and_a_restore_pauses_them(node, tmp_path):
 
 
 def test_shovel_create_command_accepts_an_amqp10_address(host):
-    here = ("--vhost", host.name)
+    vhost_option = ("--vhost", host.name)
     host.publish("a", 1)
-    fine("shovel", "create", "s", *here, "--src-address", "/queues/a", "--dest-queue", "b")
+    fine("shovel", "create", "s", *vhost_option, "--src-address", "/queues/a", "--dest-queue", "b")
     host.shovel("s", forwarded=1, src_protocol="amqp10", src_address="/queues/a")
-    assert "/queues/a at amqp:///" in fine("shovel", "list", *here)
+    assert "/queues/a at amqp:///" in fine("shovel", "list", *vhost_option)
 
 
-def test_shovel_and_federation_commands_manage_links(api, host, hosts, tmp_path):
-    here = ("--vhost", host.name)
+def test_shovel_and_federation_commands_manage_links(api, host, new_vhost, tmp_path):
+    vhost_option = ("--vhost", host.name)
     host.publish("a", 1)
-    fine("shovel", "create", "s", *here, "--src-queue", "a", "--dest-queue", "b", "--dest-uri-file", "-",
+    fine("shovel", "create", "s", *vhost_option, "--src-queue", "a", "--dest-queue", "b", "--dest-uri-file", "-",
          "--prefetch-count", "5", "--definition", '{"ack-mode": "on-publish"}', "--paused", typed=host.uri + "\n")
     assert api.get(host.path("s")) == host.item(
         "s", host.value(**{"src-prefetch-count": 5, "ack-mode": "on-publish"}), paused=True)
-    fine("shovel", "resume", "s", *here)
+    fine("shovel", "resume", "s", *vhost_option)
     host.shovel("s", forwarded=1)
-    assert re.search(r"(?m)^s .* running .* exactly-once +1 +0 +\d+ s ago$", fine("shovel", "list", *here))
-    assert listed("shovel", "show", "s", *here)["definition"]["src-prefetch-count"] == 5
+    assert re.search(r"(?m)^s .* running .* exactly-once +1 +0 +\d+ s ago$", fine("shovel", "list", *vhost_option))
+    assert listed("shovel", "show", "s", *vhost_option)["definition"]["src-prefetch-count"] == 5
     for command in ("restart", "pause", "delete"):
-        fine("shovel", command, "s", *here)
+        fine("shovel", command, "s", *vhost_option)
     for command in ("show", "restart", "pause", "resume", "delete"):
-        assert refused("shovel", command, "s", *here) == f"there is no shovel 's' in virtual host '{host.name}'"
-    assert "src-queue" in refused("shovel", "declare", "s", *here)
-    assert "cannot be read" in refused("federation", "set", "u", *here, "--uri-file", str(tmp_path / "missing"))
+        assert refused("shovel", command, "s", *vhost_option) == f"there is no shovel 's' in virtual host '{host.name}'"
+    assert "src-queue" in refused("shovel", "declare", "s", *vhost_option)
+    assert "cannot be read" in refused("federation", "set", "u", *vhost_option, "--uri-file", str(tmp_path / "missing"))
 
-    upstream = hosts()
+    upstream = new_vhost()
     upstream.federate()
     (tmp_path / "uri").write_text(upstream.uri + "\n")
-    fine("federation", "set", "u", *here, "--uri-file", str(tmp_path / "uri"), "--max-hops", "2")
-    assert listed("federation", "list", *here) == [
+    fine("federation", "set", "u", *vhost_option, "--uri-file", str(tmp_path / "uri"), "--max-hops", "2")
+    assert listed("federation", "list", *vhost_option) == [
         {"vhost": host.name, "name": "u", "state": "active", "value": {"uri": upstream.uri, "max-hops": 2}}]
     host.federate(**{"federation-upstream": "u"})
     link = host.link(status="running")
-    assert re.search(rf"(?m)^{link['id']} .* exchange +events +u +running", fine("federation", "status", *here))
+    assert re.search(rf"(?m)^{link['id']} .* exchange +events +u +running", fine("federation", "status", *vhost_option))
     fine("federation", "restart", link["id"])
     for command in ("pause", "resume", "delete"):
-        fine("federation", command, "u", *here)
+        fine("federation", command, "u", *vhost_option)
     assert refused("federation", "restart", link["id"]).startswith("there is no federation link with the ID")
 
 

@@ -92,14 +92,14 @@ def test_memory_alarm_lets_a_link_forward_its_pending_messages_but_fetch_no_more
     status = shovel.wait_until(detailed_state="refused", pending=10)
     shovel.broker = runner = cluster.named(status["node"])
     # An alarm of any node applies to the whole cluster.
-    alarmed = next(node for node in cluster.nodes if node is not runner)
-    alarmed.kill()
-    alarmed.command += ["--set", "vm_memory_high_watermark.absolute=1MiB"]
-    alarmed.start()
+    alarmed_node = next(node for node in cluster.nodes if node is not runner)
+    alarmed_node.kill()
+    alarmed_node.command += ["--set", "vm_memory_high_watermark.absolute=1MiB"]
+    alarmed_node.start()
     shovel.wait_until(detailed_state="blocked", reason="memory")
     runner.delete("policies/%2F/full")
     assert shovel.wait_until(detailed_state="blocked", pending=0)["forwarded"] == status["forwarded"] + 10
-    alarmed.kill()
+    alarmed_node.kill()
     assert bodies(runner, name, 50) == numbered(0, 50)
 
 

@@ -15,7 +15,7 @@ from single import BINARY, Node
 TOKEN = "the-token-of-an-administrator"
 #: The backend's users: the tags by name and password.
 USERS = {("", TOKEN): "administrator", ("bob", "external"): "policymaker monitoring", ("eve", "external"): "management"}
-ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+ALL_PERMISSIONS = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
 class Backend(http.server.BaseHTTPRequestHandler):
@@ -24,12 +24,12 @@ class Backend(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         url = urllib.parse.urlsplit(self.path)
         form = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
-        asked = dict(urllib.parse.parse_qsl(form or url.query, keep_blank_values=True))
+        parameters = dict(urllib.parse.parse_qsl(form or url.query, keep_blank_values=True))
         if url.path == "/user":
-            tags = USERS.get((asked["username"], asked.get("password")))
+            tags = USERS.get((parameters["username"], parameters.get("password")))
             answer = f"allow {tags}" if tags else "deny"
         else:
-            is_allowed = asked["vhost"] in ("/", "shop") and asked.get("permission", "read") == "read"
+            is_allowed = parameters["vhost"] in ("/", "shop") and parameters.get("permission", "read") == "read"
             answer = "allow" if is_allowed else "deny"
         self.send_response(200)
         self.send_header("Content-Length", str(len(answer)))
@@ -59,16 +59,16 @@ def node(tmp_path_factory, settings):
         node.put(f"vhosts/{vhost}", {})
     for user in ("bob", "eve"):
         node.put(f"users/{user}", {"password": "stored", "tags": "management"})
-        node.put(f"permissions/private/{user}", {**ALL, "configure": "^own"})
+        node.put(f"permissions/private/{user}", {**ALL_PERMISSIONS, "configure": "^own"})
     yield node
     node.stop()
 
 
-def basic(user, password):
+def basic_authorization(user, password):
     return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
 
 
-def ask(node, authorization, path, method="GET", body=None):
+def api_request(node, authorization, path, method="GET", body=None):
     """Returns the status, with the JSON body of a success or the authentication scheme of a refusal."""
     request = urllib.request.Request(
         f"http://127.0.0.1:{node.http}/api/{path}", None if body is None else json.dumps(body).encode(),
@@ -88,38 +88,38 @@ def warren(node, *arguments, typed="", **environment):
 
 
 def test_a_token_logs_in_and_a_wrong_one_gets_no_basic_challenge(node):
-    assert ask(node, f"Bearer {TOKEN}", "whoami") == (
+    assert api_request(node, f"Bearer {TOKEN}", "whoami") == (
         200, {"name": "", "tags": ["administrator"], "is_internal_user": False})
     assert node.get("whoami")[1]["is_internal_user"]
     for header in ("Bearer wrong", "bearer", "Bearer a b"):
-        assert ask(node, header, "whoami") == (401, "Bearer")
-    assert ask(node, basic("bob", "wrong"), "whoami") == (401, "Basic")
+        assert api_request(node, header, "whoami") == (401, "Bearer")
+    assert api_request(node, basic_authorization("bob", "wrong"), "whoami") == (401, "Basic")
     assert TOKEN not in node.text()
 
 
 def test_basic_authentication_can_be_disabled(tmp_path, settings):
     node = Node(tmp_path, *settings, "management.disable_basic_auth=true")
     try:
-        assert ask(node, basic("guest", "guest"), "whoami") == (401, "Bearer")
-        assert ask(node, f"Bearer {TOKEN}", "whoami")[0] == 200
+        assert api_request(node, basic_authorization("guest", "guest"), "whoami") == (401, "Bearer")
+        assert api_request(node, f"Bearer {TOKEN}", "whoami")[0] == 200
     finally:
         node.stop()
 
 
 def test_external_user_is_distinct_from_the_internal_user_of_the_same_name(node):
-    eve, bob = basic("eve", "external"), basic("bob", "external")
-    assert {vhost["name"] for vhost in ask(node, eve, "vhosts")[1]} == {"/", "shop"}
-    assert ask(node, eve, "user-limits/eve")[0] == 401
-    assert ask(node, basic("eve", "stored"), "user-limits/eve")[0] == 200
-    assert ask(node, f"Bearer {TOKEN}", "vhosts/new", "PUT", {})[0] == 201
+    eve, bob = basic_authorization("eve", "external"), basic_authorization("bob", "external")
+    assert {vhost["name"] for vhost in api_request(node, eve, "vhosts")[1]} == {"/", "shop"}
+    assert api_request(node, eve, "user-limits/eve")[0] == 401
+    assert api_request(node, basic_authorization("eve", "stored"), "user-limits/eve")[0] == 200
+    assert api_request(node, f"Bearer {TOKEN}", "vhosts/new", "PUT", {})[0] == 201
     assert node.get("vhosts/new/permissions")[1] == []
 
     def shovel(uri):
         value = {"src-uri": uri, "src-queue": "a", "dest-uri": uri, "dest-queue": "b"}
-        return ask(node, bob, "parameters/shovel/%2F/moving", "PUT", {"value": value, "paused": True})[0]
+        return api_request(node, bob, "parameters/shovel/%2F/moving", "PUT", {"value": value, "paused": True})[0]
 
     assert [shovel(uri) for uri in ("amqp://bob@/shop", "amqp:///private", "amqp:///shop")] == [400, 400, 201]
-    assert [each["name"] for each in ask(node, bob, "parameters")[1]] == ["moving"]
+    assert [each["name"] for each in api_request(node, bob, "parameters")[1]] == ["moving"]
 
 
 def test_the_command_line_takes_a_token(node):

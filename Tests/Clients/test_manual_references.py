@@ -8,16 +8,16 @@ import urllib.request
 
 import pytest
 from local_cluster import http_port
-from manual import DOCS, blocks, page
+from manual import DOCS, code_blocks, page
 from single import BINARY, ROOT
 
 CONFIGURATIONS = {
     f"{file.parent.name}-{file.stem}-{number}": text
-    for file in sorted(DOCS.rglob("*.md")) for number, text in enumerate(blocks(file.read_text(), "ini"), 1)}
+    for file in sorted(DOCS.rglob("*.md")) for number, text in enumerate(code_blocks(file.read_text(), "ini"), 1)}
 
 
 @pytest.fixture(scope="module")
-def etc(tmp_path_factory):
+def example_files(tmp_path_factory):
     """The files that the examples refer to."""
     directory = tmp_path_factory.mktemp("etc")
     subprocess.run(
@@ -28,21 +28,21 @@ def etc(tmp_path_factory):
 
 
 @pytest.mark.parametrize("example", [*CONFIGURATIONS, "package"])
-def test_example_configurations_pass_config_check(etc, example):
+def test_example_configurations_pass_config_check(example_files, example):
     text = CONFIGURATIONS.get(example) or re.sub(
         r"(?m)^#(\S+ = )", r"\1", (ROOT / "Cluster/packaging/warren.conf").read_text())
-    text = text.replace("/etc/warren", str(etc))
+    text = text.replace("/etc/warren", str(example_files))
     for old, new in [("authority.pem", "ca.pem"), ("certificate.pem", "node.pem"), ("/key.pem", "/node.key")]:
         text = text.replace(old, new)
-    (etc / "warren.conf").write_text(text)
+    (example_files / "warren.conf").write_text(text)
     done = subprocess.run(
-        [BINARY, "config", "check", "--config", etc / "warren.conf", "--set", f"data_dir={etc}"],
+        [BINARY, "config", "check", "--config", example_files / "warren.conf", "--set", f"data_dir={example_files}"],
         env={"PATH": os.environ["PATH"]}, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_the_examples_of_the_queue_guide_run():
-    script = "".join(blocks(page("queues"), "sh"))
+    script = "".join(code_blocks(page("queues"), "sh"))
     commands = f'set -e; warren() {{ "{BINARY}" "$@" --vhost guide; }}; "{BINARY}" vhost add guide\n'
     commands += f'trap \'"{BINARY}" vhost delete guide\' EXIT; warren permission set guest ".*" ".*" ".*"\n'
     done = subprocess.run(["bash", "-c", commands + script], capture_output=True, text=True, check=False)
@@ -51,11 +51,12 @@ def test_the_examples_of_the_queue_guide_run():
 
 def test_every_metric_is_listed():
     with urllib.request.urlopen(f"http://127.0.0.1:{http_port(1)}/metrics") as answer:
-        served = dict(re.findall(r"(?m)^# TYPE (\S+) (\S+)", answer.read().decode()))
-    own = dict(re.findall(r"(?m)^\| `(warren_\w+)` \| (\w+) ", page("reference/metrics")))
-    assert own == {name: kind for name, kind in served.items() if name.startswith("warren_")}
+        served_types = dict(re.findall(r"(?m)^# TYPE (\S+) (\S+)", answer.read().decode()))
+    documented_types = dict(re.findall(r"(?m)^\| `(warren_\w+)` \| (\w+) ", page("reference/metrics")))
+    assert documented_types == {name: kind for name, kind in served_types.items() if name.startswith("warren_")}
     patterns = re.findall(r"`(rabbitmq_[\w*]+)`", page("reference/metrics"))
-    assert [name for name in served.keys() - own if not any(fnmatch.fnmatch(name, one) for one in patterns)] == []
+    assert [name for name in served_types.keys() - documented_types
+            if not any(fnmatch.fnmatch(name, one) for one in patterns)] == []
 
 
 def documented_routes():

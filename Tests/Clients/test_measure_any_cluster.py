@@ -12,7 +12,7 @@ import pytest
 from authority import Authority
 from machine import needs_root
 from measuring import measuring
-from namespaces import Machines, inside
+from namespaces import Machines, in_namespace
 from peers import RabbitMQCluster, WarrenCluster
 from single import free_port
 from waiting import wait_for
@@ -24,7 +24,7 @@ pytestmark = needs_root
 def namespace():
     machines = Machines(1)
     try:
-        with inside(machines.name(1)):
+        with in_namespace(machines.name(1)):
             yield
     finally:
         machines.remove()
@@ -110,11 +110,11 @@ def test_measured_outage_agrees_with_an_independent_client(namespace, tmp_path, 
             time.sleep(2)
             os.killpg(leader.process.pid, signal.SIGCONT)
         reference.await_confirms()
-        seen, ended = reference.longest_gap_ms(), time.time()
+        reference_ms, ended_at = reference.longest_gap_ms(), time.time()
         status, results = measurement.finish()
     start = datetime.datetime.fromisoformat(results["began"]).timestamp()
-    outages = [outage for outage in results["outages"] if began - 0.05 < start + outage["at_ms"] / 1000 < ended]
-    measured = max((outage["confirm_ms"] or 0 for outage in outages), default=0)
-    print(f"{broker}, {fault}: measure {measured:.1f} ms, witness {seen:.1f} ms")
-    assert measured == pytest.approx(seen, rel=0.1, abs=20)
+    outages = [outage for outage in results["outages"] if began - 0.05 < start + outage["at_ms"] / 1000 < ended_at]
+    measured_ms = max((outage["confirm_ms"] or 0 for outage in outages), default=0)
+    print(f"{broker}, {fault}: measure {measured_ms:.1f} ms, witness {reference_ms:.1f} ms")
+    assert measured_ms == pytest.approx(reference_ms, rel=0.1, abs=20)
     assert (status, results["lost"]) == (0, 0) and all(outage["cause"] is None for outage in results["outages"])

@@ -5,10 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from amqp10 import data, queue_address
+from amqp10 import data_message, queue_address
 from api_users import User
 from broker import x
-from channels import bodies, confirming, count, numbered
+from channels import confirming, drain_bodies, message_count, numbered
 from cluster_state import log_of
 from conftest import Management
 from single import free_port
@@ -16,7 +16,7 @@ from waiting import wait_for
 
 pytest_plugins = ["amqp10"]
 GUEST = User("guest", "guest")
-DELAYED = {"headers": {"x-delay": 3_600_000}}
+DELAYED_PROPERTIES = {"headers": {"x-delay": 3_600_000}}
 
 
 @pytest.fixture
@@ -57,25 +57,25 @@ def publish(channel, key, *contents, exchange="", **properties):
         channel.basic_publish(exchange, key, body, pika.BasicProperties(**properties))
 
 
-def ask(action, queue, by=GUEST, **body):
+def queue_request(action, queue, by=GUEST, **body):
     method, route = {"delete": ("DELETE", "messages"), "move": ("POST", "move")}.get(
         action, ("POST", f"messages/{action}"))
     return by.ask(method, f"queues/%2F/{queue}/{route}", body)
 
 
-def do(action, queue, **body):
-    status, answer = ask(action, queue, **body)
+def require_success(action, queue, **body):
+    status, answer = queue_request(action, queue, **body)
     assert status == 200, answer
     return answer
 
 
 def refusal(action, queue, **body):
-    status, answer = ask(action, queue, **body)
+    status, answer = queue_request(action, queue, **body)
     assert status == 400, answer
     return answer["reason"]
 
 
-def listed(queue, state="ready"):
+def list_messages(queue, state="ready"):
     status, answer = GUEST.ask("GET", f"queues/%2F/{queue}/messages?state={state}&raw=true")
     assert status == 200, answer
     return answer["messages"]
@@ -86,43 +86,44 @@ def dead_letter_to(queue):
 
 
 def reject_one(channel, queue, dead_queue):
-    before = count(channel, dead_queue)
+    before = message_count(channel, dead_queue)
     channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=False)
-    wait_for(lambda: count(channel, dead_queue) == before + 1, what="the dead letter")
+    wait_for(lambda: message_count(channel, dead_queue) == before + 1, what="the dead letter")
 
 
 def test_selected_messages_are_deleted(channel, declare):
     queue = declare(7)
-    ids = [message["id"] for message in listed(queue)]
+    ids = [message["id"] for message in list_messages(queue)]
     for vague in ({}, {"text": ""}, {"state": "ready"}, {"all": False}):
         assert "select messages" in refusal("delete", queue, **vague)
     assert "unknown field 'fliter'" in refusal("delete", queue, all=True, fliter="a = 1")
-    assert do("delete", queue, ids=[])["messages"] == do("delete", queue, count=0)["messages"] == 0
+    assert require_success(
+        "delete", queue, ids=[])["messages"] == require_success("delete", queue, count=0)["messages"] == 0
     assert GUEST.ask("DELETE", f"queues/%2F/{queue}/messages?dry_run=true", {"all": True})[1]["messages"] == 7
 
     channel.basic_get(queue)
-    answer = do("delete", queue, ids=ids[:2])
+    answer = require_success("delete", queue, ids=ids[:2])
     assert (answer["messages"], answer["skipped"], answer["skipped_ids"]) == (1, 1, ids[:1])
-    assert do("delete", queue, count=2, dry_run=True)["end"] == ids[3]
-    assert [do("delete", queue, end=ids[3])["messages"] for _ in range(2)] == [2, 0]
-    assert do("delete", queue, text="5")["messages"] == 1
-    assert bodies(channel, queue) == [b"4", b"6"]
+    assert require_success("delete", queue, count=2, dry_run=True)["end"] == ids[3]
+    assert [require_success("delete", queue, end=ids[3])["messages"] for _ in range(2)] == [2, 0]
+    assert require_success("delete", queue, text="5")["messages"] == 1
+    assert drain_bodies(channel, queue) == [b"4", b"6"]
     wait_for(lambda: any(
         "messages were deleted" in line and queue in line and "guest" in line for line in log_of(1).splitlines()))
 
 
 def test_delayed_message_keeps_its_due_time_until_it_is_requeued(channel, declare):
     source, target, stream = declare(), declare(), declare(1, queue_type="stream")
-    publish(channel, source, b"a", b"b", **DELAYED)
-    due = listed(source, "delayed")[0]["due"]
-    assert do("move", source, state="delayed", destination=stream)["skipped"] == 2
-    assert do("move", source, state="delayed", destination=target)["messages"] == 2
-    assert abs(listed(target, "delayed")[0]["due"] - due) < 60_000
+    publish(channel, source, b"a", b"b", **DELAYED_PROPERTIES)
+    due = list_messages(source, "delayed")[0]["due"]
+    assert require_success("move", source, state="delayed", destination=stream)["skipped"] == 2
+    assert require_success("move", source, state="delayed", destination=target)["messages"] == 2
+    assert abs(list_messages(target, "delayed")[0]["due"] - due) < 60_000
     assert "delayed or parked" in refusal("requeue", target, all=True)
-    assert do("requeue", target, state="delayed", text="b")["messages"] == 1
-    assert [message["payload"] for message in listed(target)] == ["b"]
-    assert do("move", target, destination=stream) == {"messages": 1}
-    wait_for(lambda: count(channel, stream) == 2)
+    assert require_success("requeue", target, state="delayed", text="b")["messages"] == 1
+    assert [message["payload"] for message in list_messages(target)] == ["b"]
+    assert require_success("move", target, destination=stream) == {"messages": 1}
+    wait_for(lambda: message_count(channel, stream) == 2)
     assert "stream" in refusal("delete", stream, all=True)
 
 
@@ -130,12 +131,12 @@ def test_parked_messages_are_deleted_requeued_and_moved(channel, declare):
     source, target = declare(4, queue_type="quorum", delivery_limit=0), declare()
     for _ in range(4):
         channel.basic_reject(channel.basic_get(source)[0].delivery_tag, requeue=True)
-    wait_for(lambda: len(listed(source, "parked")) == 4, what="the parked messages")
-    assert do("delete", source, state="parked", text="1")["messages"] == 1
-    assert do("requeue", source, state="parked", text="2")["messages"] == 1
-    assert do("move", source, state="parked", text="3", destination=target)["messages"] == 1
-    assert [message["payload"] for message in listed(source, "parked")] == ["0"]
-    assert (bodies(channel, source), bodies(channel, target)) == ([b"2"], [b"3"])
+    wait_for(lambda: len(list_messages(source, "parked")) == 4, what="the parked messages")
+    assert require_success("delete", source, state="parked", text="1")["messages"] == 1
+    assert require_success("requeue", source, state="parked", text="2")["messages"] == 1
+    assert require_success("move", source, state="parked", text="3", destination=target)["messages"] == 1
+    assert [message["payload"] for message in list_messages(source, "parked")] == ["0"]
+    assert (drain_bodies(channel, source), drain_bodies(channel, target)) == ([b"2"], [b"3"])
 
 
 @pytest.mark.parametrize("route, body", [
@@ -145,20 +146,20 @@ def test_a_requeue_stops_at_the_length_limit(channel, declare, route, body):
     for number in numbered(0, 5):
         publish(channel, queue, number)
         channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=True)
-    wait_for(lambda: len(listed(queue, "parked")) == 5, what="the parked messages")
+    wait_for(lambda: len(list_messages(queue, "parked")) == 5, what="the parked messages")
     status, answer = GUEST.ask("POST", f"queues/%2F/{queue}/{route}", body)
     assert status == 400 and "is full" in answer["reason"], answer
-    assert [message["payload"] for message in listed(queue) + listed(queue, "parked")] == list("01234")
+    assert [message["payload"] for message in list_messages(queue) + list_messages(queue, "parked")] == list("01234")
 
 
 def test_moved_and_imported_delayed_messages_ignore_the_length_limit(channel, declare):
     source, moved, imported = declare(), declare(2, max_length=2), declare(max_length=2)
-    publish(channel, source, *numbered(0, 5), **DELAYED)
-    assert do("import", imported, messages=listed(source, "delayed"))["messages"] == 5
+    publish(channel, source, *numbered(0, 5), **DELAYED_PROPERTIES)
+    assert require_success("import", imported, messages=list_messages(source, "delayed"))["messages"] == 5
     status, answer = GUEST.ask(
         "POST", f"queues/%2F/{source}/messages/move", {"destination": moved, "state": "delayed", "all": True})
     assert status == 200, answer
-    assert [len(listed(queue, "delayed")) for queue in (moved, imported, source)] == [5, 5, 0]
+    assert [len(list_messages(queue, "delayed")) for queue in (moved, imported, source)] == [5, 5, 0]
 
 
 @pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])
@@ -183,25 +184,25 @@ def test_move_into_a_short_queue_is_paced_by_its_consumer(channel, declare, over
         wait_for(move.done, 60, connection=channel.connection)
         move.result()
     wait_for(lambda: b"11" in received, what="the last message", connection=channel.connection)
-    assert (received, listed(source)) == (numbered(0, 12), [])
+    assert (received, list_messages(source)) == (numbered(0, 12), [])
 
 
 def test_move_applies_and_validates_its_request_fields(channel, declare):
     source, target = declare(5), declare()
     for spelling in ("dry_run", "dry-run"):
-        assert do("move", source, destination=target, **{spelling: True})["messages"] == 5
-    assert do("move", source, destination=target, text="3")["messages"] == 1
+        assert require_success("move", source, destination=target, **{spelling: True})["messages"] == 5
+    assert require_success("move", source, destination=target, text="3")["messages"] == 1
     status, answer = GUEST.ask("POST", f"queues/%2F/{source}/messages/move", {"destination": target, "txet": "3"})
     assert (status, answer["reason"]) == (400, "unknown field 'txet'")
     for method in "GET", "DELETE":
         status, answer = GUEST.ask(method, f"queues/%2F/{source}/messages?text=1&text=2")
         assert (status, answer["reason"]) == (400, "'text' is given twice")
-    answer = do("move", source, destination=target, count=1, colour="red")
+    answer = require_success("move", source, destination=target, count=1, colour="red")
     assert (answer["messages"], answer["notes"]) == (1, ["The unknown field 'colour' was ignored."])
-    assert (bodies(channel, source), bodies(channel, target)) == ([b"1", b"2", b"4"], [b"3", b"0"])
+    assert (drain_bodies(channel, source), drain_bodies(channel, target)) == ([b"1", b"2", b"4"], [b"3", b"0"])
     publish(channel, source, b"5")
     assert GUEST.ask("POST", f"queues/%2F/{source}/messages/move", {"destination": target, "text": ""})[0] == 400
-    assert do("move", source, destination=target, count=-1)["messages"] == 1
+    assert require_success("move", source, destination=target, count=-1)["messages"] == 1
 
 
 def test_no_message_overtakes_a_refused_one(channel, declare):
@@ -209,13 +210,13 @@ def test_no_message_overtakes_a_refused_one(channel, declare):
     contents = [b"a" * 6, b"b" * 6, b"c"]
     publish(channel, source, *contents)
     for action, queue, body in [
-            ("import", target, {"id": "7", "first": 1, "messages": listed(source)}),
+            ("import", target, {"id": "7", "first": 1, "messages": list_messages(source)}),
             ("move", source, {"destination": target})]:
         assert "is full" in refusal(action, queue, **body)
-        assert bodies(channel, target) == contents[:1]
-        do(action, queue, **body)
-        assert bodies(channel, target) == contents[1:]
-    assert listed(source) == []
+        assert drain_bodies(channel, target) == contents[:1]
+        require_success(action, queue, **body)
+        assert drain_bodies(channel, target) == contents[1:]
+    assert list_messages(source) == []
 
 
 def test_redrive_restores_the_exchange_and_routing_key_without_routing_again(channel, declare, name):
@@ -225,19 +226,19 @@ def test_redrive_restores_the_exchange_and_routing_key_without_routing_again(cha
         channel.queue_bind(queue, "amq.direct", name)
     publish(channel, name, b"x", exchange="amq.direct", expiration="600000")
     reject_one(channel, origin, dead_queue)
-    assert do("move", dead_queue, to_origin=True)["messages"] == 1
+    assert require_success("move", dead_queue, to_origin=True)["messages"] == 1
     method, properties, body = channel.basic_get(origin, auto_ack=True)
     assert (method.exchange, method.routing_key, properties.expiration, body) == ("amq.direct", name, "600000", b"x")
-    assert (count(channel, audit), listed(dead_queue)) == (1, [])
+    assert (message_count(channel, audit), list_messages(dead_queue)) == (1, [])
 
 
 def test_second_dead_lettering_after_a_redrive_or_move_is_not_treated_as_a_cycle(channel, declare):
     dead_queue = declare()
     first = declare(1, message_ttl=1, **dead_letter_to(declare(message_ttl=1, **dead_letter_to(dead_queue))))
-    wait_for(lambda: listed(dead_queue))
+    wait_for(lambda: list_messages(dead_queue))
     for goal, counts in [({"to_origin": True}, [2, 1]), ({"destination": first}, [3, 2])]:
-        assert do("move", dead_queue, **goal)["messages"] == 1
-        [dead_letter] = wait_for(lambda: listed(dead_queue))
+        assert require_success("move", dead_queue, **goal)["messages"] == 1
+        [dead_letter] = wait_for(lambda: list_messages(dead_queue))
         assert [death["count"] for death in dead_letter["properties"]["headers"]["x-death"]] == counts
 
 
@@ -248,10 +249,10 @@ def test_a_redrive_does_not_pass_through_the_delay_queue_before_a_fanout(channel
     for subscriber in (billing, mail):
         channel.queue_bind(subscriber, mail)
     declare(1, message_ttl=1, dead_letter_exchange=mail)
-    wait_for(lambda: count(channel, mail) and count(channel, billing))
+    wait_for(lambda: message_count(channel, mail) and message_count(channel, billing))
     reject_one(channel, mail, dead_queue)
-    assert do("move", dead_queue, to_origin=True, origin=mail)["messages"] == 1
-    assert (count(channel, mail), count(channel, billing)) == (1, 1)
+    assert require_success("move", dead_queue, to_origin=True, origin=mail)["messages"] == 1
+    assert (message_count(channel, mail), message_count(channel, billing)) == (1, 1)
 
 
 def test_a_redrive_skips_forged_missing_and_forbidden_origins(channel, declare, user):
@@ -260,15 +261,15 @@ def test_a_redrive_skips_forged_missing_and_forbidden_origins(channel, declare, 
     for origin in origins:
         reject_one(channel, origin, dead_queue)
     channel.queue_delete(missing)
-    publish(channel, dead_queue, b"forged", headers=listed(dead_queue)[1]["properties"]["headers"])
+    publish(channel, dead_queue, b"forged", headers=list_messages(dead_queue)[1]["properties"]["headers"])
     operator = user(read=dead_queue, write=f"amq.default|{allowed}|{missing}")
     for dry_run in (True, False):
-        answer = do("move", dead_queue, by=operator, to_origin=True, dry_run=dry_run)
+        answer = require_success("move", dead_queue, by=operator, to_origin=True, dry_run=dry_run)
         assert (answer["messages"], answer["skipped"], len(answer["notes"])) == (1, 4, 4)
-    assert (bodies(channel, allowed), bodies(channel, forbidden)) == ([b"0"], [])
-    assert ask("move", dead_queue, by=operator, to_origin=True, trust_headers=True)[0] == 401
-    assert do("move", dead_queue, to_origin=True, origin=allowed, trust_headers=True)["messages"] == 1
-    assert bodies(channel, allowed) == [b"forged"]
+    assert (drain_bodies(channel, allowed), drain_bodies(channel, forbidden)) == ([b"0"], [])
+    assert queue_request("move", dead_queue, by=operator, to_origin=True, trust_headers=True)[0] == 401
+    assert require_success("move", dead_queue, to_origin=True, origin=allowed, trust_headers=True)["messages"] == 1
+    assert drain_bodies(channel, allowed) == [b"forged"]
 
 
 def test_changes_need_their_permissions(channel, declare, user):
@@ -277,32 +278,33 @@ def test_changes_need_their_permissions(channel, declare, user):
     writer = user(read="^$", write=f"amq.default|{queue}")
     for action, body in [("delete", {"all": True}), ("delete", {"key": "k"}), ("move", {"destination": other}),
                          ("requeue", {"all": True, "state": "parked"})]:
-        assert ask(action, queue, by=writer, dry_run=True, **body)[0] == 401
+        assert queue_request(action, queue, by=writer, dry_run=True, **body)[0] == 401
         assert "RESOURCE_LOCKED" in refusal(action, exclusive, **body)
     line = {"payload": "x"}
-    assert ask("import", other, by=writer, messages=[line])[0] == 401
-    assert ask("import", queue, by=writer, messages=[{**line, "exchange": "amq.topic"}])[0] == 401
+    assert queue_request("import", other, by=writer, messages=[line])[0] == 401
+    assert queue_request("import", queue, by=writer, messages=[{**line, "exchange": "amq.topic"}])[0] == 401
     assert "user_id" in refusal("import", queue, by=writer, messages=[{**line, "properties": {"user_id": "guest"}}])
-    do("import", queue, by=writer, messages=[{**line, "properties": {"user_id": writer.name}}])
-    assert ask("move", queue, by=user(read=".*", write="^$"), destination=other)[0] == 401
-    assert bodies(channel, queue) == [b"0", b"x"]
+    require_success("import", queue, by=writer, messages=[{**line, "properties": {"user_id": writer.name}}])
+    assert queue_request("move", queue, by=user(read=".*", write="^$"), destination=other)[0] == 401
+    assert drain_bodies(channel, queue) == [b"0", b"x"]
 
 
 def test_import_restores_an_export_exactly_and_is_idempotent(channel, declare, proton_connect):
     source, copy = declare(1), declare()
     publish(channel, source, b"\xff", headers={"z": decimal.Decimal("1.5"), "a": b"\xfe"}, user_id="guest")
     origin = declare(**dead_letter_to(source))
-    proton_connect().publish(queue_address(origin), data(b"ten", subject="s"))
+    proton_connect().publish(queue_address(origin), data_message(b"ten", subject="s"))
     reject_one(channel, origin, source)
-    exported = listed(source)
+    exported = list_messages(source)
     for dry_run, size in [(True, 0), (False, 3), (False, 3)]:
-        assert do("import", copy, id=str(2**64 - 1), first=1, messages=exported, dry_run=dry_run) == {"messages": 3}
-        assert count(channel, copy) == size
-    for old, new in zip(exported, listed(copy), strict=True):
+        assert require_success(
+            "import", copy, id=str(2**64 - 1), first=1, messages=exported, dry_run=dry_run) == {"messages": 3}
+        assert message_count(channel, copy) == size
+    for old, new in zip(exported, list_messages(copy), strict=True):
         assert {**old, "id": new["id"], "published_at": new["published_at"]} == new
     assert "differs from 'stored'" in refusal("import", copy, messages=[{**exported[1], "payload": "AA=="}])
     assert "'properties' differs" in refusal("import", copy, messages=[{**exported[1], "properties": {"type": "new"}}])
-    assert do("move", copy, to_origin=True)["messages"] == 1
+    assert require_success("move", copy, to_origin=True)["messages"] == 1
     assert [message.subject for message in proton_connect().take(queue_address(origin))] == ["s"]
 
 
@@ -312,19 +314,19 @@ def test_an_invalid_line_refuses_the_whole_import(channel, declare):
                  {"payload": "x", "properties": {"expiration": "soon"}}, {"stored": "?"},
                  {"stored": base64.b64encode(b"\1\5a").decode()}]:
         assert refusal("import", queue, first=10, messages=[{"payload": "good"}, line]).startswith("line 11: ")
-    assert do("import", queue, messages=[{"payload": "by hand"}]) == {"messages": 1}
-    assert [(message["routing_key"], message["payload"]) for message in listed(queue)] == [(queue, "by hand")]
+    assert require_success("import", queue, messages=[{"payload": "by hand"}]) == {"messages": 1}
+    assert [(message["routing_key"], message["payload"]) for message in list_messages(queue)] == [(queue, "by hand")]
 
 
 def test_a_job_is_cancelled_by_its_key(channel, declare, management):
     queue = declare(message_deduplication=True)
     publish(channel, queue, b"a", headers={"x-deduplication-header": "a"})
-    publish(channel, queue, b"b", headers={"x-deduplication-header": "b", **DELAYED["headers"]})
+    publish(channel, queue, b"b", headers={"x-deduplication-header": "b", **DELAYED_PROPERTIES["headers"]})
     for key in "ab":
         for node, dry_run, found in [(1, "true", 1), (2, "true", 1), (3, "false", 1), (1, "false", 0), (2, "true", 0)]:
             path = f"queues/%2F/{queue}/messages?key={key}&dry_run={dry_run}"
             assert management(node).ask("DELETE", path) == (200, {"messages": found})
-    assert listed(queue) == listed(queue, "delayed") == []
+    assert list_messages(queue) == list_messages(queue, "delayed") == []
     assert "x-message-deduplication" in refusal("delete", declare(), key="a")
 
 
@@ -352,28 +354,28 @@ def test_import_needs_the_topic_permission_for_cc_keys(declare, user, name):
     assert GUEST.ask("PUT", f"topic-permissions/%2F/{name}", rights)[0] < 300
     for key, status in [("own.b", 200), ("other", 401)]:
         line = {"payload": "x", "exchange": "amq.topic", "routing_key": "own", "properties": {"headers": {"CC": [key]}}}
-        assert ask("import", queue, by=writer, messages=[line])[0] == status
+        assert queue_request("import", queue, by=writer, messages=[line])[0] == status
 
 
 @pytest.mark.parametrize("limit", ["max_length", "max_length_bytes"])
 def test_only_the_plain_move_route_makes_a_full_queue_drop_messages(channel, declare, limit):
     source, target = declare(5), declare(**{limit: 2})
-    for route, body in [("import", {"messages": listed(source)}), ("move", {"destination": target})]:
+    for route, body in [("import", {"messages": list_messages(source)}), ("move", {"destination": target})]:
         status, answer = GUEST.ask("POST", f"queues/%2F/{source if route == 'move' else target}/messages/{route}", body)
         assert status == 400 and "is full" in answer["reason"]
-        assert bodies(channel, target) == [b"0", b"1"]
-    moved = do("move", source, destination=target)
+        assert drain_bodies(channel, target) == [b"0", b"1"]
+    moved = require_success("move", source, destination=target)
     assert moved["messages"] == 3 and "has dropped its oldest messages" in moved["notes"][0]
-    assert bodies(channel, target) == [b"3", b"4"]
+    assert drain_bodies(channel, target) == [b"3", b"4"]
 
 
 def test_plain_move_skips_expired_and_unreadable_messages(channel, declare):
     source, target = declare(1), declare()
     publish(channel, source, b"expired", expiration="0")
-    assert "left" not in do("move", source, destination=target)
-    do("import", source, messages=[{"payload": "a"}, unknown_format(99), {"payload": "b"}])
-    assert "cannot be read" in do("move", source, destination=target)["notes"][0]
-    assert bodies(channel, target) == [b"0", b"a", b"b"]
+    assert "left" not in require_success("move", source, destination=target)
+    require_success("import", source, messages=[{"payload": "a"}, unknown_format(99), {"payload": "b"}])
+    assert "cannot be read" in require_success("move", source, destination=target)["notes"][0]
+    assert drain_bodies(channel, target) == [b"0", b"a", b"b"]
 
 
 def unknown_format(number):

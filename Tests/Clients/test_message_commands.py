@@ -39,29 +39,29 @@ def declare(channel, name):
         channel.queue_delete(queue)
 
 
-def output(*arguments, **options):
+def command_output(*arguments, **options):
     """Returns the standard output. Standard error is ignored, because a slow command reports its progress there."""
     code, text, stderr = warren("queue", *arguments, **options)
     assert code == 0, stderr
     return text
 
 
-def result(*arguments, **options):
-    return json.loads(output(*arguments, "--json", **options))
+def command_json(*arguments, **options):
+    return json.loads(command_output(*arguments, "--json", **options))
 
 
 def bodies(queue, *selection):
-    return [message["payload"] for message in result("browse", queue, *selection)]
+    return [message["payload"] for message in command_json("browse", queue, *selection)]
 
 
 def test_browse_and_peek_do_not_mark_messages_redelivered(channel, declare):
     queue = declare("one", "two\x1b[2J\x9b\n", "three")
     assert bodies(queue, "--where", "n > 0", "--text", "e") == ["three"]
     assert bodies(queue, "--text", "a&b =+%") == []
-    table = output("browse", queue, "--count", "2")
+    table = command_output("browse", queue, "--count", "2")
     assert bodies(queue, *table.split()[-2:]) == ["three"]
-    shown = table + output("browse", queue, "--details") + output("browse", queue, "--json")
-    assert shown.replace("\n", "").isprintable()
+    all_output = table + command_output("browse", queue, "--details") + command_output("browse", queue, "--json")
+    assert all_output.replace("\n", "").isprintable()
     assert [one["message_count"] for one in listed("queue", "peek", queue, "--count", "5000")] == [2, 1, 0]
     assert [method.redelivered for method, _, _ in take(channel, queue, 3)] == [False] * 3
     assert "there is no queue 'no such'" in refused("queue", "browse", "no such")
@@ -69,10 +69,10 @@ def test_browse_and_peek_do_not_mark_messages_redelivered(channel, declare):
 
 def test_a_change_affects_only_its_selection(declare):
     queue, other = declare(*"abcd", headers={"x-delay": 600_000}), declare()
-    assert result("requeue", queue, "--state", "delayed", "--count", "3")["messages"] == 3
-    assert output("remove", queue, "--all", "--dry-run") == f"Would remove 3 ready messages from '{queue}'.\n"
-    assert output("move", queue, "--to", other, "--count", "1") == f"Moved 1 ready message to '{other}'.\n"
-    assert result("remove", queue, "--id", result("browse", queue)[1]["id"])["messages"] == 1
+    assert command_json("requeue", queue, "--state", "delayed", "--count", "3")["messages"] == 3
+    assert command_output("remove", queue, "--all", "--dry-run") == f"Would remove 3 ready messages from '{queue}'.\n"
+    assert command_output("move", queue, "--to", other, "--count", "1") == f"Moved 1 ready message to '{other}'.\n"
+    assert command_json("remove", queue, "--id", command_json("browse", queue)[1]["id"])["messages"] == 1
     assert (bodies(other), bodies(queue), bodies(queue, "--state", "delayed")) == (["a"], ["b"], ["d"])
     code, text, note = warren("queue", "resume", queue)
     assert (code, text) == (0, "") and note.startswith(f"Resumed queue '{queue}'")
@@ -93,10 +93,11 @@ def test_redrive_without_a_selection_summarizes_and_with_one_returns_those_messa
     for queue in first, first, second:
         channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=False)
     wait_for(lambda: len(bodies(dead)) == 3, what="the dead letters")
-    rows = [line.split() for line in output("redrive", dead).splitlines()]
+    rows = [line.split() for line in command_output("redrive", dead).splitlines()]
     assert rows[1:3] == [[first, "rejected", "2"], [second, "rejected", "1"]]
-    assert [second, "rejected", "1"] in [line.split()[:3] for line in output("browse", dead, "--details").splitlines()]
-    assert result("redrive", dead, "--origin", first)["messages"] == 2
+    assert [second, "rejected", "1"] in [
+        line.split()[:3] for line in command_output("browse", dead, "--details").splitlines()]
+    assert command_json("redrive", dead, "--origin", first)["messages"] == 2
     assert (bodies(first), bodies(second), bodies(dead)) == (["a", "b"], [], ["c"])
 
 
@@ -104,17 +105,17 @@ def test_a_redrive_falls_back_on_the_first_death(channel, declare):
     def into(queue):
         return {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
 
-    failed = declare()
-    slow = declare(arguments=into(failed))
+    failed_queue = declare()
+    slow = declare(arguments=into(failed_queue))
     orders = declare("a", "b", arguments=into(slow))
     for queue in orders, orders, slow, slow:
         channel.basic_reject(wait_for(lambda queue=queue: channel.basic_get(queue)[0]).delivery_tag, requeue=False)
-    wait_for(lambda: len(bodies(failed)) == 2, what="the dead letters")
-    assert result("redrive", failed, "--origin", orders, "--no-first-death")["messages"] == 0
-    assert result("redrive", failed, "--origin", slow, "--count", "1")["messages"] == 1
-    code, _, remark = warren("queue", "redrive", failed, "--origin", orders)
+    wait_for(lambda: len(bodies(failed_queue)) == 2, what="the dead letters")
+    assert command_json("redrive", failed_queue, "--origin", orders, "--no-first-death")["messages"] == 0
+    assert command_json("redrive", failed_queue, "--origin", slow, "--count", "1")["messages"] == 1
+    code, _, remark = warren("queue", "redrive", failed_queue, "--origin", orders)
     assert code == 0 and "--first-death" in remark
-    assert (bodies(orders), bodies(slow), bodies(failed)) == (["b"], ["a"], [])
+    assert (bodies(orders), bodies(slow), bodies(failed_queue)) == (["b"], ["a"], [])
 
 
 def test_a_job_is_cancelled_by_its_key(declare):
@@ -127,31 +128,31 @@ def test_a_job_is_cancelled_by_its_key(declare):
 def test_an_export_is_imported_once(channel, declare, tmp_path):
     contents = ["é\n😀".encode(), b"\xff\x00", b""]
     queue, copy, file = declare(*contents), declare(), tmp_path / "messages.jsonl"
-    assert result("export", queue, file)["messages"] == 3
+    assert command_json("export", queue, file)["messages"] == 3
     assert list(tmp_path.iterdir()) == [file] and file.stat().st_mode & 0o777 == 0o600
     assert "already exists" in refused("queue", "export", queue, file)
-    text = output("export", queue, "-")
+    text = command_output("export", queue, "-")
     assert text == file.read_text()
     for line in '{"payload": "cut', '{"payload": x}', '{"payload": "!", "payload_encoding": "base64"}':
         code, _, stderr = warren("queue", "import", copy, "-", typed=f"{text}\n{line}\n")
         assert code == 1 and "line 5: " in stderr
-    assert result("import", copy, file, "--dry-run")["messages"] == 3
+    assert command_json("import", copy, file, "--dry-run")["messages"] == 3
     assert bodies(copy) == []
 
-    begun = result("import", copy, "-", typed='{"payload": "other"}')
+    begun = command_json("import", copy, "-", typed='{"payload": "other"}')
     assert channel.queue_purge(copy).method.message_count == 1
     array = json.dumps([json.loads(line) for line in text.splitlines()], indent=2, ensure_ascii=False)
     file.write_bytes(array.replace("\n", "\r\n").encode("utf-16"))
     for _ in range(2):
-        assert result("import", copy, file, "--resume", begun["id"])["messages"] == 3
+        assert command_json("import", copy, file, "--resume", begun["id"])["messages"] == 3
     assert len(bodies(copy)) == 3
     assert [(properties.headers["n"], body) for _, properties, body in take(channel, copy, 3)] == [*enumerate(contents)]
 
 
 def test_export_reports_the_messages_that_it_omits(declare):
     queue = declare("later", headers={"x-delay": 600_000})
-    delayed = result("browse", queue, "--state", "delayed")[0]["id"]
-    for selection, expected in ([], "left out: 1 delayed"), (["--id", delayed], "no ready message matches 1 of"):
+    delayed_id = command_json("browse", queue, "--state", "delayed")[0]["id"]
+    for selection, expected in ([], "left out: 1 delayed"), (["--id", delayed_id], "no ready message matches 1 of"):
         code, text, note = warren("queue", "export", queue, "-", *selection)
         assert (code, text) == (0, "") and expected in note
 

@@ -46,28 +46,28 @@ UUID = uuid.UUID("00112233-4455-6677-8899-aabbccddeeff")
 DELIVERY = {
     "Annotation x-exchange", "Annotation x-routing-key", "Annotation x-stream-offset", "Header x-stream-offset",
     "x-stream-offset", "subscription", "destination", "ack", "redelivered", "content-length"}
-ATTACHED = {"Header x-opt-amqp-sections", "Annotation x-opt-basic-properties", "Annotation x-opt-no-delivery-mode"}
+ATTACHED_KEYS = {"Header x-opt-amqp-sections", "Annotation x-opt-basic-properties", "Annotation x-opt-no-delivery-mode"}
 
 
-def column(protocol):
+def table_column(protocol):
     return AMQP10 if protocol == STREAM else protocol
 
 
-def table(title):
+def manual_table(title):
     """Returns the rows of the table in a section of the manual. Cells lose their backticks, and "None" is None."""
     lines = [line for line in manual.sections(ARTICLE)[title].splitlines() if line.startswith("| ")]
     heads, *rows = [[cell.strip().replace("`", "") for cell in line.split("|")[1:-1]] for line in lines]
     return [{head: None if cell == "None" else cell for head, cell in zip(heads, row, strict=True)} for row in rows]
 
 
-def typed(value):
+def with_types(value):
     """Pairs values with their types for a comparison, because Proton's numbers and symbols subclass Python's."""
     if isinstance(value, dict):
-        return {key: typed(item) for key, item in value.items()}
+        return {key: with_types(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
-        return [typed(item) for item in value]
+        return [with_types(item) for item in value]
     if isinstance(value, proton.Array):
-        return "array", value.type, typed(value.elements)
+        return "array", value.type, with_types(value.elements)
     return type(value).__name__, value
 
 
@@ -96,7 +96,7 @@ class Route:
 
     def convert(self, message):
         """Returns the message as it arrives, without what the broker has added."""
-        return without(self.added | ATTACHED, self.carry(message))
+        return without(self.added | ATTACHED_KEYS, self.carry(message))
 
 
 @pytest.fixture(scope="module")
@@ -151,12 +151,12 @@ PROPERTIES = {
 EXPIRY = {"expiration", "ttl", "Message Expiry Interval"}
 
 
-def properties(protocol, known_to=None):
+def message_with_all_properties(protocol, known_to=None):
     """Returns a message with each property that the manual names for this protocol, and also for `known_to`."""
-    index = [AMQP091, AMQP10, STOMP, MQTT].index(column(protocol))
+    index = [AMQP091, AMQP10, STOMP, MQTT].index(table_column(protocol))
     return {"body": b"body"} | {
-        row[column(protocol)]: PROPERTIES[row[AMQP091]][index] for row in table("Properties")
-        if row[column(protocol)] and row[column(known_to or protocol)]}
+        row[table_column(protocol)]: PROPERTIES[row[AMQP091]][index] for row in manual_table("Properties")
+        if row[table_column(protocol)] and row[table_column(known_to or protocol)]}
 
 
 def assert_equal(arrived, expected):
@@ -164,17 +164,17 @@ def assert_equal(arrived, expected):
     for key in EXPIRY & arrived.keys() & expected.keys():
         assert 0.9 * int(expected[key]) <= int(arrived[key]) <= int(expected[key])
         arrived = {**arrived, key: type(arrived[key])(expected[key])}
-    assert typed(arrived) == typed(expected)
+    assert with_types(arrived) == with_types(expected)
 
 
 @pytest.mark.parametrize(("publisher", "consumer"), PAIRS)
 def test_properties_are_converted_as_documented(route, publisher, consumer):
-    expected = properties(consumer, known_to=publisher)
+    expected = message_with_all_properties(consumer, known_to=publisher)
     if consumer == STOMP and "reply-to" in expected:
         expected |= {"reply-to": "/reply-queue/replies", "amqp-message-id": UUID.urn}
     if consumer == AMQP091 and publisher in (STOMP, MQTT):
         expected |= {key: ("S", str(value[1])) for key, value in expected.items() if key.startswith("Header ")}
-    assert_equal(route(publisher, consumer).convert(properties(publisher)), expected)
+    assert_equal(route(publisher, consumer).convert(message_with_all_properties(publisher)), expected)
 
 
 @pytest.mark.parametrize(("sent", "expected"), [
@@ -236,19 +236,19 @@ DURABLE = {AMQP091: {"delivery_mode": 2}, AMQP10: {"durable": True}, STOMP: {"pe
 
 
 def test_the_manual_has_a_row_for_each_sample():
-    assert [row[AMQP091] for row in table("Properties")] == list(PROPERTIES)
-    assert [row[AMQP091][-1] for row in table("Types of AMQP 0-9-1")] == list(AMQP091_VALUES)
-    assert [row[AMQP10] for row in table("Types of AMQP 1.0")] == list(AMQP10_VALUES)
-    assert [row[AMQP10] for row in table("Bodies")] == list(BODIES)
-    attached = {f"{row['Attached as']} {row['Name']}" for row in table("Round trips")}
-    assert attached == ATTACHED | {"Header x-opt-amqp-body"}
+    assert [row[AMQP091] for row in manual_table("Properties")] == list(PROPERTIES)
+    assert [row[AMQP091][-1] for row in manual_table("Types of AMQP 0-9-1")] == list(AMQP091_VALUES)
+    assert [row[AMQP10] for row in manual_table("Types of AMQP 1.0")] == list(AMQP10_VALUES)
+    assert [row[AMQP10] for row in manual_table("Bodies")] == list(BODIES)
+    attached_keys = {f"{row['Attached as']} {row['Name']}" for row in manual_table("Round trips")}
+    assert attached_keys == ATTACHED_KEYS | {"Header x-opt-amqp-body"}
 
 
 @pytest.mark.parametrize("consumer", [AMQP10, STOMP, MQTT, STREAM])
 def test_amqp091_field_types_are_converted_as_documented(route, consumer):
-    expected = {**DURABLE[column(consumer)], "body": b""}
-    for row in table("Types of AMQP 0-9-1"):
-        type_code, cell = row[AMQP091][-1], row[column(consumer)]
+    expected = {**DURABLE[table_column(consumer)], "body": b""}
+    for row in manual_table("Types of AMQP 0-9-1"):
+        type_code, cell = row[AMQP091][-1], row[table_column(consumer)]
         _, value, value_as_text = AMQP091_VALUES[type_code]
         if consumer in (STOMP, MQTT):
             expected |= as_text(consumer, cell, [type_code, f"x-{type_code}"], value_as_text)
@@ -262,13 +262,13 @@ def test_amqp091_field_types_are_converted_as_documented(route, consumer):
     assert_equal(route(AMQP091, consumer).convert(amqp091_types()), expected)
 
 
-CONVERTED = [pair for pair in PAIRS if column(pair[0]) == AMQP10 != column(pair[1])]
+CONVERTED_PAIRS = [pair for pair in PAIRS if table_column(pair[0]) == AMQP10 != table_column(pair[1])]
 
 
-@pytest.mark.parametrize(("publisher", "consumer"), CONVERTED)
+@pytest.mark.parametrize(("publisher", "consumer"), CONVERTED_PAIRS)
 def test_amqp10_types_are_converted_as_documented(route, publisher, consumer):
     expected = {**DURABLE[consumer], "body": b""}
-    for row in table("Types of AMQP 1.0"):
+    for row in manual_table("Types of AMQP 1.0"):
         kind, cell = row[AMQP10], row[consumer]
         _, value, value_as_text = AMQP10_VALUES[kind]
         names = [f"x-{kind}"] + ([] if kind in COMPOUND else [kind])
@@ -288,10 +288,10 @@ BODIES = {
     "No body": []}
 
 
-@pytest.mark.parametrize(("publisher", "consumer"), CONVERTED)
+@pytest.mark.parametrize(("publisher", "consumer"), CONVERTED_PAIRS)
 def test_bodies_are_converted_as_documented(route, publisher, consumer):
     path = route(publisher, consumer)
-    for row in table("Bodies"):
+    for row in manual_table("Bodies"):
         sections, description = BODIES[row[AMQP10]], row["The body in other protocols"]
         if description == "The encoded sections":
             body = b"".join(encode_section(*section) for section in sections)
@@ -313,7 +313,7 @@ def test_bodies_are_converted_as_documented(route, publisher, consumer):
 
 def amqp10_messages():
     """Returns messages with everything that a plain mapping to AMQP 0-9-1 would lose."""
-    full = properties(AMQP10) | amqp10_types() | {
+    full = message_with_all_properties(AMQP10) | amqp10_types() | {
         "creation-time": timestamp(1_700_000_000_123), "reply-to": "/exchanges/e/k", "Footer x-sum": b"\0\xff",
         "Application property x-not-an-annotation": ulong(2**64 - 1), "Application property " + "n" * 256: 1}
     ids = [ulong(7), "7", UUID, UUID.urn, b"\xff", "i" * 256]
@@ -325,7 +325,8 @@ def amqp091_messages():
     """Returns messages with everything that a plain mapping to AMQP 1.0 would lose."""
     not_utf8 = clients.to_text(b"\xff\xfe")
     return [
-        properties(AMQP091) | amqp091_types(), {"body": b"no properties"}, {"delivery_mode": 1, "body": b""},
+        message_with_all_properties(AMQP091) | amqp091_types(), {"body": b"no properties"},
+        {"delivery_mode": 1, "body": b""},
         {"message_id": UUID.urn[:9] + UUID.urn[9:].upper(), "timestamp": 2**63, "body": b""},
         {"type": "amqp-1.0", "body": encode_section(VALUE, "text")},
         {"Header x-exchange": ("S", "own"), "Header t": ("F", {"d": ("D", (1, 5))}), "body": b""},
@@ -336,9 +337,9 @@ def amqp091_messages():
 @pytest.mark.parametrize(("first", "second"), [
     (AMQP10, AMQP091), (STREAM, AMQP091), (AMQP091, AMQP10), (AMQP091, STREAM)])
 def test_a_round_trip_loses_nothing(route, first, second):
-    there, back = route(first, second), route(second, first)
+    outbound, back = route(first, second), route(second, first)
     for message in amqp091_messages() if first == AMQP091 else amqp10_messages():
-        returned = back.carry(there.carry(message))
+        returned = back.carry(outbound.carry(message))
         assert_equal(without(DELIVERY, returned), message)
 
 
@@ -362,7 +363,7 @@ def test_round_trip_through_pika_and_proton_is_lossless(broker, name):
         assert body == b"text"
         channel.basic_publish("", name, body, fields)
         [message] = client.take(address)
-        assert typed(message.properties) == typed(values)
+        assert with_types(message.properties) == with_types(values)
         assert (message.body, message.id, message.subject, message.creation_time) == ("text", 1, "s", 1.5)
 
         fields = pika.BasicProperties(type="order", cluster_id="east", headers={
@@ -395,7 +396,7 @@ def test_death_history_of_a_dead_letter_is_converted(route, broker, publisher, c
         return
     [death] = arrived["Annotation x-opt-deaths"].elements
     assert arrived["Annotation x-first-death-queue"] == first
-    assert typed(death.pop("first-time")) == typed(timestamp(death.pop("last-time")))
-    assert typed(death) == typed({
+    assert with_types(death.pop("first-time")) == with_types(timestamp(death.pop("last-time")))
+    assert with_types(death) == with_types({
         "queue": first, "reason": symbol("expired"), "count": ulong(1), "exchange": "amq.topic", "ttl": uint(1),
         "routing-keys": proton.Array(proton.UNDESCRIBED, proton.Data.STRING, first)})

@@ -17,17 +17,17 @@ CONDITIONAL_SERIES = {
 def test_every_series_is_served_or_listed_with_its_replacement(connect, name):
     channel = connect().channel()
     channel.queue_declare(name, durable=True)
-    served = Management.wait(lambda: next((
+    served_names = Management.wait(lambda: next((
         found for node in NODES
         if "rabbitmq_queue_messages" in (found := scrape_port(http_port(node), "metrics/per-object")[1])), None))
-    served = set(served).union(*(
+    served_names = set(served_names).union(*(
         scrape_port(http_port(node), page)[1] for node in NODES for page in ("metrics", "metrics/per-object")))
     channel.queue_delete(name)
     rows = re.findall(r"^\| (`.*?) \|", sections("reference/metrics")["Series that Warren lacks"], re.MULTILINE)
     patterns = re.findall(r"`(.*?)`", " ".join(rows))
-    listed = {one for pattern in patterns for one in fnmatch.filter(SERIES, pattern)}
-    assert sorted(set(SERIES) - served - listed - CONDITIONAL_SERIES) == []
-    assert sorted(served & listed) == []
+    listed_series = {one for pattern in patterns for one in fnmatch.filter(SERIES, pattern)}
+    assert sorted(set(SERIES) - served_names - listed_series - CONDITIONAL_SERIES) == []
+    assert sorted(served_names & listed_series) == []
 
 
 def test_unroutable_messages_and_slow_consumers_appear_in_aggregated_and_per_object_metrics(connect, name):

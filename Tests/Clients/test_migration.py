@@ -15,7 +15,7 @@ import time
 import pika
 import pytest
 
-from migrations import EVERYTHING, MESSAGES, PASSWORD, TIMEOUT, Migration
+from migrations import ALL_PERMISSIONS, MESSAGE_COUNT, PASSWORD, TIMEOUT, Migration
 from peers import RabbitMQCluster, quote
 
 NODES = int(os.environ.get("MIGRATION_NODES", "1"))
@@ -50,7 +50,7 @@ def test_check_changes_nothing_and_reports_the_differences(migration):
     assert (report["queues"], report["amqp_addresses"]) == (1, [f"amqp://127.0.0.1:{rabbit.amqp}"])
 
     assert "own-amqp-address" in migration.run("--from-amqp", f"amqp://127.0.0.1:{warren.amqp}", status=1)
-    rabbit.put(f"permissions/{vhost}/{vhost}", {**EVERYTHING, "read": "^events$"})
+    rabbit.put(f"permissions/{vhost}/{vhost}", {**ALL_PERMISSIONS, "read": "^events$"})
     assert f"user '{vhost}': queue 'orders'" in migration.run("--check", status=1)
     assert "The migration is blocked" in migration.run("--skip-unsupported", status=1)
     assert (warren.get("definitions"), definitions(rabbit, vhost)) == before
@@ -207,13 +207,13 @@ def test_nothing_is_lost_under_load_when_the_command_and_a_node_are_killed(sourc
         for number, queue in enumerate(queues):
             source.declare(queue, {"x-queue-type": "classic" if number % 2 else "quorum"}, name)
             source.require("POST", f"bindings/{name}/e/tasks/q/{queue}", {"routing_key": queue})
-            bodies = [f"{queue} backlog {index}".encode() for index in range(MESSAGES // QUEUES)]
+            bodies = [f"{queue} backlog {index}".encode() for index in range(MESSAGE_COUNT // QUEUES)]
             source.publish(queue, bodies, "tasks", name)
             backlog += bodies
         # A consumer that leaves RabbitMQ requeues its messages, so the order is checked in the other queues.
-        shared, ordered = queues[:QUEUES // 3], queues[QUEUES // 3:]
+        shared_queues, ordered_queues = queues[:QUEUES // 3], queues[QUEUES // 3:]
         clients.start("publisher", clients.publish, source, queues)
-        clients.start("old consumer", clients.consume, source, shared, "rabbitmq", 1, 0.02)
+        clients.start("old consumer", clients.consume, source, shared_queues, "rabbitmq", 1, 0.02)
 
         migration.run("--definitions-only")
         migration.wait(lambda: survivor.ask("GET", f"queues/{name}/{queues[-1]}")[0] == 200)
@@ -226,8 +226,8 @@ def test_nothing_is_lost_under_load_when_the_command_and_a_node_are_killed(sourc
         def busiest_node():
             shovels = migration.shovels(survivor).values()
             runners = [one["node"] for one in shovels if one["state"] == "running"]
-            moved = sum(one.get("forwarded", 0) for one in shovels)
-            if len(runners) == QUEUES and moved >= MESSAGES // 5:
+            moved_count = sum(one.get("forwarded", 0) for one in shovels)
+            if len(runners) == QUEUES and moved_count >= MESSAGE_COUNT // 5:
                 return max(target.nodes[:2], key=lambda node: runners.count(node.name))
             return None
 
@@ -244,8 +244,8 @@ def test_nothing_is_lost_under_load_when_the_command_and_a_node_are_killed(sourc
         migration.wait(lambda: not any(source.depth(queue, name) > 100 for queue in queues))
         clients.stop("publisher")
         clients.start("publisher", clients.publish, survivor, queues)
-        switched = len(migration.output())
-        migration.wait(lambda: "RabbitMQ is drained" in migration.output()[switched:])
+        output_offset = len(migration.output())
+        migration.wait(lambda: "RabbitMQ is drained" in migration.output()[output_offset:])
         seconds = time.monotonic() - began
         migration.processes[-1].kill()
 
@@ -260,11 +260,11 @@ def test_nothing_is_lost_under_load_when_the_command_and_a_node_are_killed(sourc
         clients.stop("new consumer")
 
     counts = collections.Counter(clients.all_received())
-    lost = sum(body not in counts for body in backlog + clients.confirmed)
+    lost_count = sum(body not in counts for body in backlog + clients.confirmed)
     duplicates = counts.total() - len(counts)
-    overtaken = count_overtaken(clients.received["warren"], ordered)
+    overtaken = count_overtaken(clients.received["warren"], ordered_queues)
     print(
         f"\n{len(backlog)} backlog and {len(clients.confirmed)} live messages in {QUEUES} queues, {remaining} still on "
-        f"RabbitMQ when the node was killed: {lost} lost, {duplicates} duplicates, {overtaken} out of order, "
+        f"RabbitMQ when the node was killed: {lost_count} lost, {duplicates} duplicates, {overtaken} out of order, "
         f"drained after {seconds:.1f} s")
-    assert (lost, overtaken) == (0, 0)
+    assert (lost_count, overtaken) == (0, 0)

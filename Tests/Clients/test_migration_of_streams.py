@@ -15,7 +15,7 @@ from channels import numbered
 from machine import peak_memory
 from migrations import Migration
 from single import free_port
-from stream_clients import query, read, send, store_offset, stream_client, tracking
+from stream_clients import query_tracking_value, read, send, store_offset, stream_client, tracking
 from waiting import wait_for
 
 STREAM = {"x-queue-type": "stream"}
@@ -36,14 +36,14 @@ def migration(rabbitmq, warren_cluster, stream_port, name, tmp_path):
         yield one
 
 
-def fill(migration, stream, bodies, first=1, batch=10):
+def fill_stream(migration, stream, bodies, first=1, batch=10):
     """Publishes as `writer`. After each batch, `other` stores an offset, which occupies an offset in RabbitMQ."""
     migration.source.declare(stream, STREAM, migration.name)
     with stream_client(migration.source.stream, migration.name) as client:
         wait_for(lambda: client.declare_publisher(0, stream, "writer") == 1)
-        numbered = list(enumerate(bodies, first))
+        numbered_bodies = list(enumerate(bodies, first))
         for start in range(0, len(bodies), batch):
-            send(client, numbered[start:start + batch])
+            send(client, numbered_bodies[start:start + batch])
             store_offset(client, "other", stream, first + start)
     return read(migration.source, stream, first - 1 + len(bodies), vhost=migration.name)
 
@@ -55,7 +55,7 @@ def store_reader_offset(migration, stream, offset):
 
 def test_stream_consumers_and_publishers_resume_at_their_positions(migration, stream_port):
     warren, vhost = migration.target[0], migration.name
-    old = fill(migration, "log", numbered(0, 100))
+    old = fill_stream(migration, "log", numbered(0, 100))
     assert old[-1][0] > len(old), "RabbitMQ's offsets have gaps"
     store_reader_offset(migration, "log", old[84][0])
     migration.run("--definitions-only", *NAMES)
@@ -65,23 +65,23 @@ def test_stream_consumers_and_publishers_resume_at_their_positions(migration, st
     assert read(warren, "log", 100, vhost=vhost) == old
     migration.processes[-1].kill()
 
-    old = fill(migration, "log", numbered(100, 120), first=101)
+    old = fill_stream(migration, "log", numbered(100, 120), first=101)
     store_reader_offset(migration, "log", old[109][0])
     assert "1 of 1 stream copied" in migration.run(*NAMES)
     migration.run("--finish", *NAMES)
     with stream_client(stream_port, vhost) as client:
-        assert query(client, wire.QUERY_SEQUENCE, "writer", "log") == 120
+        assert query_tracking_value(client, wire.QUERY_SEQUENCE, "writer", "log") == 120
         assert client.declare_publisher(0, "log", "writer") == 1
         send(client, [(120, b"repeated"), (121, b"new")])
-        stored = query(client, wire.QUERY_OFFSET, "reader", "log")
-        assert client.subscribe(0, "log", wire.at(stored + 1)) == 1
+        stored_offset = query_tracking_value(client, wire.QUERY_OFFSET, "reader", "log")
+        assert client.subscribe(0, "log", wire.offset_spec(stored_offset + 1)) == 1
         assert client.chunk().offset == old[110][0]
     assert read(warren, "log", 121, vhost=vhost) == [*old, (old[-1][0] + 1, b"new")]
-    assert read(warren, "log", 10, stored + 1, vhost) == old[110:]
-    page = warren.get(f"warren/streams/{vhost}/log/messages?offset={stored + 1}&count=1")
+    assert read(warren, "log", 10, stored_offset + 1, vhost) == old[110:]
+    page = warren.get(f"warren/streams/{vhost}/log/messages?offset={stored_offset + 1}&count=1")
     assert page["messages"][0]["offset"] == old[110][0]
     warren.declare("replayed", vhost=vhost)
-    request = {"next_offset": stored + 1, "destination": "replayed"}
+    request = {"next_offset": stored_offset + 1, "destination": "replayed"}
     replay = warren.require("POST", f"queues/{vhost}/log/replay", request)
     assert (replay["messages"], replay["removed"]) == (11, 0)
 
@@ -89,32 +89,32 @@ def test_stream_consumers_and_publishers_resume_at_their_positions(migration, st
 @pytest.mark.long
 @pytest.mark.parametrize("has_publisher", [False, True])
 def test_copy_of_a_redeclared_stream_is_not_continued(migration, stream_port, has_publisher):
-    fill(migration, "log", numbered(0, 20))
+    fill_stream(migration, "log", numbered(0, 20))
     assert "1 of 1 stream copied" in migration.run(*NAMES)
     if has_publisher:
         with stream_client(stream_port, migration.name) as client:
             assert client.declare_publisher(0, "log") == 1
             send(client, [(1, b"early")])
     migration.source.delete(f"queues/{migration.name}/log")
-    fill(migration, "log", numbered(0, 50))
+    fill_stream(migration, "log", numbered(0, 50))
     assert "declared again" in migration.run("--finish", *NAMES, status=1)
 
 
 def test_publishers_may_move_while_the_copy_runs(migration, stream_port):
     warren, vhost = migration.target[0], migration.name
-    fill(migration, "log", numbered(0, 20))
+    fill_stream(migration, "log", numbered(0, 20))
     migration.start("--follow", *NAMES)
     migration.wait(lambda: "Imported" in migration.output())
     migration.wait(lambda: tracking(warren, "log", vhost)["writers"] == {"writer": 20})
     with stream_client(stream_port, vhost) as client:
-        assert query(client, wire.QUERY_SEQUENCE, "writer", "log") == 20
-        old = fill(migration, "log", numbered(20, 30), first=21)
+        assert query_tracking_value(client, wire.QUERY_SEQUENCE, "writer", "log") == 20
+        old = fill_stream(migration, "log", numbered(20, 30), first=21)
         # The sequence that the publisher has read stays unchanged, even in a copy round that finds nothing new.
         for offset in (1, 2, 3):
             store_reader_offset(migration, "log", offset)
             migration.wait(lambda offset=offset: tracking(warren, "log", vhost)["offsets"].get("reader") == offset)
         migration.processes[-1].kill()
-        old = fill(migration, "log", numbered(30, 50), first=31)
+        old = fill_stream(migration, "log", numbered(30, 50), first=31)
         assert client.declare_publisher(0, "log", "writer") == 1
         send(client, [(21, b"early")])
     migration.start(*NAMES)
@@ -128,8 +128,8 @@ def test_publishers_may_move_while_the_copy_runs(migration, stream_port):
 def test_old_offset_skips_no_message_in_a_stream_that_is_not_copied(migration, cause):
     warren, vhost = migration.target[0], migration.name
     options = ("--from-stream", f"127.0.0.1:{free_port()}") if cause == "unreachable" else ("--empty-streams",)
-    old = fill(migration, "log", numbered(0, 10))
-    fill(migration, "used", numbered(0, 10))
+    old = fill_stream(migration, "log", numbered(0, 10))
+    fill_stream(migration, "used", numbered(0, 10))
     warren.add_vhost(vhost)
     warren.declare("used", STREAM, vhost)
     warren.publish("used", [b"own"], vhost=vhost)
@@ -165,7 +165,7 @@ def test_backlog_migrates_to_low_memory_nodes_although_one_is_killed(
             rabbitmq.declare(queue, {"x-queue-type": "classic" if number % 2 else "quorum"}, name)
             rabbitmq.publish(queue, backlog, vhost=name)
             sent[queue] = digests(backlog)
-        streams = {stream: fill(migration, stream, bodies(2 * messages), batch=20) for stream in ("s1", "s2")}
+        streams = {stream: fill_stream(migration, stream, bodies(2 * messages), batch=20) for stream in ("s1", "s2")}
         for stream, old in streams.items():
             store_reader_offset(migration, stream, old[messages][0])
         lists_names = rabbitmq.ask("GET", f"stream/{name}/s1/tracking")[0] == 200
@@ -181,7 +181,7 @@ def test_backlog_migrates_to_low_memory_nodes_although_one_is_killed(
         peaks = [peak_memory(victim)]
         victim.kill()
         # The stream grows while the node is down, so the copy has to continue through another node.
-        streams["s2"] = fill(migration, "s2", bodies(40), first=2 * messages + 1)
+        streams["s2"] = fill_stream(migration, "s2", bodies(40), first=2 * messages + 1)
         end = streams["s2"][-1][0] + 1
         migration.wait(lambda: survivor.ask("GET", f"queues/{name}/s2/copy")[1].get("copied_offset") == end)
         victim.start()
@@ -196,8 +196,8 @@ def test_backlog_migrates_to_low_memory_nodes_although_one_is_killed(
         duplicates += (received - expected).total()
     for stream, old in streams.items():
         assert read(victim, stream, len(old), vhost=name) == old
-        stored = tracking(survivor, stream, name)["offsets"]["reader"]
-        assert read(survivor, stream, 10, stored + 1, name) == old[messages + 1:messages + 11]
+        stored_offset = tracking(survivor, stream, name)["offsets"]["reader"]
+        assert read(survivor, stream, 10, stored_offset + 1, name) == old[messages + 1:messages + 11]
     peaks += map(peak_memory, target.nodes)
     print(f"\n{duplicates} duplicates; peak memory in MiB: {[peak >> 20 for peak in peaks]}")
     assert max(peaks) <= 384 << 20

@@ -17,13 +17,13 @@ from debian_packages import program
 from local_cluster import OFFSET
 from single import BINARY, ROOT, free_port
 
-MONITORING = ROOT / "Cluster/monitoring"
-SERVICES = yaml.safe_load((MONITORING / "compose.yaml").read_text())["services"]
+MONITORING_DIRECTORY = ROOT / "Cluster/monitoring"
+SERVICES = yaml.safe_load((MONITORING_DIRECTORY / "compose.yaml").read_text())["services"]
 NODES = [name for name in SERVICES if name.startswith("warren-")]
-CONFIGURATION = (MONITORING / "prometheus/prometheus.yml").read_text()
-ALERTS = (MONITORING / "prometheus/alerts.yml").read_text()
+CONFIGURATION = (MONITORING_DIRECTORY / "prometheus/prometheus.yml").read_text()
+ALERTS = (MONITORING_DIRECTORY / "prometheus/alerts.yml").read_text()
 RULES = [rule for group in yaml.safe_load(ALERTS)["groups"] for rule in group["rules"]]
-DASHBOARD = json.loads((MONITORING / "grafana/dashboards/warren.json").read_text())
+DASHBOARD = json.loads((MONITORING_DIRECTORY / "grafana/dashboards/warren.json").read_text())
 # The variables are replaced as Grafana does it when all nodes are selected.
 QUERIES = [
     target["expr"].replace("$node", ".+").replace("$__rate_interval", "1m")
@@ -83,21 +83,21 @@ def executable(tmp_path_factory):
 
 
 @pytest.fixture
-def kill(tmp_path):
+def kill_node(tmp_path):
     """Starts three nodes, and returns a function that kills one."""
-    own = {
+    cluster_env = {
         "WARREN_BINARY": BINARY, "WARREN_CLUSTER_DIR": str(tmp_path / "cluster"), "WARREN_PORT_OFFSET": str(OWN_OFFSET)}
     try:
-        run(ROOT / "Cluster/up", **own)
-        yield lambda node: run(ROOT / "Cluster/node", str(node), "kill", **own)
+        run(ROOT / "Cluster/up", **cluster_env)
+        yield lambda node: run(ROOT / "Cluster/node", str(node), "kill", **cluster_env)
     finally:
         for node in "123":
             subprocess.run(
-                [ROOT / "Cluster/node", node, "kill"], env=os.environ | own, capture_output=True, check=False)
+                [ROOT / "Cluster/node", node, "kill"], env=os.environ | cluster_env, capture_output=True, check=False)
 
 
 @pytest.fixture
-def prometheus(executable, kill, tmp_path):
+def prometheus(executable, kill_node, tmp_path):
     """Runs with the configuration of the Compose file, except for the addresses and the intervals."""
     text = re.sub(r"warren-(\d):15672", lambda found: f"127.0.0.1:{15671 + int(found[1]) + OWN_OFFSET}", CONFIGURATION)
     (tmp_path / "prometheus.yml").write_text(text.replace("_interval: 15s", "_interval: 1s"))
@@ -116,13 +116,13 @@ def prometheus(executable, kill, tmp_path):
 
 
 def test_promtool_accepts_the_rules_and_their_unit_tests_pass(executable):
-    promtool, directory = executable.with_name("promtool"), MONITORING / "prometheus"
+    promtool, directory = executable.with_name("promtool"), MONITORING_DIRECTORY / "prometheus"
     run(promtool, "check", "config", directory / "prometheus.yml")
     run(promtool, "check", "rules", directory / "alerts.yml")
     run(promtool, "test", "rules", directory / "alerts-test.yml")
     cases = yaml.safe_load((directory / "alerts-test.yml").read_text())["tests"]
-    fired = {check["alertname"] for case in cases for check in case["alert_rule_test"] if "exp_alerts" in check}
-    assert fired == {rule["alert"] for rule in RULES}
+    tested_alerts = {check["alertname"] for case in cases for check in case["alert_rule_test"] if "exp_alerts" in check}
+    assert tested_alerts == {rule["alert"] for rule in RULES}
 
 
 @pytest.mark.parametrize("name", NODES)
@@ -146,10 +146,10 @@ def test_compose_services_are_consistent_with_each_other():
     for job in yaml.safe_load(CONFIGURATION)["scrape_configs"]:
         assert job["static_configs"] == [{"targets": [f"{node}:15672" for node in NODES]}]
     mounts = dict(volume.split(":")[:2] for service in SERVICES.values() for volume in service["volumes"])
-    assert all((MONITORING / source).is_dir() for source in mounts if source.startswith("."))
+    assert all((MONITORING_DIRECTORY / source).is_dir() for source in mounts if source.startswith("."))
     build = SERVICES["warren-1"]["build"]
-    assert (MONITORING / build["context"] / build["dockerfile"]).is_file()
-    provisioning = MONITORING / "grafana/provisioning"
+    assert (MONITORING_DIRECTORY / build["context"] / build["dockerfile"]).is_file()
+    provisioning = MONITORING_DIRECTORY / "grafana/provisioning"
     provider, = yaml.safe_load((provisioning / "dashboards/warren.yaml").read_text())["providers"]
     assert provider["options"]["path"] == mounts["./grafana/dashboards"]
     source, = yaml.safe_load((provisioning / "datasources/prometheus.yaml").read_text())["datasources"]
@@ -157,7 +157,7 @@ def test_compose_services_are_consistent_with_each_other():
     assert source["jsonData"]["timeInterval"] == yaml.safe_load(CONFIGURATION)["global"]["scrape_interval"]
 
 
-def test_the_dashboard_has_data_and_alerts_follow_failures(prometheus, kill):
+def test_the_dashboard_has_data_and_alerts_follow_failures(prometheus, kill_node):
     # A rate needs a sample from before the load.
     wait_until_none(lambda: prometheus.values("sum(up)") != [2 * len(NODES)], "not all targets are scraped")
 
@@ -181,7 +181,7 @@ def test_the_dashboard_has_data_and_alerts_follow_failures(prometheus, kill):
     wait_until_none(lambda: prometheus.values("sum(rabbitmq_queue_messages)") != [90], "the load is not visible")
     wait_until_none(prometheus.alerts, "a healthy cluster has alerts")
 
-    kill(3)
+    kill_node(3)
     wait_until_none(
         lambda: prometheus.alerts() ^ {"WarrenNodeDown", "WarrenNoFaultTolerance"}, "wrong alerts with one node down")
     wait_until_none(lambda: [query for query in QUERIES if not prometheus.values(query)], "queries without data")
@@ -191,7 +191,7 @@ def test_the_dashboard_has_data_and_alerts_follow_failures(prometheus, kill):
         selectors = re.findall(r"\w+\{.*?\}", rule["expr"])
         assert selectors and all(map(prometheus.values, selectors)), rule["alert"]
 
-    kill(2)
+    kill_node(2)
     wait_until_none(
         lambda: {"WarrenNodeDown", "WarrenQueueWithoutLeader"} - prometheus.alerts(), "missing without a majority")
     health = {rule["name"]: rule["health"] for group in prometheus.get("rules")["groups"] for rule in group["rules"]}

@@ -7,12 +7,12 @@ pytest_plugins = ["mqtt_clients"]
 
 
 @pytest.fixture
-def nodes(own_site):
+def nodes(start_mqtt_cluster):
     """Returns the node with the queue `jobs`, whose messages expire at once, and the only node with the MQTT store."""
-    site = own_site("quorum_queue.initial_cluster_size=1", size=3)
-    site.resume(2, "device").subscribe("known").disconnect()
-    mqtt_store_node = site.cluster.named(site.cluster[0].get("warren/mqtt/%2F")["leader"])
-    node = next(other for other in site.cluster.nodes if other is not mqtt_store_node)
+    mqtt_vhost = start_mqtt_cluster("quorum_queue.initial_cluster_size=1", size=3)
+    mqtt_vhost.resume(2, "device").subscribe("known").disconnect()
+    mqtt_store_node = mqtt_vhost.cluster.named(mqtt_vhost.cluster[0].get("warren/mqtt/%2F")["leader"])
+    node = next(other for other in mqtt_vhost.cluster.nodes if other is not mqtt_store_node)
     node.declare("jobs", {"x-message-ttl": 1, "x-dead-letter-exchange": "amq.topic",
                           "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"})
     node.declare("rescue")

@@ -16,38 +16,38 @@ from single import ROOT, free_port
 from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
-UNPACKED = ROOT / ".build/mosquitto"
+MOSQUITTO_DIRECTORY = ROOT / ".build/mosquitto"
 BRIDGE_STATES = "$SYS/broker/connection/+/state"
 
 
 # Mosquitto
 
 @pytest.fixture
-def start_bridge(site, tmp_path):
+def start_bridge(mqtt_vhost, tmp_path):
     """Starts a Mosquitto that bridges `site/#` to node 0. Returns its process and a client of it."""
     with contextlib.ExitStack() as stack:
         def start(*settings):
             port, configuration = free_port(), tmp_path / "mosquitto.conf"
             configuration.write_text("\n".join([
                 f"listener {port} 127.0.0.1", "allow_anonymous true", "connection site",
-                f"address 127.0.0.1:{site.cluster[0].mqtt}", f"remote_username {site.user}", "remote_password guest",
-                "topic site/# both 1", *settings, ""]))
-            program = shutil.which("mosquitto", path=f"{UNPACKED}/usr/sbin:/usr/sbin:{os.environ['PATH']}")
+                f"address 127.0.0.1:{mqtt_vhost.cluster[0].mqtt}", f"remote_username {mqtt_vhost.user}",
+                "remote_password guest", "topic site/# both 1", *settings, ""]))
+            program = shutil.which("mosquitto", path=f"{MOSQUITTO_DIRECTORY}/usr/sbin:/usr/sbin:{os.environ['PATH']}")
             assert program, "Mosquitto is missing; run Tests/unpack-mosquitto"
-            libraries = ":".join(sorted({str(each.parent) for each in UNPACKED.rglob("*.so*")}))
+            libraries = ":".join(sorted({str(each.parent) for each in MOSQUITTO_DIRECTORY.rglob("*.so*")}))
             process = stack.enter_context(
                 subprocess.Popen([program, "-c", configuration], env={**os.environ, "LD_LIBRARY_PATH": libraries}))
             stack.callback(process.kill)
             wait_for(lambda: accepts_mqtt(port))
-            return process, lambda: site.keep(MQTT.open(port)).connect(user=None)
+            return process, lambda: mqtt_vhost.keep(MQTT.open(port)).connect(user=None)
 
         yield start
 
 
 @pytest.mark.parametrize("settings", [[], ["bridge_protocol_version mqttv31"], ["bridge_protocol_version mqttv50"]],
                          ids=["default", "3.1", "5.0"])
-def test_a_mosquitto_bridge_forwards_each_message_once(site, start_bridge, settings):
-    monitor, centre = site.connect(1).subscribe(BRIDGE_STATES), site.connect(2)
+def test_a_mosquitto_bridge_forwards_each_message_once(mqtt_vhost, start_bridge, settings):
+    monitor, centre = mqtt_vhost.connect(1).subscribe(BRIDGE_STATES), mqtt_vhost.connect(2)
     centre.publish("site/ready", retain=True)
     bridge, connect_at_edge = start_bridge(*settings)
     assert monitor.take().payload == b"1"
@@ -67,15 +67,16 @@ def test_a_mosquitto_bridge_forwards_each_message_once(site, start_bridge, setti
     assert monitor.take().payload == b"0"
 
 
-def test_only_bridge_state_topics_may_be_published_under_sys(site):
-    client, user = site.connect(), f"edge-{site.vhost}"
+def test_only_bridge_state_topics_may_be_published_under_sys(mqtt_vhost):
+    client, user = mqtt_vhost.connect(), f"edge-{mqtt_vhost.vhost}"
     for topic in ("$SYS/broker/uptime", "$SYS/broker/connection/a/b/state", "$SYS/broker/connection/a/state/b"):
         assert client.publish(topic) == 0x87
-    site.add_user(user)
+    mqtt_vhost.add_user(user)
     for pattern, code in ("^site[.]", 0x87), ("^[$]SYS[.]broker[.]connection[.]", 0):
-        site.put(f"topic-permissions/{site.vhost}/{user}", {"exchange": "amq.topic", "write": pattern, "read": ""})
+        mqtt_vhost.put(
+            f"topic-permissions/{mqtt_vhost.vhost}/{user}", {"exchange": "amq.topic", "write": pattern, "read": ""})
         will = Will("$SYS/broker/connection/a/state")
-        assert site.open().try_connect("a", user=f"{site.vhost}:{user}", will=will).code == code
+        assert mqtt_vhost.open().try_connect("a", user=f"{mqtt_vhost.vhost}:{user}", will=will).code == code
 
 
 # MQTT.js
@@ -90,36 +91,36 @@ def run_mqtt_js(url, user, version, qos, count):
 
 
 @pytest.mark.parametrize("scheme, version, qos", [("mqtt", V311, 1), ("mqtt", V5, 2), ("ws", V311, 2), ("ws", V5, 1)])
-def test_mqtt_js_exchanges_messages(site, scheme, version, qos):
-    node = site.cluster[0]
+def test_mqtt_js_exchanges_messages(mqtt_vhost, scheme, version, qos):
+    node = mqtt_vhost.cluster[0]
     url = f"mqtt://127.0.0.1:{node.mqtt}" if scheme == "mqtt" else f"ws://127.0.0.1:{node.web_mqtt}/ws"
-    report = run_mqtt_js(url, site.user, version, qos, 100)
+    report = run_mqtt_js(url, mqtt_vhost.user, version, qos, 100)
     assert report == {"errors": [], "acknowledged": 100, "received": list(range(100))}
 
 
-def test_mqtt_js_burst_may_exceed_the_receive_maximum(site):
-    report = run_mqtt_js(f"mqtt://127.0.0.1:{site.cluster[0].mqtt}", site.user, V5, 1, 5_000)
+def test_mqtt_js_burst_may_exceed_the_receive_maximum(mqtt_vhost):
+    report = run_mqtt_js(f"mqtt://127.0.0.1:{mqtt_vhost.cluster[0].mqtt}", mqtt_vhost.user, V5, 1, 5_000)
     assert report == {"errors": [], "acknowledged": 5_000, "received": list(range(5_000))}
 
 
 # Other clients
 
 @pytest.mark.parametrize("is_persistent", [False, True], ids=["clean", "persistent"])
-def test_a_client_subscribes_to_ten_thousand_topics(site, is_persistent):
+def test_a_client_subscribes_to_ten_thousand_topics(mqtt_vhost, is_persistent):
     """Home Assistant subscribes to the state of each entity."""
     topics = [f"homeassistant/sensor/entity-{number}/state" for number in range(10_000)]
-    client = site.resume(0, "home") if is_persistent else site.connect(0, "home")
+    client = mqtt_vhost.resume(0, "home") if is_persistent else mqtt_vhost.connect(0, "home")
     for start in range(0, len(topics), 500):
         client.subscribe(*topics[start:start + 500])
     if is_persistent:
-        client = site.resume(1, "home")
-    publisher = site.connect(2)
+        client = mqtt_vhost.resume(1, "home")
+    publisher = mqtt_vhost.connect(2)
     for topic in topics[::1_111]:
         assert publisher.publish(topic) == 0 and client.take().topic == topic
 
 
-def test_only_mqtt_31_may_repeat_packets_with_the_dup_flag(site):
-    client = site.connect(0, "old", version=V31)
+def test_only_mqtt_31_may_repeat_packets_with_the_dup_flag(mqtt_vhost):
+    client = mqtt_vhost.connect(0, "old", version=V31)
     client.write(packet(SUBSCRIBE, struct.pack(">H", 1) + string("t") + b"\1", flags=10))
     assert client.expect(SUBACK).payload == b"\1"
     client.write(packet(UNSUBSCRIBE, struct.pack(">H", 2) + string("t"), flags=10))
@@ -128,6 +129,6 @@ def test_only_mqtt_31_may_repeat_packets_with_the_dup_flag(site):
     for flags in 2, 10:
         client.write(packet(PUBREL, struct.pack(">H", 3), flags))
         assert client.expect(PUBCOMP).id == 3
-    newer = site.connect(version=V311)
+    newer = mqtt_vhost.connect(version=V311)
     newer.write(bytes([SUBSCRIBE << 4 | 10]) + subscribe_packet(1, ["t"], 1, V311)[1:])
     assert newer.ending() is None and not newer.kept

@@ -9,10 +9,10 @@ import time
 import pika
 import pytest
 import stream_wire
-from channels import confirming, declares, publishes
+from channels import confirming, declare_operation, publish_operation
 from conftest import Management
-from oauth_provider import Provider, encode, openssl
-from protocols import PROTOCOLS, Ended, publish
+from oauth_provider import Provider, base64url, openssl
+from protocols import PROTOCOLS, EndedByServer, publish
 from single import BINARY, Node, free_port
 
 pytest_plugins = ["protocols"]
@@ -110,7 +110,7 @@ def invalid_tokens(provider):
         "expiry as text": (token(exp="never"), "exp claim is not a number"),
         "not yet valid": (token(nbf=now + 300), "not valid for another"),
         "critical extension": (token(header={"crit": ["x"], "x": 1}), "unsupported extension"),
-        "deep": (f"{head}.{encode(b'[' * 2000)}.{signature}", "not a well-formed token"),
+        "deep": (f"{head}.{base64url(b'[' * 2000)}.{signature}", "not a well-formed token"),
         "password": ("a password", "not a token")}
 
 
@@ -122,27 +122,28 @@ def scope_cases():
         return {"scope": ["rabbitmq.read:*/none", *("rabbitmq." + each for each in scopes)], **claims}
 
     return {
-        "wildcard": (scope("configure:%2F/a*c"), declares("abc"), True),
-        "repeated suffix": (scope("configure:%2F/a*c"), declares("acbc"), True),
-        "other name": (scope("configure:%2F/a*c"), declares("abd"), False),
-        "other permission": (scope("write:*/*"), declares("abc"), False),
-        "other virtual host": (scope("configure:other/*"), declares("abc"), False),
-        "encoded star": (scope("configure:*/a%2A"), declares("ab"), False),
-        "variable": (scope("configure:*/{sub}-*"), declares("alice-1"), True),
-        "star in a variable": (scope("configure:*/{sub}-q", sub="*"), declares("alice-q"), False),
-        "routing key": (scope("write:*/amq.topic/a.*"), publishes("a.b"), True),
-        "other routing key": (scope("write:*/amq.topic/a.*"), publishes("b.a"), False),
-        "no routing key": (scope("write:*/*"), publishes("a.b"), False),
-        "alias": (scope(roles=["developer"]), declares("dev-1"), True),
-        "indexed alias": (scope(realm={"access": "api://ops"}), declares("ops-1"), True),
-        "by resource server": (scope(roles={"rabbitmq": ["configure:*/*"]}), declares("abc"), True),
+        "wildcard": (scope("configure:%2F/a*c"), declare_operation("abc"), True),
+        "repeated suffix": (scope("configure:%2F/a*c"), declare_operation("acbc"), True),
+        "other name": (scope("configure:%2F/a*c"), declare_operation("abd"), False),
+        "other permission": (scope("write:*/*"), declare_operation("abc"), False),
+        "other virtual host": (scope("configure:other/*"), declare_operation("abc"), False),
+        "encoded star": (scope("configure:*/a%2A"), declare_operation("ab"), False),
+        "variable": (scope("configure:*/{sub}-*"), declare_operation("alice-1"), True),
+        "star in a variable": (scope("configure:*/{sub}-q", sub="*"), declare_operation("alice-q"), False),
+        "routing key": (scope("write:*/amq.topic/a.*"), publish_operation("a.b"), True),
+        "other routing key": (scope("write:*/amq.topic/a.*"), publish_operation("b.a"), False),
+        "no routing key": (scope("write:*/*"), publish_operation("a.b"), False),
+        "alias": (scope(roles=["developer"]), declare_operation("dev-1"), True),
+        "indexed alias": (scope(realm={"access": "api://ops"}), declare_operation("ops-1"), True),
+        "by resource server": (scope(roles={"rabbitmq": ["configure:*/*"]}), declare_operation("abc"), True),
         "keycloak": (
-            scope(authorization={"permissions": [{"scopes": ["rabbitmq.configure:*/k"]}]}), declares("k"), True),
-        "rich request": (scope(authorization_details=[detail]), declares("rar-1"), True),
-        "other type": (scope(authorization_details=[{**detail, "type": "x"}]), declares("rar-1"), False),
-        "preferred name": (scope("write:*/*/*", email="a@b"), publishes("k", user_id="a@b"), True),
-        "fallback name": (scope("write:*/*/*"), publishes("k", user_id="alice"), True),
-        "other user": (scope("write:*/*/*", email="a@b"), publishes("k", user_id="alice"), False)}
+            scope(authorization={"permissions": [{"scopes": ["rabbitmq.configure:*/k"]}]}), declare_operation("k"),
+            True),
+        "rich request": (scope(authorization_details=[detail]), declare_operation("rar-1"), True),
+        "other type": (scope(authorization_details=[{**detail, "type": "x"}]), declare_operation("rar-1"), False),
+        "preferred name": (scope("write:*/*/*", email="a@b"), publish_operation("k", user_id="a@b"), True),
+        "fallback name": (scope("write:*/*/*"), publish_operation("k", user_id="alice"), True),
+        "other user": (scope("write:*/*/*", email="a@b"), publish_operation("k", user_id="alice"), False)}
 
 
 @pytest.fixture
@@ -152,7 +153,7 @@ def provider(tmp_path):
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory):
+def shared_node(tmp_path_factory):
     """A node with every kind of key and listener, its provider, and its ports by protocol."""
     directory = tmp_path_factory.mktemp("oauth2")
     ports = {each.name: free_port() for each in ADAPTERS if each.prefix}
@@ -164,22 +165,22 @@ def shared(tmp_path_factory):
 
 
 @pytest.mark.parametrize("protocol", ADAPTERS, ids=lambda each: each.name)
-def test_a_large_token_with_a_line_break_is_accepted(shared, protocol):
-    server, provider, ports = shared
+def test_a_large_token_with_a_line_break_is_accepted(shared_node, protocol):
+    server, provider, ports = shared_node
     token = provider.token(groups=[f"{number:036}" for number in range(600)])
     with contextlib.closing((client := protocol.open(ports.get(protocol.name, server.amqp))).stream):
         client.log_in("any", token + ("" if protocol.name == "stomp" else "\r\n"))
     assert len(token) > 30_000
 
 
-def test_every_algorithm_and_source_of_keys_is_accepted(shared):
-    server, provider, _ = shared
+def test_every_algorithm_and_source_of_keys_is_accepted(shared_node):
+    server, provider, _ = shared_node
     assert [name for name, token in valid_tokens(provider).items() if not logs_in(server, token)] == []
     assert_no_token_is_logged(server, provider)
 
 
-def test_invalid_tokens_are_refused_with_a_reason(shared):
-    server, provider, _ = shared
+def test_invalid_tokens_are_refused_with_a_reason(shared_node):
+    server, provider, _ = shared_node
     for name, (token, reason) in invalid_tokens(provider).items():
         before = server.text().count(reason)
         assert not logs_in(server, token), name
@@ -187,29 +188,29 @@ def test_invalid_tokens_are_refused_with_a_reason(shared):
     assert_no_token_is_logged(server, provider)
 
 
-def test_scopes_decide_operations(shared):
-    server, provider, _ = shared
+def test_scopes_decide_operations(shared_node):
+    server, provider, _ = shared_node
     for name, (claims, operation, is_allowed) in scope_cases().items():
         assert allows(server, provider.token(**claims), operation) == is_allowed, name
     assert not logs_in(server, provider.token(scope="rabbitmq.read:other/* other.read:*/* read:*/*"))
 
 
 @pytest.mark.parametrize("protocol", ADAPTERS, ids=lambda each: each.name)
-def test_every_protocol_accepts_a_token(shared, protocol, dial):
-    server, provider, ports = shared
+def test_every_protocol_accepts_a_token(shared_node, protocol, open_client):
+    server, provider, ports = shared_node
     port, queue = ports.get(protocol.name, server.amqp), f"q-{protocol.name}"
     assert server.put(f"queues/%2F/{queue}", protocol.queue)[0] == 201
-    consumer, publisher = (dial(port).log_in("ignored", provider.token()) for _ in range(2))
+    consumer, publisher = (open_client(port).log_in("ignored", provider.token()) for _ in range(2))
     consumer.subscribe(queue)
     publish(publisher, queue, b"body")
     assert consumer.receive().body == b"body"
-    with pytest.raises(Ended):
-        dial(port).log_in("ignored", provider.token(aud="other"))
+    with pytest.raises(EndedByServer):
+        open_client(port).log_in("ignored", provider.token(aud="other"))
     assert_no_token_is_logged(server, provider)
 
 
-def test_a_connection_is_closed_at_expiry_unless_its_token_is_renewed(shared):
-    server, provider, _ = shared
+def test_a_connection_is_closed_at_expiry_unless_its_token_is_renewed(shared_node):
+    server, provider, _ = shared_node
     # Signing starts a process, so sign the renewal first to avoid using up the short token's lifetime.
     renewal = provider.token()
     expiry = int(time.time()) + 4
@@ -225,8 +226,8 @@ def test_a_connection_is_closed_at_expiry_unless_its_token_is_renewed(shared):
 
 
 @pytest.mark.parametrize("claims", [{"sub": "bob"}, {"exp": 1}], ids=["other user", "expired"])
-def test_renewal_with_an_expired_token_or_another_subject_closes_the_connection(shared, claims):
-    server, provider, _ = shared
+def test_renewal_with_an_expired_token_or_another_subject_closes_the_connection(shared_node, claims):
+    server, provider, _ = shared_node
     connection = connect(server, provider.token())
     with pytest.raises(pika.exceptions.ConnectionClosedByBroker):
         connection.update_secret(provider.token(**claims), "renewal")

@@ -21,7 +21,7 @@ def command(*arguments, **variables):
 
 
 @pytest.fixture(scope="module")
-def other(tmp_path_factory):
+def other_broker(tmp_path_factory):
     """A broker outside the local cluster, and the environment variables that select it."""
     directory = tmp_path_factory.mktemp("other")
     node = Node(
@@ -64,30 +64,30 @@ def test_parked_messages_are_reported_until_their_queue_is_deleted(connect, name
     assert entry not in parked(1)
 
 
-def test_environment_selects_the_node_and_login_unless_options_override_it(other):
-    _, variables = other
+def test_environment_selects_the_node_and_login_unless_options_override_it(other_broker):
+    _, variables = other_broker
     assert command("status", **variables).stdout.startswith("Cluster other,")
     assert "refuses user or password" in command("user", "list", "--password", "guest", **variables).stderr
     assert command("user", "list", "--user", "guest", **variables).returncode == 0
 
 
-def test_environment_login_is_never_sent_to_another_cluster(other):
+def test_environment_login_is_never_sent_to_another_cluster(other_broker):
     """The local cluster would refuse that login, so a success shows that it was not sent."""
-    _, variables = other
+    _, variables = other_broker
     for arguments in (["status", "--node", f"127.0.0.1:{http_port(1)}"], ["local", "status"]):
         assert "as seen by warren-" in command(*arguments, **variables).stdout
     assert "as seen by warren-" in command("local", "status", **{**variables, "WARREN_NODE": ""}).stdout
 
 
-def test_an_unused_login_is_reported(other):
-    _, variables = other
+def test_an_unused_login_is_reported(other_broker):
+    _, variables = other_broker
     assert "not among WARREN_NODE" in command("user", "list", "--node", f"127.0.0.1:{http_port(1)}", **variables).stderr
     done = command("user", "list", **{**variables, "WARREN_PASSWORD_FILE": "", "WARREN_PASSWORD": "hush-ops"})
     assert done.returncode == 1 and "WARREN_PASSWORD is not read" in done.stderr
 
 
-def test_invalid_variable_is_reported_without_its_value(other):
-    _, variables = other
+def test_invalid_variable_is_reported_without_its_value(other_broker):
+    _, variables = other_broker
     address = variables["WARREN_NODE"]
     for variable, value in [("WARREN_NODE", f"http://ops:hush@{address}"), ("WARREN_NODE", f"{address},{address}"),
                             ("WARREN_PASSWORD_FILE", "hush")]:
@@ -95,13 +95,13 @@ def test_invalid_variable_is_reported_without_its_value(other):
         assert done.returncode == 64 and variable in done.stderr and "hush" not in done.stderr
 
 
-def test_server_does_not_treat_client_variables_as_settings(other):
-    plain, done = command("config", "check"), command("config", "check", **other[1])
+def test_server_does_not_treat_client_variables_as_settings(other_broker):
+    plain, done = command("config", "check"), command("config", "check", **other_broker[1])
     assert (done.returncode, done.stdout, done.stderr) == (0, plain.stdout, plain.stderr)
 
 
-def test_diagnosis_file_is_private_and_contains_no_secret(other, tmp_path):
-    node, variables = other
+def test_diagnosis_file_is_private_and_contains_no_secret(other_broker, tmp_path):
+    node, variables = other_broker
     upstream = {"value": {"uri": f"amqp://ops:hush-ops@127.0.0.1:{node.amqp}"}}
     assert node.put("parameters/federation-upstream/%2F/up", upstream)[0] == 201
     file = tmp_path / "diagnosis.json"
@@ -116,8 +116,8 @@ def test_diagnosis_file_is_private_and_contains_no_secret(other, tmp_path):
     assert command("diagnose", file, **variables).returncode == 1 and file.read_text() == text
 
 
-def test_only_administrators_get_the_settings(other):
-    node, variables = other
+def test_only_administrators_get_the_settings(other_broker):
+    node, variables = other_broker
     assert node.put("users/watcher", {"password": "p", "tags": "monitoring"})[0] == 201
     done = command("diagnose", "-", "--user", "watcher", "--password", "p", **variables)
     assert [set(parts) for parts in json.loads(done.stdout)["nodes"].values()] == [{"status", "events"}]

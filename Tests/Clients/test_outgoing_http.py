@@ -6,7 +6,7 @@ import urllib.parse
 import pika
 import pytest
 from login_service import LoginService
-from oauth_provider import Provider, encode
+from oauth_provider import Provider, base64url
 from waiting import wait_for
 
 DISCOVERY = "/.well-known/openid-configuration"
@@ -126,8 +126,8 @@ def test_tokens_must_be_strict_json_but_key_files_may_be_lenient(broker, provide
     claims = f'{{"iss":"{provider.issuer}","aud":"rabbitmq","exp":9e9,"scope":"rabbitmq.read:*/*","x":%s}}'
 
     def accepts(body, header=header, encoding="utf-8"):
-        text = f"{encode(header.encode())}.{encode(body.encode(encoding))}"
-        return logs_in(server, f"{text}.{encode(key.sign(text.encode(), 'HS256'))}")
+        text = f"{base64url(header.encode())}.{base64url(body.encode(encoding))}"
+        return logs_in(server, f"{text}.{base64url(key.sign(text.encode(), 'HS256'))}")
 
     assert accepts(claims % '[true, null, -0.5E+3, 0, {}, [],\r\n\t"/* é */"]')
     values = ["TRUE", "Null", "+1", ".5", "-.5", "1.e3", "[1,]", "1,", "1/**/", "1#\n", "\u00a01"]

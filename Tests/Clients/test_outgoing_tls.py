@@ -10,7 +10,7 @@ import threading
 import pika
 import pytest
 from authority import Authority
-from oauth_provider import encode
+from oauth_provider import base64url
 from single import BINARY, CLIENT_EXAMPLE
 
 NAME = "service.example.com"
@@ -72,7 +72,7 @@ def try_login(node, backend, section, server, name, *settings):
     broker = node(
         "auth_backends.1=internal", f"auth_backends.2={backend}", f"{section}.cacertfile={server.trusted}",
         *([f"{section}.sni={name}"] if name else []), *settings)
-    token = ".".join(map(encode, [b'{"alg":"RS256","kid":"a"}', b'{"aud":"warren"}', b"signature"]))
+    token = ".".join(map(base64url, [b'{"alg":"RS256","kid":"a"}', b'{"aud":"warren"}', b"signature"]))
     with pytest.raises(pika.exceptions.AMQPConnectionError):
         pika.BlockingConnection(
             pika.ConnectionParameters("127.0.0.1", broker.amqp, "/", pika.PlainCredentials("alice", token)))

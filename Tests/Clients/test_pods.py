@@ -13,7 +13,7 @@ import pytest
 
 from authority import Authority
 from chart import needs_helm, render
-from kubelet import NAMESPACE, SECRET, Kubelet, Manifest, until
+from kubelet import NAMESPACE, SECRET, Kubelet, Manifest, wait_for
 from nameserver import private_network
 from single import BINARY, ROOT
 
@@ -44,7 +44,7 @@ def connect(pod):
     return pika.BlockingConnection(pika.ConnectionParameters(pod.address, credentials=login, ssl_options=tls))
 
 
-def fill(pod, queue="orders", replicas=3):
+def fill_queues(pod, queue="orders", replicas=3):
     with connect(pod) as connection:
         channel = connection.channel()
         channel.queue_declare(
@@ -81,14 +81,14 @@ def await_one_cluster(pods):
     pods.await_ready()
     running = pods.pods.values()
     names = sorted(pod.name for pod in running)
-    until(lambda: all(sorted(name.split("@")[0] for name in members(pod).values()) == names for pod in running),
+    wait_for(lambda: all(sorted(name.split("@")[0] for name in members(pod).values()) == names for pod in running),
           what=names)
 
 
 def deploy(pods, *ordinals):
     pods.create(*ordinals)
     await_one_cluster(pods)
-    fill(pods[min(pods.pods)])
+    fill_queues(pods[min(pods.pods)])
 
 
 def use_dns(pods, founders="warren-0, warren-1, warren-2"):
@@ -111,7 +111,7 @@ def test_a_rollout_and_a_lost_volume_keep_all_messages(any_pods):
     pods = any_pods
     pods.manifest.zones = {"warren-0": "east", "warren-1": "west"}
     deploy(pods)
-    until(lambda: zones(pods[0]) == pods.manifest.zones, what="the zones of the pods that have the label")
+    wait_for(lambda: zones(pods[0]) == pods.manifest.zones, what="the zones of the pods that have the label")
     with pytest.raises(TimeoutError):
         socket.create_connection((pods[0].address, 25672), timeout=0.3)
     assert "giving up" not in pods.delete(0, with_volume=True)
@@ -127,8 +127,8 @@ def test_a_rollout_and_a_lost_volume_keep_all_messages(any_pods):
     pods.create(1)
     await_one_cluster(pods)
 
-    fill(pods[0], "single", replicas=1)
-    fill(pods[0], "pair", replicas=2)
+    fill_queues(pods[0], "single", replicas=1)
+    fill_queues(pods[0], "pair", replicas=2)
     given_up = re.findall("giving up on (.*)", pods.roll_out())
     assert all(line.endswith(": fewer than three replicas") for line in given_up)
     assert sorted(re.findall(r"queue '(\w+)'", "".join(given_up))) == ["pair", "pair", "single"]
@@ -142,7 +142,7 @@ def test_a_pod_with_a_wrong_secret_can_be_rolled_back(pods):
     pods.delete(2)
     pods.manifest.configure({"cluster.secret": "wrong"})
     pods.create(2)
-    until(lambda: pods[2].passes("startup"), what="the start of the broken pod")
+    wait_for(lambda: pods[2].passes("startup"), what="the start of the broken pod")
     assert not pods[2].passes("readiness")
     assert "this node is not part of a quorum" in pods.delete(2)
     pods.manifest = Manifest()
@@ -155,7 +155,7 @@ def test_a_pod_with_a_wrong_secret_can_be_rolled_back(pods):
 def test_a_pod_can_be_deleted_before_the_cluster_has_formed(any_pods):
     pods = any_pods
     pods.create(0)
-    until(lambda: "peer discovery is waiting" in pods[0].log() or pods[0].passes("startup"), what="the start")
+    wait_for(lambda: "peer discovery is waiting" in pods[0].log() or pods[0].passes("startup"), what="the start")
     assert "warren: waiting" not in pods.delete(0)
     deploy(pods)
 
@@ -190,9 +190,9 @@ def assert_is_refused(pods, manifest, reason):
 
 def fill_single_replica_queue(pod, queue):
     """Fills a queue whose only replica is on this pod."""
-    fill(pod, queue, replicas=1)
+    fill_queues(pod, queue, replicas=1)
     assert pod.warren("queue", "add-member", queue, pod.name)[0] == 0
-    for number, name in until(lambda: members(pod), what="the members").items():
+    for number, name in wait_for(lambda: members(pod), what="the members").items():
         if not name.startswith(pod.name):
             assert pod.warren("queue", "remove-member", queue, str(number))[0] == 0
 
@@ -203,7 +203,7 @@ def test_the_chart_scales_from_seven_pods_to_three_and_up_again(pods):
     pods.manifest = render(replicas=7)
     deploy(pods)
     fill_single_replica_queue(pods[6], "single")
-    fill(pods[5], "everywhere", replicas=7)
+    fill_queues(pods[5], "everywhere", replicas=7)
     assert scale_down(pods, pods.manifest) == []
     confirmed = list(BODIES)
     with ThreadPoolExecutor() as pool, connect(pods[0]) as connection:
@@ -267,7 +267,7 @@ def test_the_chart_refuses_a_scale_down_that_is_not_safe(pods):
 @needs_helm
 def test_the_chart_lets_a_cluster_without_a_ready_node_be_repaired(pods):
     pods.create(0)
-    until(lambda: pods[0].passes("liveness"), what="the node without a majority")
+    wait_for(lambda: pods[0].passes("liveness"), what="the node without a majority")
     pods.manifest = render(replicas=5)
     pods.manifest.container["command"] = ["echo", "a bad image"]
     pods.create(1, 4)
@@ -281,8 +281,9 @@ def test_the_chart_lets_a_cluster_without_a_ready_node_be_repaired(pods):
 def scrape(pod, endpoint):
     ports = {each["name"]: each["port"] for each in pod.manifest.objects["Service", "warren"]["spec"]["ports"]}
     query = urllib.parse.urlencode(endpoint.get("params", {}), doseq=True)
-    plain = socket.create_connection((pod.address, ports[endpoint["port"]]), timeout=30)
-    with client_tls_context(pod).wrap_socket(plain, server_hostname=endpoint["tlsConfig"]["serverName"]) as connection:
+    tcp_socket = socket.create_connection((pod.address, ports[endpoint["port"]]), timeout=30)
+    with client_tls_context(
+            pod).wrap_socket(tcp_socket, server_hostname=endpoint["tlsConfig"]["serverName"]) as connection:
         connection.sendall(f"GET {endpoint['path']}?{query} HTTP/1.1\r\nHost: warren\r\n\r\n".encode())
         return connection.recv(4096)
 
@@ -321,9 +322,9 @@ def test_chart_with_tls_closes_plain_ports_and_still_scales_down(pods, tmp_path)
 def test_stop_hook_gives_up_waiting_for_pods_removed_by_a_scale_down(pods):
     pods.create(*range(5))
     await_one_cluster(pods)
-    until(lambda: count_voters(pods[0]) == 5, what="five voters")
+    wait_for(lambda: count_voters(pods[0]) == 5, what="five voters")
     # With only three replicas, the queue could have its majority on the pods that are removed.
-    fill(pods[0], replicas=5)
+    fill_queues(pods[0], replicas=5)
     pods.delete(4)
     pods.delete(3)
     pods.manifest.hook[-1] = re.sub(r"--down-timeout \d+", "--down-timeout 2", pods.manifest.hook[-1])
@@ -357,11 +358,12 @@ def test_two_clusters_behind_one_dns_name_are_reported_as_unhealthy(pods):
     pods.await_ready()
     for pod, others in [(pods[0], "warren-3, warren-4, warren-5"), (pods[3], "warren-0, warren-1, warren-2")]:
         pod.await_log("DNS shows nodes of another cluster")
-        until(lambda pod=pod, others=others: f"another cluster: {others}" in pod.warren("status")[1], what="the report")
+        wait_for(
+            lambda pod=pod, others=others: f"another cluster: {others}" in pod.warren("status")[1], what="the report")
         assert pod.warren("status")[0] == 1
     for ordinal in (3, 4, 5):
         pods.crash(ordinal)
-    until(lambda: pods[0].warren("status")[0] == 0, what="a healthy cluster")
+    wait_for(lambda: pods[0].warren("status")[0] == 0, what="a healthy cluster")
 
 
 @pytest.mark.long
@@ -370,10 +372,10 @@ def test_cluster_from_the_released_manifest_upgrades_to_the_current_one(pods):
         (ROOT / "Tests/Clients/kubernetes-0.2.0.yaml").read_text(), os.environ.get("WARREN_OLD_BINARY") or BINARY)
     deploy(pods)
     before = members(pods[0])
-    released = pods.manifest
+    released_manifest = pods.manifest
     pods.manifest = Manifest()
     # Kubernetes refuses to change most other fields of a StatefulSet.
-    assert released.set | {"template": None} == pods.manifest.set | {"template": None}
+    assert released_manifest.set | {"template": None} == pods.manifest.set | {"template": None}
     pods.roll_out()
     await_one_cluster(pods)
     assert members(pods[0]) == before
@@ -395,4 +397,4 @@ def test_discovery_settings_of_the_rabbitmq_operator_form_a_cluster(pods):
     pods.create()
     pods.await_ready()
     expected = {ordinal + 1: f"rabbit@warren-{ordinal}.{pods.manifest.domain}" for ordinal in range(3)}
-    until(lambda: members(pods[2]) == expected, what=expected)
+    wait_for(lambda: members(pods[2]) == expected, what=expected)

@@ -74,17 +74,17 @@ def test_api_reports_the_protocol_of_connections_channels_and_consumers(broker, 
 
 
 def test_the_api_counts_by_protocol(broker, client):
-    amqp, _, own = get(broker, "warren", "protocols")
-    assert [(one["protocol"], one["connections"], one["consumers"]) for one in (amqp, own)] == [
+    amqp, _, protocol_row = get(broker, "warren", "protocols")
+    assert [(one["protocol"], one["connections"], one["consumers"]) for one in (amqp, protocol_row)] == [
         ("amqp091", 1, 0), ("stomp", 1, 1)]
-    assert [(one["message_stats"]["publish"], one["message_stats"]["deliver"]) for one in (amqp, own)] == [
+    assert [(one["message_stats"]["publish"], one["message_stats"]["deliver"]) for one in (amqp, protocol_row)] == [
         (2, 0), (3, 5)]
 
     # A rate starts at the node's first sample, which may already include the messages above.
     def has_rates():
         client.send("/amq/queue/work", "more")
-        own = get(broker, "warren", "protocols")[-1]
-        return own["publish_rate"] > 0 and own["deliver_rate"] > 0
+        protocol_row = get(broker, "warren", "protocols")[-1]
+        return protocol_row["publish_rate"] > 0 and protocol_row["deliver_rate"] > 0
 
     Management.wait(has_rates)
     assert get(broker, "warren", "protocols")[0]["deliver_rate"] == 0

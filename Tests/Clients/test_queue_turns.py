@@ -7,7 +7,7 @@ import threading
 import amqp
 import pika
 import pytest
-from channels import PERSISTENT, bodies, confirming, count, wait_for
+from channels import PERSISTENT, confirming, drain_bodies, message_count, wait_for
 from local_cluster import amqp_port
 
 ROUNDS = 100
@@ -75,8 +75,8 @@ def test_a_queue_with_delayed_messages_is_not_empty(connect, management, name):
     assert deletion_is_refused(channel, name, if_empty=True)
     assert management(2).delete(f"queues/%2f/{name}?if-empty=true") == 400
     channel = connection.channel()
-    wait_for(lambda: count(channel, name) == 1, what="the message")
-    assert bodies(channel, name) == [b"x"]
+    wait_for(lambda: message_count(channel, name) == 1, what="the message")
+    assert drain_bodies(channel, name) == [b"x"]
     channel.queue_delete(name, if_empty=True, if_unused=True)
 
 
@@ -86,7 +86,7 @@ def test_queue_with_parked_messages_is_not_empty(connect, name):
     channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 0})
     channel.basic_publish("", name, b"x", PERSISTENT)
     channel.basic_nack(channel.basic_get(name)[0].delivery_tag, requeue=True)
-    wait_for(lambda: count(channel, name) == 0, what="the end of the message")
+    wait_for(lambda: message_count(channel, name) == 0, what="the end of the message")
     assert deletion_is_refused(channel, name, if_empty=True)
     connection.channel().queue_delete(name)
 

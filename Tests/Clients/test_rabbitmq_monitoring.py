@@ -29,7 +29,7 @@ def node(tmp_path_factory):
         node.stop()
 
 
-def detailed(node, query):
+def detailed_metrics(node, query):
     return scrape_port(node.http, f"metrics/detailed?{query}")[0]
 
 
@@ -41,7 +41,7 @@ def test_return_per_object_metrics_adds_per_object_series(node):
     ("%5Eorders", {"orders.eu", "orders-eu"}), ("orders.eu", {"orders.eu"}), ("(", set()), ("orders", set()),
     ("ders.e", {"orders.eu", "orders-eu"}), ("s%5C.eu", {"orders.eu"})])
 def test_a_queue_is_selected_by_name_or_pattern(node, value, names):
-    samples = detailed(node, f"family=queue_coarse_metrics&queue={value}")
+    samples = detailed_metrics(node, f"family=queue_coarse_metrics&queue={value}")
     assert {dict(labels).get("queue") for _, labels in samples} - {None} == names
 
 
@@ -70,7 +70,7 @@ def test_each_detailed_metrics_family_serves_its_series(node, family):
     series, expected = FAMILIES[family]
 
     def is_served(*families):
-        samples = detailed(node, "&".join(f"family={each}" for each in families))
+        samples = detailed_metrics(node, "&".join(f"family={each}" for each in families))
         values = [value for (name, _), value in samples.items() if name == f"rabbitmq_{series}"]
         return values and (sum(values) > 0 if expected is None else sum(values) == expected)
 
@@ -79,8 +79,9 @@ def test_each_detailed_metrics_family_serves_its_series(node, family):
 
 
 def test_unknown_metrics_family_is_logged_once(node):
-    assert not any(name.startswith("rabbitmq_detailed") for name, _ in detailed(node, "family=exchange_metrics"))
-    assert detailed(node, "family=exchange_metrics&family=other_metrics&family=node_metrics")
+    assert not any(
+        name.startswith("rabbitmq_detailed") for name, _ in detailed_metrics(node, "family=exchange_metrics"))
+    assert detailed_metrics(node, "family=exchange_metrics&family=other_metrics&family=node_metrics")
     wait_for(lambda: "other_metrics" in node.text())
     assert node.text().count("exchange_metrics") == 1
 
@@ -108,7 +109,7 @@ def test_patterns_with_excessive_backtracking_are_refused(tmp_path):
             node.put(f"queues/%2F/{'a' * 250}{number}", {"durable": True})
         patterns = [("queue", ".?" * 13 + f"[xyz{number}][xyz]") for number in range(16)]
         with pytest.raises(urllib.error.HTTPError, match="400"):
-            detailed(node, urllib.parse.urlencode([("family", "queue_metrics"), *patterns]))
+            detailed_metrics(node, urllib.parse.urlencode([("family", "queue_metrics"), *patterns]))
     finally:
         node.stop()
 

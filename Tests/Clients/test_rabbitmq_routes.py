@@ -22,12 +22,12 @@ ROUTES = {(method, path): access for access, methods, path in ROWS for method in
 # A user's name begins with its tag. Outsiders have no permissions in the virtual host.
 OWNER = "management-owner"
 INSIDERS = {OWNER, "management", "policymaker", "monitoring", "administrator"}
-TAGGED = INSIDERS | {"management-outsider", "policymaker-outsider", "monitoring-outsider"}
+TAGGED_USERS = INSIDERS | {"management-outsider", "policymaker-outsider", "monitoring-outsider"}
 MONITORS = {"monitoring", "monitoring-outsider", "administrator"}
 NO_LOGIN = ""
 ACCESS = {
-    "anyone": TAGGED | {"unrelated", NO_LOGIN},
-    "management": TAGGED,
+    "anyone": TAGGED_USERS | {"unrelated", NO_LOGIN},
+    "management": TAGGED_USERS,
     "visible": INSIDERS | MONITORS,
     "vhost": INSIDERS,
     "policymaker": {"policymaker", "policymaker-outsider", "administrator"},
@@ -38,11 +38,12 @@ ACCESS = {
 }
 MANUAL_WORDS = {"Anyone": "anyone", "Any management user": "management", "Users who see the virtual host": "visible"}
 NEED_PERMISSIONS = {"aliveness-test/:vhost", "stream/:vhost/:queue/tracking"}
-EVERYTHING = {"configure": ".*", "write": ".*", "read": ".*"}
+ALL_PERMISSIONS = {"configure": ".*", "write": ".*", "read": ".*"}
 DEFINITIONS = {
     "vhosts": [{"name": "shop"}],
-    "permissions": [{"vhost": "shop", "user": user, **EVERYTHING} for user in INSIDERS | {"unrelated", "guest"}],
-    "users": [{"name": user, "password": "secret", "tags": [user.split("-")[0]]} for user in TAGGED | {"unrelated"}],
+    "permissions": [{"vhost": "shop", "user": user, **ALL_PERMISSIONS} for user in INSIDERS | {"unrelated", "guest"}],
+    "users": [
+        {"name": user, "password": "secret", "tags": [user.split("-")[0]]} for user in TAGGED_USERS | {"unrelated"}],
     "exchanges": [{"vhost": "shop", "name": "thing", "type": "direct", "durable": True}],
     "queues": [{"vhost": "shop", "name": name, "durable": True, "arguments": {"x-queue-type": kind}}
                for name, kind in [("thing", "quorum"), ("log", "stream")]],
@@ -56,7 +57,7 @@ BODY = {"node": "missing", "partitions": 1, "type": "direct", "routing_key": "",
         "payload_encoding": "string", "count": 1, "ackmode": "ack_requeue_true", "encoding": "auto", "value": {}}
 
 
-def listed(heading):
+def documented_routes(heading):
     """Maps the routes in the first column of one of the manual's tables to the text in the second."""
     section = page("differences").split(f"### {heading}\n")[1].split("\n#")[0]
     found = {}
@@ -69,11 +70,11 @@ def listed(heading):
     return found
 
 
-MISSING = listed("Missing routes")
-OTHER_ACCESS = listed("Routes that admit other users")
+MISSING_ROUTES = documented_routes("Missing routes")
+OTHER_ACCESS = documented_routes("Routes that admit other users")
 
 
-def ask(node, method, path, user=NO_LOGIN, body=None):
+def api_request(node, method, path, user=NO_LOGIN, body=None):
     """Returns the response and its JSON."""
     headers = {"Authorization": "Basic " + base64.b64encode(f"{user}:secret".encode()).decode()} if user else {}
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http, timeout=60)) as connection:
@@ -124,10 +125,10 @@ def is_filtered(method, path):
 def is_admitted(broker, stream_port, method, path, user):
     if ROUTES[method, path] == "owner":
         with owned_connection(broker, stream_port if path.startswith("stream/") else None) as name:
-            response, answer = ask(broker, method, example(path, connection=name, channel=f"{name} (1)"), user)
+            response, answer = api_request(broker, method, example(path, connection=name, channel=f"{name} (1)"), user)
         # The connections of other users appear not to exist.
         return response.status < 300 and not (path.endswith(":username") and answer == [])
-    response, answer = ask(broker, method, example(path), user, None if method == "GET" else BODY)
+    response, answer = api_request(broker, method, example(path), user, None if method == "GET" else BODY)
     if method == "DELETE" and response.status < 300:
         broker.require("POST", "definitions", DEFINITIONS)
     assert response.status != 500
@@ -138,11 +139,11 @@ def is_admitted(broker, stream_port, method, path, user):
 
 def test_the_manual_lists_exactly_the_missing_routes(broker):
     missing = {(method, path) for method, path in ROUTES
-               if method not in ask(broker, "OPTIONS", example(path))[0].getheader("Allow", "")}
-    assert missing == MISSING.keys()
+               if method not in api_request(broker, "OPTIONS", example(path))[0].getheader("Allow", "")}
+    assert missing == MISSING_ROUTES.keys()
 
 
-@pytest.mark.parametrize(("method", "path"), [route for route in ROUTES if route not in MISSING])
+@pytest.mark.parametrize(("method", "path"), [route for route in ROUTES if route not in MISSING_ROUTES])
 def test_route_admits_the_same_users_as_in_rabbitmq(broker, stream_port, method, path):
     access = ROUTES[method, path]
     expected = ACCESS[access]
@@ -160,7 +161,7 @@ def test_route_admits_the_same_users_as_in_rabbitmq(broker, stream_port, method,
 
 def test_target_cluster_size_check_counts_the_nodes_that_have_joined(broker, warren_cluster):
     def check(node):
-        response, answer = ask(node, "GET", "health/checks/reached-target-cluster-size")
+        response, answer = api_request(node, "GET", "health/checks/reached-target-cluster-size")
         return response.status, answer.get("online"), answer.get("target")
 
     assert check(broker) == (200, None, None)
@@ -222,7 +223,7 @@ def test_node_memory_has_all_the_fields_of_rabbitmq(broker):
 
 def test_a_hashed_password_logs_in(broker):
     broker.put("users/hashed", {"password_hash": broker.get("auth/hash_password/secret")["ok"], "tags": "management"})
-    assert ask(broker, "GET", "whoami", "hashed")[1]["name"] == "hashed"
+    assert api_request(broker, "GET", "whoami", "hashed")[1]["name"] == "hashed"
 
 
 def test_all_configuration_is_an_alias_of_definitions(broker):

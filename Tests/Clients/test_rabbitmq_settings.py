@@ -106,10 +106,10 @@ UNUSABLE = {
 def test_node_with_data_starts_but_closes_the_listeners_that_an_unusable_setting_protects(
         prepare, check, tmp_path, reason):
     files, variables, expected = UNUSABLE[reason]
-    plain, secure, http = free_port(), free_port(), free_port()
+    tcp_port, secure, http = free_port(), free_port(), free_port()
     certificate, key = Authority(tmp_path).sign("server", "/CN=localhost")
-    own = "\n".join([
-        f"listeners.tcp.1 = 127.0.0.1:{plain}", f"listeners.ssl.1 = 127.0.0.1:{secure}",
+    base_conf = "\n".join([
+        f"listeners.tcp.1 = 127.0.0.1:{tcp_port}", f"listeners.ssl.1 = 127.0.0.1:{secure}",
         f"ssl_options.certfile = {certificate}", f"ssl_options.keyfile = {key}",
         "management.tcp.ip = 127.0.0.1", f"management.tcp.port = {http}",
         f"cluster_formation.classic_config.nodes.1 = warren@127.0.0.1:{free_port()}"])
@@ -124,7 +124,7 @@ def test_node_with_data_starts_but_closes_the_listeners_that_an_unusable_setting
 
     @contextlib.contextmanager
     def running(files, variables):
-        options = prepare({"warren.conf": own, **files}, variables)
+        options = prepare({"warren.conf": base_conf, **files}, variables)
         with subprocess.Popen([BINARY, "server", "--config", "warren.conf"], **options) as server:
             try:
                 yield
@@ -132,15 +132,15 @@ def test_node_with_data_starts_but_closes_the_listeners_that_an_unusable_setting
                 server.kill()
 
     with running({}, {}):
-        wait_for(lambda: logs_in(plain, "guest", "guest"))
+        wait_for(lambda: logs_in(tcp_port, "guest", "guest"))
     with running(files, variables):
         wait_for(lambda: ask("vhost", "add", "written").returncode == 0)
-        wait_for(lambda: [is_open(plain), is_open(secure)] == expected)
+        wait_for(lambda: [is_open(tcp_port), is_open(secure)] == expected)
         wait_for(lambda: (ask("check", "ready").returncode == 0) == any(expected))
         assert reason in " ".join(ask("status").stdout.split())
         assert ask("check", "config").returncode != 0
-        assert [logs_in(plain, "guest", "guest"), is_open(secure)] == expected
-    assert check({"warren.conf": own + "\nheartbeat = often"}, **variables)[0] is None
+        assert [logs_in(tcp_port, "guest", "guest"), is_open(secure)] == expected
+    assert check({"warren.conf": base_conf + "\nheartbeat = often"}, **variables)[0] is None
 
 
 @pytest.mark.parametrize("address", ["192.0.2.1:5672", "[2001:db8::1]:5672", '"192.0.2.1:5672"'])
@@ -151,17 +151,19 @@ def test_an_address_of_another_machine_does_not_stop_a_node_with_data(check, add
 
 def test_member_with_unusable_cluster_settings_does_not_form_a_new_cluster(prepare):
     http = free_port()
-    own = f"listeners.tcp.1 = 127.0.0.1:{free_port()}\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {http}"
+    base_conf = (
+        f"listeners.tcp.1 = 127.0.0.1:{free_port()}\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {http}")
     cluster = "node.name = n1\ncluster.secret = s\n" + "".join(
         f"cluster_formation.classic_config.nodes.{n} = n{n}@127.0.0.1:{free_port()}\n" for n in (1, 2, 3))
     command = [BINARY, "server", "--config", "warren.conf"]
-    with subprocess.Popen(command, **prepare({"warren.conf": own, "etc/rabbitmq.conf": cluster}, {})) as server:
+    with subprocess.Popen(
+            command, **prepare({"warren.conf": base_conf, "etc/rabbitmq.conf": cluster}, {})) as server:
         try:
             alive = [BINARY, "check", "alive", f"--node=http://127.0.0.1:{http}"]
             wait_for(lambda: subprocess.run(alive, check=False).returncode == 0)
         finally:
             server.kill()
-    options = prepare({"warren.conf": own, "etc/rabbitmq.conf": cluster + "cluster.failure_timeout = 5s"}, {})
+    options = prepare({"warren.conf": base_conf, "etc/rabbitmq.conf": cluster + "cluster.failure_timeout = 5s"}, {})
     done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False, **options)
     assert done.returncode == 1 and "cluster.failure_timeout = 5s" in done.stderr
 
@@ -327,11 +329,12 @@ def test_a_login_that_cannot_be_read_stops_the_start(check, variables):
 
 
 def test_unused_variables_get_a_warning_unless_they_describe_a_kubernetes_service(check):
-    unused = ["CONFIG_FILE", "DIST_PORT", "ERLANG_COOKIE", "LOGS", "USE_LONGNAME"]
+    unused_variables = ["CONFIG_FILE", "DIST_PORT", "ERLANG_COOKIE", "LOGS", "USE_LONGNAME"]
     settings, stderr = check(
-        {}, **dict.fromkeys(unused, "1"), SERVICE_HOST="127.0.0.1", SERVICE_PORT_AMQP=5672, PORT_5672_TCP_PROTO="tcp",
-        PORT="tcp://127.0.0.1:5672", NODE_PORT="tcp://127.0.0.1:5672", MNESIA_BASE="volume")
-    assert settings and [line.split()[1] for line in stderr.splitlines()] == [f"RABBITMQ_{name}" for name in unused]
+        {}, **dict.fromkeys(unused_variables, "1"), SERVICE_HOST="127.0.0.1", SERVICE_PORT_AMQP=5672,
+        PORT_5672_TCP_PROTO="tcp", PORT="tcp://127.0.0.1:5672", NODE_PORT="tcp://127.0.0.1:5672", MNESIA_BASE="volume")
+    assert settings and [
+        line.split()[1] for line in stderr.splitlines()] == [f"RABBITMQ_{name}" for name in unused_variables]
 
 
 def test_spaces_in_a_password_file_get_a_warning(check):
@@ -438,10 +441,10 @@ def test_ordinary_files_and_variables_are_accepted(check, tmp_path):
 
 
 @pytest.fixture
-def serve(prepare, tmp_path):
+def start_proxied_node(prepare, tmp_path):
     """Runs a node that expects the PROXY protocol. Yields a function that tests a `guest` login from an address."""
     port = free_port()
-    own = "\n".join([
+    base_conf = "\n".join([
         "loopback_users.guest = false", "stomp.proxy_protocol = true", f"stomp.listeners.tcp.1 = 127.0.0.1:{port}",
         f"listeners.tcp.1 = 127.0.0.1:{free_port()}", "management.tcp.ip = 127.0.0.1",
         f"management.tcp.port = {free_port()}", f"{NODES}1 = warren@127.0.0.1:{free_port()}"])
@@ -453,7 +456,7 @@ def serve(prepare, tmp_path):
 
     @contextlib.contextmanager
     def running(text, **variables):
-        files = {"warren.conf": own, "etc/rabbitmq.conf": text, "shop.json": '{"vhosts": [{"name": "/"}]}'}
+        files = {"warren.conf": base_conf, "etc/rabbitmq.conf": text, "shop.json": '{"vhosts": [{"name": "/"}]}'}
         command = [BINARY, "server", "--config", "warren.conf"]
         with (tmp_path / "log").open("w") as log:
             server = subprocess.Popen(command, stderr=log, **prepare(files, variables))
@@ -467,21 +470,22 @@ def serve(prepare, tmp_path):
     return running
 
 
-def test_definitions_without_a_login_keep_guest_local(serve, tmp_path):
+def test_definitions_without_a_login_keep_guest_local(start_proxied_node, tmp_path):
     for text in ("load_definitions = shop.json", ""):
-        with serve(text) as admits_guest:
+        with start_proxied_node(text) as admits_guest:
             assert not admits_guest("192.0.2.1")
             wait_for(lambda: "default_user = guest" in (tmp_path / "log").read_text())
-    with serve("load_definitions = shop.json\ndefault_user = guest") as admits_guest:
+    with start_proxied_node("load_definitions = shop.json\ndefault_user = guest") as admits_guest:
         assert admits_guest("192.0.2.1")
 
 
-def test_a_node_with_data_keeps_its_guest_and_starts_without_its_seed(serve, tmp_path):
-    with serve("") as admits_guest:
+def test_a_node_with_data_keeps_its_guest_and_starts_without_its_seed(start_proxied_node, tmp_path):
+    with start_proxied_node("") as admits_guest:
         assert admits_guest("192.0.2.1")
-    with serve(f"{NODES}0 = other@127.0.0.1:{free_port()}\ncluster.secret = a long enough secret") as admits_guest:
+    with start_proxied_node(
+            f"{NODES}0 = other@127.0.0.1:{free_port()}\ncluster.secret = a long enough secret") as admits_guest:
         assert admits_guest("192.0.2.1")
-    with serve("load_definitions = shop.json", CLUSTER_NODE_NAME="rabbit@192.0.2.1") as admits_guest:
+    with start_proxied_node("load_definitions = shop.json", CLUSTER_NODE_NAME="rabbit@192.0.2.1") as admits_guest:
         assert admits_guest("192.0.2.1")
     assert "runs as a cluster of its own" in (tmp_path / "log").read_text()
     assert "guest can log in from other machines" in (tmp_path / "log").read_text()

@@ -16,7 +16,7 @@ def largest_body(start, part, end):
     return start + part * ((LARGEST - len(start) - len(end)) // len(part)) + end
 
 
-def begin(node, path, length, user="guest"):
+def begin_request(node, path, length, user="guest"):
     connection = http.client.HTTPConnection("127.0.0.1", node.http, timeout=200)
     connection.putrequest("POST", f"/api/{path}")
     connection.putheader("Authorization", "Basic " + base64.b64encode(f"{user}:guest".encode()).decode())
@@ -26,7 +26,7 @@ def begin(node, path, length, user="guest"):
 
 
 def post(node, path, body, is_chunked=False):
-    connection = begin(node, path, None if is_chunked else len(body))
+    connection = begin_request(node, path, None if is_chunked else len(body))
     connection.send(b"%x\r\n%s\r\n0\r\n\r\n" % (len(body), body) if is_chunked else body)
     with connection.getresponse() as answer:
         return answer.status, answer.read().decode()
@@ -60,7 +60,7 @@ def test_ten_concurrent_maximum_size_requests_raise_no_memory_alarm(node, path, 
 def test_a_user_without_permission_is_refused_before_the_body_has_arrived(node, path):
     node.put("users/visitor", {"password": "guest", "tags": "management"})
     node.put("permissions/%2F/visitor", {"configure": "", "write": "", "read": ""})
-    assert begin(node, path, LARGEST, "visitor").getresponse().status in (401, 403)
+    assert begin_request(node, path, LARGEST, "visitor").getresponse().status in (401, 403)
     # Like urllib, this client closes its connection after one request, and reads only after it has sent the whole body.
     connection = http.client.HTTPConnection("127.0.0.1", node.http, timeout=60)
     login = "Basic " + base64.b64encode(b"visitor:guest").decode()
@@ -69,7 +69,7 @@ def test_a_user_without_permission_is_refused_before_the_body_has_arrived(node, 
 
 
 def test_uploads_that_stall_early_do_not_block_other_requests(node):
-    stalled = [begin(node, MOVE, LARGEST) for _ in range(20)]
+    stalled = [begin_request(node, MOVE, LARGEST) for _ in range(20)]
     for connection in stalled:
         connection.send(b" " * 100_000)
     assert post(node, MOVE, largest_body(b'{"ids":"', b"x", b'"}'))[0] == 400
@@ -77,7 +77,7 @@ def test_uploads_that_stall_early_do_not_block_other_requests(node):
 
 
 def test_small_request_overtakes_a_stalled_upload_and_a_large_request_aborts_it(node):
-    stalled = begin(node, MOVE, LARGEST)
+    stalled = begin_request(node, MOVE, LARGEST)
     stalled.send(b" " * 19_000_000)
     message = {"routing_key": "q", "payload": "x", "payload_encoding": "string", "properties": {}}
     path = "exchanges/%2F/amq.default/publish"

@@ -4,7 +4,7 @@ import socket
 import pika
 import pytest
 from broker import x
-from channels import confirming, count
+from channels import confirming, message_count
 from conftest import process_until, take
 
 
@@ -29,7 +29,7 @@ def declare(channel, name):
 
 
 @pytest.fixture
-def delay(connect, channel, declare, name):
+def send_delayed(connect, channel, declare, name):
     """Sends numbered messages through a shared delay queue to the queue that the key names."""
     queue = declare("delay", message_ttl=20, dead_letter_exchange="", dead_letter_strategy="at-least-once")
     channel.exchange_declare(name, "fanout", auto_delete=True)
@@ -43,38 +43,38 @@ def delay(connect, channel, declare, name):
     return send
 
 
-def numbers(channel, queue, count):
+def take_numbers(channel, queue, count):
     return [int(body) for _, _, body in take(channel, queue, count, auto_ack=True)]
 
 
 @pytest.mark.parametrize(
     ("trouble", "count", "size"), [("missing", 1_200, 0), ("full", 1_200, 0), ("full", 24, 1 << 20)])
 def test_blocked_dead_letters_do_not_delay_other_targets(
-        channel, declare, delay, management, name, trouble, count, size):
-    api, healthy, blocked = management(3), declare("healthy"), f"{name}-sick"
+        channel, declare, send_delayed, management, name, trouble, count, size):
+    api, healthy, blocked_queue = management(3), declare("healthy"), f"{name}-sick"
     if trouble == "full":
         declare("sick", max_length=2, overflow="reject-publish")
-    delay(blocked, range(count), size)
-    delay(healthy, [7])
-    assert numbers(channel, healthy, 1) == [7]
+    send_delayed(blocked_queue, range(count), size)
+    send_delayed(healthy, [7])
+    assert take_numbers(channel, healthy, 1) == [7]
     api.get("vhosts?current=true")
-    api.wait(lambda: f"'{blocked}'" in api.get(f"queues/%2F/{name}-delay/why")["sentence"])
+    api.wait(lambda: f"'{blocked_queue}'" in api.get(f"queues/%2F/{name}-delay/why")["sentence"])
 
     if trouble == "missing":
         declare("sick")
-    delay(blocked, [count])
-    assert numbers(channel, blocked, count + 1) == list(range(count + 1))
+    send_delayed(blocked_queue, [count])
+    assert take_numbers(channel, blocked_queue, count + 1) == list(range(count + 1))
     api.wait(lambda: api.get(f"queues/%2F/{name}-delay")["messages_dlx"] == 0)
 
 
-def test_an_operator_can_delete_blocked_dead_letters(channel, declare, delay, management, name):
+def test_an_operator_can_delete_blocked_dead_letters(channel, declare, send_delayed, management, name):
     api, path = management(1), f"queues/%2F/{name}-delay"
-    delay(f"{name}-late", range(600))
+    send_delayed(f"{name}-late", range(600))
     api.wait(lambda: api.get(f"{path}/why")["sentence"].startswith("600 dead-lettered"))
     assert api.delete(f"{path}/dead-letters") < 300
-    late = declare("late")
-    delay(late, [600])
-    assert numbers(channel, late, 1) == [600]
+    late_queue = declare("late")
+    send_delayed(late_queue, [600])
+    assert take_numbers(channel, late_queue, 1) == [600]
 
 
 @pytest.mark.parametrize("moves", [False, True])
@@ -89,13 +89,13 @@ def test_removing_one_blocked_dead_letter_duplicates_no_other(connect, channel, 
     publisher, path = connect(2).channel(), f"queues/%2F/{source}/messages"
     for number in range(2 * orders):
         publisher.basic_publish(name, f"{name}-{'mail' if number % 2 else 'order'}", b"%d" % number)
-    api.wait(lambda: count(channel, f"{name}-audit") == count(channel, f"{name}-mails") == orders)
+    api.wait(lambda: message_count(channel, f"{name}-audit") == message_count(channel, f"{name}-mails") == orders)
     api.wait(lambda: api.get(f"queues/%2F/{source}/why")["sentence"].startswith("2"))
     action, route, members = ("POST", "/move", {"destination": declare("other")}) if moves else ("DELETE", "", {})
     assert api.ask(action, path + route, {"state": "parked", "count": 1, **members})[1]["messages"] == 1
     channel.queue_delete(f"{name}-full")
     api.wait(lambda: api.get(f"{path}?state=parked")["total"] == 0)
-    assert count(channel, f"{name}-audit") == orders
+    assert message_count(channel, f"{name}-audit") == orders
 
 
 @pytest.mark.parametrize("limit", [
@@ -107,8 +107,8 @@ def test_full_queue_refuses_a_delayed_message_only_if_the_publisher_uses_confirm
         channel.basic_publish("", queue, b"1", later)
     unconfirmed = connect(2).channel()
     unconfirmed.basic_publish("", queue, b"2", later)
-    assert count(unconfirmed, queue) == 1
-    assert numbers(unconfirmed, queue, 2) == [0, 2]
+    assert message_count(unconfirmed, queue) == 1
+    assert take_numbers(unconfirmed, queue, 2) == [0, 2]
 
 
 @pytest.mark.long
@@ -152,12 +152,12 @@ def test_message_in_retry_backoff_is_not_overtaken(channel, declare, is_single):
 
 
 def test_only_the_poison_message_is_dead_lettered_when_it_crashes_its_worker(connect, channel, declare):
-    failed = declare("failed")
-    queue = declare("tasks", delivery_limit=2, dead_letter_exchange="", dead_letter_routing_key=failed)
+    failed_queue = declare("failed")
+    queue = declare("tasks", delivery_limit=2, dead_letter_exchange="", dead_letter_routing_key=failed_queue)
     for body in (b"1", b"2", b"3", b"poison"):
         channel.basic_publish("", queue, body)
     done, dead = [], []
-    channel.basic_consume(failed, lambda *delivery: dead.append(delivery[3]), auto_ack=True)
+    channel.basic_consume(failed_queue, lambda *delivery: dead.append(delivery[3]), auto_ack=True)
 
     def worker_dies():
         """Starts every task that arrives. Harmless tasks finish only when the queue sends no more."""

@@ -77,8 +77,8 @@ def test_user_sees_only_own_consumers(ann, connect):
         assert (status, [consumer["consumer_tag"] for consumer in consumers]) == (200, ["mine"])
         tags = [consumer["consumer_tag"] for consumer in User("guest", "guest").ask("GET", path)[1]]
         assert {"private", "mine"} <= set(tags)
-    shown = ann.ask("GET", f"queues/%2F/{ann.name}")[1]["consumer_details"]
-    assert [consumer["consumer_tag"] for consumer in shown] == ["mine"]
+    consumer_details = ann.ask("GET", f"queues/%2F/{ann.name}")[1]["consumer_details"]
+    assert [consumer["consumer_tag"] for consumer in consumer_details] == ["mine"]
     channel.queue_delete(ann.name)
 
 
@@ -164,10 +164,10 @@ def await_label(page, label, value):
 
 @pytest.mark.parametrize("odd", ODD)
 def test_metrics_parse_with_special_characters_in_queue_names(ann, odd):
-    asked = ann.name + odd + "end"
-    path = "queues/%2F/" + urllib.parse.quote(asked, safe="")
+    requested_name = ann.name + odd + "end"
+    path = "queues/%2F/" + urllib.parse.quote(requested_name, safe="")
     # Line breaks are stripped from queue names.
-    queue = asked.replace("\r", "").replace("\n", "")
+    queue = requested_name.replace("\r", "").replace("\n", "")
     assert ann.ask("PUT", path, {"durable": True})[0] == 201
     try:
         for page in PAGES:

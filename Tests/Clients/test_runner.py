@@ -11,7 +11,7 @@ from checkout import Checkout
 from Lanes import jobs, lanes, process_tests, selection, skips
 from Lanes.__main__ import LEAST_SECONDS_AFTER_GATE
 from Lanes.options import parse
-from Lanes.simulation import WORKLOADS, Simulation, divide
+from Lanes.simulation import WORKLOADS, Simulation, split_seed_range
 from local_cluster import OFFSET
 from single import BINARY, ROOT
 
@@ -36,15 +36,15 @@ def test_jobs_cover_every_test_file_exactly_once():
 
 
 def test_half_of_the_jobs_have_several_event_loops_and_shards(monkeypatch):
-    def several(some_jobs):
+    def multithreaded(some_jobs):
         return [job for job in some_jobs if process_tests.SEVERAL_THREADS.items() <= job.env.items()]
 
     for name in process_tests.SEVERAL_THREADS:
         monkeypatch.delenv(name, raising=False)
-    assert len(process_jobs()) / 2 <= len(several(process_jobs())) < len(process_jobs())
-    assert several(process_tests.core_jobs(parse(["core"])))
+    assert len(process_jobs()) / 2 <= len(multithreaded(process_jobs())) < len(process_jobs())
+    assert multithreaded(process_tests.core_jobs(parse(["core"])))
     monkeypatch.setenv("WARREN_SHARDS", "1")
-    assert several(process_jobs()) == []
+    assert multithreaded(process_jobs()) == []
 
 
 def test_an_empty_value_means_the_default():
@@ -52,8 +52,8 @@ def test_an_empty_value_means_the_default():
 
 
 def test_seeds_are_divided_without_a_gap():
-    assert divide("3..9", 3) == ["3..5", "6..8", "9..9"]
-    assert [divide(text, 2) for text in ["4..4", "9..3", "7"]] == [["4..4"], ["9..3"], ["7"]]
+    assert split_seed_range("3..9", 3) == ["3..5", "6..8", "9..9"]
+    assert [split_seed_range(text, 2) for text in ["4..4", "9..3", "7"]] == [["4..4"], ["9..3"], ["7"]]
 
 
 def test_each_commit_gets_different_seeds():
@@ -74,39 +74,39 @@ def job(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("count", [1, 4, 9])
 def test_no_two_lanes_use_the_same_ports_at_once(job, count):
-    wanted = [job(f"job-{number}", needs_lane=True, ports="100" if number % 2 else "") for number in range(20)]
-    turns = []
-    assert lanes.run(wanted, count, turns.append) == []
-    assert sorted(turn.job.name for turn in turns) == sorted(job.name for job in wanted)
-    assert {turn.worker for turn in turns} == {f"lane {number + 1}" for number in range(count)}
-    on_host = [turn for turn in turns if turn.job.ports]
+    planned_jobs = [job(f"job-{number}", needs_lane=True, ports="100" if number % 2 else "") for number in range(20)]
+    job_runs = []
+    assert lanes.run(planned_jobs, count, job_runs.append) == []
+    assert sorted(run.job.name for run in job_runs) == sorted(job.name for job in planned_jobs)
+    assert {run.worker for run in job_runs} == {f"lane {number + 1}" for number in range(count)}
+    on_host = [run for run in job_runs if run.job.ports]
     assert all(one.ended <= other.began for one, other in itertools.pairwise(on_host))
 
 
 def test_job_that_would_miss_the_deadline_is_skipped_unless_it_is_first(job):
     first, long, short = job("first", seconds=9000), job("long", seconds=9000), job("short")
-    turns = []
-    assert lanes.run([first, long, short], 1, turns.append, deadline=time.monotonic() + 900) == [long]
-    assert sorted(turn.job.name for turn in turns) == ["first", "short"]
+    job_runs = []
+    assert lanes.run([first, long, short], 1, job_runs.append, deadline=time.monotonic() + 900) == [long]
+    assert sorted(run.job.name for run in job_runs) == ["first", "short"]
 
 
 def test_a_job_that_hangs_is_interrupted_and_fails(job):
     outcome = job("hangs", "sleep", "600", limit=0.1).run()
-    assert outcome.failures and "interrupted, because it had not ended" in outcome.shown[-1]
+    assert outcome.failures and "interrupted, because it had not ended" in outcome.log_excerpt[-1]
 
 
 @pytest.mark.parametrize("kind, script", [
     (jobs.Script, "echo 3 passed, 1 failed"), (jobs.Script, "echo 3 passed, 0 failed; exit 1"), (jobs.Script, "true"),
     (jobs.UnitTests, "echo '✔ Test a() passed after 0.1 seconds.'; kill -ILL $$"),
     (jobs.UnitTests, "echo '✔ Test run with 0 tests in 0 suites passed after 0.1 seconds.'"),
-    (jobs.Seeds, "echo seed 1 ok; exit 1"), (jobs.Seeds, "echo seed 1 FAILED")])
+    (jobs.SimulatorJob, "echo seed 1 ok; exit 1"), (jobs.SimulatorJob, "echo seed 1 FAILED")])
 def test_a_job_that_crashes_or_runs_nothing_fails(job, kind, script):
     assert len(kind("job", ["sh", "-c", script]).run().failures) == 1
 
 
 def test_a_failed_seed_names_the_command_that_replays_it(job):
     replay = "replay: warren simulate --replay --seed 7"
-    outcome = jobs.Seeds("job", ["sh", "-c", f"echo seed 7 FAILED; echo {replay}; exit 1"]).run()
+    outcome = jobs.SimulatorJob("job", ["sh", "-c", f"echo seed 7 FAILED; echo {replay}; exit 1"]).run()
     assert replay in outcome.failures[0].details
 
 
@@ -114,8 +114,8 @@ def test_a_failed_seed_names_the_command_that_replays_it(job):
 def non_gate_jobs(monkeypatch):
     """The jobs outside the gate."""
     monkeypatch.setenv("WARREN_BINARY", BINARY)
-    every = process_jobs("rest") + Simulation(parse(["rest"])).planted(["blind-append"])
-    return [job for job in every if not selection.is_in_gate(job)]
+    all_jobs = process_jobs("rest") + Simulation(parse(["rest"])).planted(["blind-append"])
+    return [job for job in all_jobs if not selection.is_in_gate(job)]
 
 
 def test_the_gate_stays_short():
@@ -126,15 +126,15 @@ def test_the_gate_stays_short():
 
 def test_every_selection_pattern_matches_a_job_or_a_file(non_gate_jobs):
     names = [job.name for job in process_jobs() + non_gate_jobs]
-    for pattern in [*selection.GATE, *" ".join(selection.SUBJECTS.values()).split()]:
+    for pattern in [*selection.GATE, *" ".join(selection.JOBS_BY_SOURCE.values()).split()]:
         assert any(selection.matches(name, [pattern]) for name in names), pattern
-    for pattern in " ".join(selection.SUBJECTS).split():
+    for pattern in " ".join(selection.JOBS_BY_SOURCE).split():
         assert any(ROOT.glob(pattern)), pattern
 
 
 def test_tests_whose_subject_has_changed_go_first(non_gate_jobs):
     files = ["Sources/Clustering/Discovery/New.swift", "Tests/Chaos/test_storm.py", "Tests/Support/slapd.py"]
-    changed, others = selection.ranked(non_gate_jobs, selection.Change("commit", "base", files))
+    changed, others = selection.rank_jobs(non_gate_jobs, selection.Change("commit", "base", files))
     names = [job.name for job in changed]
     assert names[0] == "chaos-storm" and {"clients-discovery", "clients-ldap"} <= set(names)
     assert "chaos-console" in [job.name for job in others] and len(changed + others) == len(non_gate_jobs)
@@ -146,7 +146,7 @@ def test_every_job_is_eventually_selected_even_on_the_slowest_machine(non_gate_j
     for commit in range(2000):
         if not waiting:
             break
-        order = selection.merged(*selection.ranked(non_gate_jobs, selection.Change(str(commit), "", files)))
+        order = selection.interleave(*selection.rank_jobs(non_gate_jobs, selection.Change(str(commit), "", files)))
         assert len({job.name for job in order}) == len(order) == len(non_gate_jobs)
         lanes_busy = [0] * 4
         for job in order:
@@ -208,9 +208,9 @@ def test_a_failure_in_continuous_integration_leaves_its_evidence(tmp_path):
                  "on the same cluster: test_leaves_a_user", "repeated alone, it passed",
                  "order of lane 1: chaos-files"]:
         assert line in summary
-    kept = tmp_path / ".build/test-logs/failed/chaos-files"
-    assert "left-behind" in (kept / "test_only_guest_guest_one_/cluster/node-1/log").read_text()
-    with tarfile.open(kept / "cluster.tar.gz") as archive:
+    failure_directory = tmp_path / ".build/test-logs/failed/chaos-files"
+    assert "left-behind" in (failure_directory / "test_only_guest_guest_one_/cluster/node-1/log").read_text()
+    with tarfile.open(failure_directory / "cluster.tar.gz") as archive:
         assert "cluster-chaos-files/node-1/data" in archive.getnames()
 
 

@@ -54,16 +54,16 @@ def test_node_kills_do_not_lose_duplicate_or_reorder_messages(warren_cluster, si
         shovel.resume()
         depth = wait_for_more_than(start, watcher)
         victim.kill()
-        killed = time.monotonic()
+        killed_at = time.monotonic()
         wait_for_more_than(stop - 1, watcher)
-        print(f"killed {role} at {depth} of {stop} messages; the rest took {time.monotonic() - killed:.1f} s")
+        print(f"killed {role} at {depth} of {stop} messages; the rest took {time.monotonic() - killed_at:.1f} s")
         victim.start()
     # A duplicate of the last messages would come before this one.
     source[0].publish(QUEUE, [b"end"])
     received = bodies(target[0], QUEUE, MESSAGES + 1)
     expected = [*numbered(0, MESSAGES, 1024), b"end"]
-    wrong = [(got[:8], wanted[:8]) for got, wanted in zip(received, expected, strict=True) if got != wanted]
-    assert wrong[:3] == []
+    mismatches = [(got[:8], wanted[:8]) for got, wanted in zip(received, expected, strict=True) if got != wanted]
+    assert mismatches[:3] == []
     wait_for(lambda: source[0].get(f"queues/%2F/{QUEUE}")["messages"] == 0)
     assert target[0].depth(QUEUE) == 0
 

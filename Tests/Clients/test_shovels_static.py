@@ -9,7 +9,7 @@ from shovels import bodies, numbered
 from single import BINARY
 from waiting import wait_for
 
-ADVANCED = """[{rabbitmq_shovel, [{shovels, [
+ADVANCED_CONFIG = """[{rabbitmq_shovel, [{shovels, [
   {current, [
     {source, [{protocol, amqp091}, {uris, ["amqp://"]}, {queue, <<>>}, {prefetch_count, 10},
       {declarations, [
@@ -33,13 +33,13 @@ def shovel_settings(name, **values):
     return [f"shovel.static.{name}.{key.replace('_', '-')}={value}" for key, value in values.items()]
 
 
-def states(broker):
+def shovel_states(broker):
     return {shovel["name"]: (shovel["type"], shovel["state"]) for shovel in broker.get("shovels")}
 
 
 def await_states(broker, **expected):
-    wanted = {name: ("static", state) for name, state in expected.items()}
-    wait_for(lambda: states(broker) == wanted, describe=lambda: states(broker))
+    expected_states = {name: ("static", state) for name, state in expected.items()}
+    wait_for(lambda: shovel_states(broker) == expected_states, describe=lambda: shovel_states(broker))
 
 
 def restart(node, *settings):
@@ -51,16 +51,16 @@ def restart(node, *settings):
 
 
 def test_both_rabbitmq_config_formats_run_and_an_invalid_shovel_is_reported(tmp_path):
-    (tmp_path / "advanced.config").write_text(ADVANCED)
+    (tmp_path / "advanced.config").write_text(ADVANCED_CONFIG)
     cluster = WarrenCluster(tmp_path)
     node = cluster[0]
     node.environment = {**os.environ, "RABBITMQ_ADVANCED_CONFIG_FILE": str(tmp_path / "advanced.config")}
     with cluster:
         await_states(node, current="running", former="running")
         node.publish("key", numbered(0, 20), exchange="events")
-        taken = node.take("end", 20)
-        assert [body for _, _, body in taken] == numbered(0, 20)
-        assert (taken[0][1].priority, taken[0][1].headers["x-shovelled"][0]["shovel-type"]) == (3, "static")
+        messages = node.take("end", 20)
+        assert [body for _, _, body in messages] == numbered(0, 20)
+        assert (messages[0][1].priority, messages[0][1].headers["x-shovelled"][0]["shovel-type"]) == (3, "static")
         (fault,) = node.get("overview")["configuration_faults"]
         assert "shovel.static.broken has no effect: 'dest-uri' is required" in fault["reason"]
         assert node.get("parameters") == node.get("definitions")["parameters"] == []
@@ -127,10 +127,10 @@ def test_cluster_runs_one_instance_of_a_static_shovel_until_no_node_configures_i
 def test_a_paused_shovel_gets_its_position_from_a_backup(warren_cluster, tmp_path):
     copy = [*shovel_settings("copy", src_queue="log", dest_queue="copy"),
             "shovel.static.copy.src-queue-args.x-queue-type=stream"]
-    paused = [*copy, "shovel.static.copy.paused=true"]
-    source, target = warren_cluster(1, *copy)[0], warren_cluster(1, *paused)[0]
+    paused_settings = [*copy, "shovel.static.copy.paused=true"]
+    source, target = warren_cluster(1, *copy)[0], warren_cluster(1, *paused_settings)[0]
     await_states(source, copy="running")
-    restart(source, *paused)
+    restart(source, *paused_settings)
     for node, verb in ((source, "backup"), (target, "restore")):
         await_states(node, copy="paused")
         if node is source:

@@ -23,16 +23,16 @@ def stream_port():
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory, stream_port):
+def shovel_node(tmp_path_factory, stream_port):
     with WarrenCluster(tmp_path_factory.mktemp("here"), 1, f"stream.listeners.tcp.1={stream_port}") as cluster:
         yield cluster[0]
 
 
 @pytest.fixture
-def source(request, here):
+def source(request, shovel_node):
     """Returns the broker with the stream, and its URI."""
     if request.param == "local":
-        return here, LOCAL
+        return shovel_node, LOCAL
     rabbitmq = request.getfixturevalue("rabbitmq")
     return rabbitmq, rabbitmq.uri()
 
@@ -58,105 +58,105 @@ def recreate(broker, name):
 
 @SOURCES
 @pytest.mark.parametrize("start", ["first", "next", None])
-def test_a_pause_neither_skips_nor_repeats(here, source, name, start):
+def test_a_pause_neither_skips_nor_repeats(shovel_node, source, name, start):
     broker, uri = source
     broker.declare(name, STREAM)
-    with shovel_from(here, name, uri, start) as shovel:
+    with shovel_from(shovel_node, name, uri, start) as shovel:
         for first in (0, 200):
             shovel.wait_until(state="running")
             broker.publish(name, numbered(first, first + 100))
-            assert bodies(here, f"{name}-copy", 100) == numbered(first, first + 100)
+            assert bodies(shovel_node, f"{name}-copy", 100) == numbered(first, first + 100)
             shovel.pause()
             broker.publish(name, numbered(first + 100, first + 200))
             shovel.resume()
-            assert bodies(here, f"{name}-copy", 100) == numbered(first + 100, first + 200)
+            assert bodies(shovel_node, f"{name}-copy", 100) == numbered(first + 100, first + 200)
 
 
 @SOURCES
 @pytest.mark.parametrize(("start", "protocol"), [
     ("next", "amqp091"), ("last", "amqp091"), (None, "amqp091"), ("next", "amqp10"), (None, "amqp10")])
-def test_start_offset_is_fixed_before_the_first_record(here, source, name, start, protocol):
+def test_start_offset_is_fixed_before_the_first_record(shovel_node, source, name, start, protocol):
     broker, uri = source
     if protocol == "amqp10" and uri != LOCAL and not broker.get("overview")["rabbitmq_version"].startswith("4"):
         pytest.skip("AMQP 1.0 needs RabbitMQ 4")
     broker.declare(name, STREAM)
-    with shovel_from(here, name, uri.removesuffix("/%2F"), start, protocol) as shovel:
+    with shovel_from(shovel_node, name, uri.removesuffix("/%2F"), start, protocol) as shovel:
         shovel.wait_until(state="running")
         shovel.pause()
         for body in numbered(0, 3):
             broker.publish(name, [body])
         shovel.resume()
-        assert bodies(here, f"{name}-copy", 3) == numbered(0, 3)
+        assert bodies(shovel_node, f"{name}-copy", 3) == numbered(0, 3)
 
 
 @pytest.mark.long
-def test_start_offset_is_kept_with_a_broker_that_does_not_identify_streams(here, rabbitmq, proxy, name):
+def test_start_offset_is_kept_with_a_broker_that_does_not_identify_streams(shovel_node, rabbitmq, proxy, name):
     disguise = proxy(rabbitmq.amqp)
     disguise.rewrite = lambda data: data.replace(b"RabbitMQ", b"OtherMQ!")
     rabbitmq.declare(name, STREAM)
-    with shovel_from(here, name, rabbitmq.uri(port=disguise.port)) as shovel:
+    with shovel_from(shovel_node, name, rabbitmq.uri(port=disguise.port)) as shovel:
         shovel.wait_until(state="running")
         shovel.pause()
         rabbitmq.publish(name, numbered(0, 3))
         shovel.resume()
         shovel.wait_until(state="running")
         rabbitmq.publish(name, numbered(3, 4))
-        assert bodies(here, f"{name}-copy", 4) == numbered(0, 4)
+        assert bodies(shovel_node, f"{name}-copy", 4) == numbered(0, 4)
 
 
-def test_shovel_moves_each_record_once_across_a_node_kill(here, name):
+def test_shovel_moves_each_record_once_across_a_node_kill(shovel_node, name):
     sent = numbered(0, 6000)
-    here.declare(name, STREAM)
-    here.publish(name, sent)
-    with shovel_from(here, name, start="first") as shovel:
-        wait_for(lambda: here.depth(f"{name}-copy") > 500)
-        here.kill()
-        here.start()
-        here.publish(name, [b"end"])
-        assert bodies(here, f"{name}-copy", len(sent) + 1) == [*sent, b"end"]
+    shovel_node.declare(name, STREAM)
+    shovel_node.publish(name, sent)
+    with shovel_from(shovel_node, name, start="first") as shovel:
+        wait_for(lambda: shovel_node.depth(f"{name}-copy") > 500)
+        shovel_node.kill()
+        shovel_node.start()
+        shovel_node.publish(name, [b"end"])
+        assert bodies(shovel_node, f"{name}-copy", len(sent) + 1) == [*sent, b"end"]
         shovel.wait_until(guarantee="exactly-once")
 
 
 @SOURCES
 @pytest.mark.parametrize("length", [3, 20])
-def test_a_new_stream_of_the_same_name_is_read_from_its_first_record(here, source, name, length):
+def test_a_new_stream_of_the_same_name_is_read_from_its_first_record(shovel_node, source, name, length):
     broker, uri = source
     broker.declare(name, STREAM)
     broker.publish(name, numbered(0, 10))
-    with shovel_from(here, name, uri, "first") as shovel:
-        assert bodies(here, f"{name}-copy", 10) == numbered(0, 10)
+    with shovel_from(shovel_node, name, uri, "first") as shovel:
+        assert bodies(shovel_node, f"{name}-copy", 10) == numbered(0, 10)
         shovel.pause()
         recreate(broker, name)
         broker.publish(name, numbered(100, 100 + length))
         shovel.resume()
-        assert bodies(here, f"{name}-copy", length) == numbered(100, 100 + length)
+        assert bodies(shovel_node, f"{name}-copy", length) == numbered(100, 100 + length)
 
 
-def test_stream_is_reread_only_for_a_changed_start_offset_or_a_new_shovel(here, name):
-    here.declare(name, STREAM)
-    here.publish(name, numbered(0, 10))
-    with shovel_from(here, name, start="first"):
-        assert bodies(here, f"{name}-copy", 10) == numbered(0, 10)
-        shovel_from(here, name, here.uri(), start="first")
-        here.publish(name, numbered(10, 11))
-        assert bodies(here, f"{name}-copy", 1) == numbered(10, 11)
-        shovel_from(here, name, start=8)
-        assert bodies(here, f"{name}-copy", 3) == numbered(8, 11)
-    with shovel_from(here, name, start=8):
-        assert bodies(here, f"{name}-copy", 3) == numbered(8, 11)
+def test_stream_is_reread_only_for_a_changed_start_offset_or_a_new_shovel(shovel_node, name):
+    shovel_node.declare(name, STREAM)
+    shovel_node.publish(name, numbered(0, 10))
+    with shovel_from(shovel_node, name, start="first"):
+        assert bodies(shovel_node, f"{name}-copy", 10) == numbered(0, 10)
+        shovel_from(shovel_node, name, shovel_node.uri(), start="first")
+        shovel_node.publish(name, numbered(10, 11))
+        assert bodies(shovel_node, f"{name}-copy", 1) == numbered(10, 11)
+        shovel_from(shovel_node, name, start=8)
+        assert bodies(shovel_node, f"{name}-copy", 3) == numbered(8, 11)
+    with shovel_from(shovel_node, name, start=8):
+        assert bodies(shovel_node, f"{name}-copy", 3) == numbered(8, 11)
 
 
-def plain(body):
+def plain_entry(body):
     return entry(b"\x00\x53\x75\xb0" + struct.pack(">I", len(body)) + body)
 
 
-def compressed(*messages):
-    data = b"".join(plain(one) for one in messages)
+def compressed_entry(*messages):
+    data = b"".join(plain_entry(one) for one in messages)
     packed = gzip.compress(data)
     return struct.pack(">BHII", 0x90, len(messages), len(data), len(packed)) + packed
 
 
-def append(port, name, *chunks):
+def append_chunks(port, name, *chunks):
     """Publishes each list of entries as a chunk, and then stores an offset, which occupies an offset in RabbitMQ."""
     with stream_client(port, "/") as client:
         wait_for(lambda: client.declare_publisher(0, name) == 1)
@@ -168,61 +168,62 @@ def append(port, name, *chunks):
 
 @pytest.mark.long
 @pytest.mark.parametrize(("start", "chunks", "moved"), [
-    ("first", [[plain(b"a" * 200_000)], [plain(b"b")], [compressed(b"x", b"y")], [plain(b"c")]], 2),
-    ("first", [[plain(b"a"), compressed(b"x"), plain(b"c")]], 1),
-    ("first", [[compressed(b"x", b"y")], [plain(b"c")]], 0),
-    ("next", [[compressed(b"x", b"y")], [plain(b"c")]], 0)])
-def test_a_compressed_sub_batch_of_rabbitmq_stops_the_shovel(here, rabbitmq, name, start, chunks, moved):
+    ("first", [[plain_entry(b"a" * 200_000)], [plain_entry(b"b")], [compressed_entry(b"x", b"y")], [plain_entry(b"c")]],
+     2),
+    ("first", [[plain_entry(b"a"), compressed_entry(b"x"), plain_entry(b"c")]], 1),
+    ("first", [[compressed_entry(b"x", b"y")], [plain_entry(b"c")]], 0),
+    ("next", [[compressed_entry(b"x", b"y")], [plain_entry(b"c")]], 0)])
+def test_a_compressed_sub_batch_of_rabbitmq_stops_the_shovel(shovel_node, rabbitmq, name, start, chunks, moved):
     rabbitmq.declare(name, STREAM)
     if start == "next":
-        append(rabbitmq.stream, name, [plain(b"early")], [plain(b"early")])
+        append_chunks(rabbitmq.stream, name, [plain_entry(b"early")], [plain_entry(b"early")])
     uri = f"{rabbitmq.uri()}?stream_port={rabbitmq.stream}"
-    with shovel_from(here, name, uri, start) as shovel:
+    with shovel_from(shovel_node, name, uri, start) as shovel:
         shovel.wait_until(state="running")
-        append(rabbitmq.stream, name, *chunks)
+        append_chunks(rabbitmq.stream, name, *chunks)
         if rabbitmq.get("overview")["rabbitmq_version"] < "4":
             # This version closes the connection instead of leaving the messages out.
             shovel.wait_until(state="terminated", reason="INTERNAL_ERROR")
             return
         reason = shovel.wait_until(state="terminated", reason="set x-stream-offset to")["reason"]
         # The second subscription may add the messages from just before the start.
-        before = bodies(here, f"{name}-copy", here.depth(f"{name}-copy"))
+        before = bodies(shovel_node, f"{name}-copy", shovel_node.depth(f"{name}-copy"))
         assert len([body for body in before if body != b"early"]) == moved
-        shovel_from(here, name, uri, int(reason.split()[-1]))
-        assert bodies(here, f"{name}-copy", 1) == [b"c"]
+        shovel_from(shovel_node, name, uri, int(reason.split()[-1]))
+        assert bodies(shovel_node, f"{name}-copy", 1) == [b"c"]
 
 
 @pytest.mark.long
-def test_last_message_of_an_idle_stream_is_not_treated_as_a_gap(here, rabbitmq, name):
+def test_last_message_of_an_idle_stream_is_not_treated_as_a_gap(shovel_node, rabbitmq, name):
     rabbitmq.declare(name, STREAM)
-    append(rabbitmq.stream, name, [plain(b"old")])
+    append_chunks(rabbitmq.stream, name, [plain_entry(b"old")])
     published = time.time()
     wait_for(lambda: time.time() > published + 2)
-    with shovel_from(here, name, f"{rabbitmq.uri()}?stream_port={rabbitmq.stream}", "last"):
-        assert bodies(here, f"{name}-copy", 1) == [b"old"]
+    with shovel_from(shovel_node, name, f"{rabbitmq.uri()}?stream_port={rabbitmq.stream}", "last"):
+        assert bodies(shovel_node, f"{name}-copy", 1) == [b"old"]
 
 
 @pytest.mark.long
-def test_offset_gap_needs_the_stream_listener_only_if_the_uri_has_stream_port(here, rabbitmq, name):
+def test_offset_gap_needs_the_stream_listener_only_if_the_uri_has_stream_port(shovel_node, rabbitmq, name):
     rabbitmq.declare(name, STREAM)
     sent = numbered(0, 4, 200_000)
-    append(rabbitmq.stream, name, *([plain(body)] for body in sent[:2]))
-    with shovel_from(here, name, f"{rabbitmq.uri()}?stream_port={free_port()}", "first") as shovel:
+    append_chunks(rabbitmq.stream, name, *([plain_entry(body)] for body in sent[:2]))
+    with shovel_from(shovel_node, name, f"{rabbitmq.uri()}?stream_port={free_port()}", "first") as shovel:
         shovel.wait_until(state="terminated", reason="cannot be asked")
-        shovel_from(here, name, f"{rabbitmq.uri()}?stream_port={rabbitmq.stream}", "first")
-        collect(here, f"{name}-copy", sent[:2])
-        shovel_from(here, name, rabbitmq.uri(), "first")
-        append(rabbitmq.stream, name, *([plain(body)] for body in sent[2:]))
-        collect(here, f"{name}-copy", sent[2:])
+        shovel_from(shovel_node, name, f"{rabbitmq.uri()}?stream_port={rabbitmq.stream}", "first")
+        collect(shovel_node, f"{name}-copy", sent[:2])
+        shovel_from(shovel_node, name, rabbitmq.uri(), "first")
+        append_chunks(rabbitmq.stream, name, *([plain_entry(body)] for body in sent[2:]))
+        collect(shovel_node, f"{name}-copy", sent[2:])
 
 
-def test_stream_listener_gets_no_password_before_it_identifies_its_cluster(here, rabbitmq, name):
+def test_stream_listener_gets_no_password_before_it_identifies_its_cluster(shovel_node, rabbitmq, name):
     rabbitmq.declare(name, STREAM)
-    append(rabbitmq.stream, name, *([plain(body)] for body in numbered(0, 2, 200_000)))
+    append_chunks(rabbitmq.stream, name, *([plain_entry(body)] for body in numbered(0, 2, 200_000)))
     sasl_handshake = frame(0x12 | RESPONSE, struct.pack(">IH", 0, 1) + texts(["PLAIN"]))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(30)
-        with shovel_from(here, name, f"{rabbitmq.uri()}?stream_port={listener.getsockname()[1]}", "first"), \
+        with shovel_from(shovel_node, name, f"{rabbitmq.uri()}?stream_port={listener.getsockname()[1]}", "first"), \
                 listener.accept()[0] as peer:
             peer.settimeout(30)
             peer.sendall(sasl_handshake + frame(0x7FFF))
@@ -231,66 +232,68 @@ def test_stream_listener_gets_no_password_before_it_identifies_its_cluster(here,
 
 
 @pytest.mark.long
-def test_offset_gap_waits_for_a_default_stream_listener_that_answered_before(here, rabbitmq, proxy, name):
+def test_offset_gap_waits_for_a_default_stream_listener_that_answered_before(shovel_node, rabbitmq, proxy, name):
     listener = proxy(rabbitmq.stream, port=5552)
     rabbitmq.declare(name, STREAM)
-    append(rabbitmq.stream, name, [plain(b"a")], [plain(b"b")])
-    with shovel_from(here, name, rabbitmq.uri(), "first") as shovel:
-        assert bodies(here, f"{name}-copy", 2) == [b"a", b"b"]
+    append_chunks(rabbitmq.stream, name, [plain_entry(b"a")], [plain_entry(b"b")])
+    with shovel_from(shovel_node, name, rabbitmq.uri(), "first") as shovel:
+        assert bodies(shovel_node, f"{name}-copy", 2) == [b"a", b"b"]
         assert listener.accepted
         listener.cut()
-        append(rabbitmq.stream, name, [plain(b"c")])
-        wait_for(lambda: "cannot be asked" in shovel.status().get("reason", "") or here.depth(f"{name}-copy"))
-        assert here.depth(f"{name}-copy") == 0
+        append_chunks(rabbitmq.stream, name, [plain_entry(b"c")])
+        wait_for(lambda: "cannot be asked" in shovel.status().get("reason", "") or shovel_node.depth(f"{name}-copy"))
+        assert shovel_node.depth(f"{name}-copy") == 0
         listener.restore()
-        assert bodies(here, f"{name}-copy", 1) == [b"c"]
+        assert bodies(shovel_node, f"{name}-copy", 1) == [b"c"]
 
 
 @pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
-def test_a_compressed_sub_batch_stops_the_shovel(here, stream_port, name, protocol):
-    here.declare(name, STREAM)
-    append(stream_port, name, [plain(b"0"), compressed(b"1", b"2"), plain(b"3")])
-    with shovel_from(here, name, start="first", protocol=protocol) as shovel:
+def test_a_compressed_sub_batch_stops_the_shovel(shovel_node, stream_port, name, protocol):
+    shovel_node.declare(name, STREAM)
+    append_chunks(stream_port, name, [plain_entry(b"0"), compressed_entry(b"1", b"2"), plain_entry(b"3")])
+    with shovel_from(shovel_node, name, start="first", protocol=protocol) as shovel:
         shovel.wait_until(state="terminated", reason="set x-stream-offset to 3")
-        assert here.depth(f"{name}-copy") == 1
-        shovel_from(here, name, start=3, protocol=protocol)
-        assert bodies(here, f"{name}-copy", 2) == [b"0", b"3"]
+        assert shovel_node.depth(f"{name}-copy") == 1
+        shovel_from(shovel_node, name, start=3, protocol=protocol)
+        assert bodies(shovel_node, f"{name}-copy", 2) == [b"0", b"3"]
 
 
 @SOURCES
 @pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
 @pytest.mark.parametrize("kind", ["classic", "quorum"])
-def test_idle_queue_is_not_mistaken_for_a_stream(here, source, name, kind, protocol):
+def test_idle_queue_is_not_mistaken_for_a_stream(shovel_node, source, name, kind, protocol):
     broker, uri = source
     if protocol == "amqp10" and uri != LOCAL and not broker.get("overview")["rabbitmq_version"].startswith("4"):
         pytest.skip("AMQP 1.0 needs RabbitMQ 4")
     broker.declare(name, {"x-queue-type": kind})
     # Without reconnecting, a subscription that the source refuses would end the shovel.
-    with shovel_from(here, name, uri.removesuffix("/%2F"), protocol=protocol, reconnect_delay=0) as shovel:
+    with shovel_from(shovel_node, name, uri.removesuffix("/%2F"), protocol=protocol, reconnect_delay=0) as shovel:
         shovel.wait_until(state="running")
         shovel.pause()
         broker.publish(name, numbered(0, 3))
         shovel.resume()
-        assert bodies(here, f"{name}-copy", 3) == numbered(0, 3)
+        assert bodies(shovel_node, f"{name}-copy", 3) == numbered(0, 3)
 
 
 @SOURCES
-def test_stream_offset_headers_in_queue_messages_are_ignored(here, source, name):
+def test_stream_offset_headers_in_queue_messages_are_ignored(shovel_node, source, name):
     broker, uri = source
     broker.declare(name)
-    with shovel_from(here, name, uri) as shovel:
+    with shovel_from(shovel_node, name, uri) as shovel:
         for first in (0, 5):
             broker.publish(name, numbered(first, first + 5), headers={"x-stream-offset": 7})
-            assert set(collect(here, f"{name}-copy", numbered(first, first + 5))) == set(numbered(first, first + 5))
+            assert set(
+                collect(shovel_node, f"{name}-copy", numbered(first, first + 5))) == set(numbered(first, first + 5))
             shovel.pause()
             shovel.resume()
 
 
 @pytest.mark.long
-def test_equal_offsets_in_a_queue_do_not_stall_the_shovel(here, rabbitmq, name):
+def test_equal_offsets_in_a_queue_do_not_stall_the_shovel(shovel_node, rabbitmq, name):
     rabbitmq.declare(name)
     # With this prefetch count, the shovel stores its position after every message.
-    with Shovel(here, name, rabbitmq.uri(), src_queue=name, dest_queue=name, src_prefetch_count=65_535) as shovel:
+    with Shovel(
+            shovel_node, name, rabbitmq.uri(), src_queue=name, dest_queue=name, src_prefetch_count=65_535) as shovel:
         shovel.wait_until(detailed_state="running")
         for count in range(1, 5):
             rabbitmq.publish(name, [b"same"], headers={"x-stream-offset": 7})

@@ -26,7 +26,7 @@ class SlowHandler(http.server.BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def slow():
+def slow_server():
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), SlowHandler)
     SlowHandler.answers.clear()
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -40,8 +40,9 @@ def warren(*arguments):
     return subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=60, check=False)
 
 
-def test_command_waits_for_a_slow_node(slow):
-    command = subprocess.Popen([BINARY, "queue", "list", "--format", "json", "--node", slow], stdout=subprocess.PIPE)
+def test_command_waits_for_a_slow_node(slow_server):
+    command = subprocess.Popen(
+        [BINARY, "queue", "list", "--format", "json", "--node", slow_server], stdout=subprocess.PIPE)
     # Only waiting can show that the command does not give up after a second.
     time.sleep(3)
     assert command.poll() is None
@@ -49,18 +50,18 @@ def test_command_waits_for_a_slow_node(slow):
     assert command.communicate(timeout=20)[0] == b"[]\n" and command.returncode == 0
 
 
-def test_error_distinguishes_a_slow_node_from_an_unreachable_one(slow):
-    gone = f"http://127.0.0.1:{free_port()}"
-    done = warren("queue", "list", "--request-timeout", "0.5", "--node", f"{gone},{slow}")
+def test_error_distinguishes_a_slow_node_from_an_unreachable_one(slow_server):
+    closed_url = f"http://127.0.0.1:{free_port()}"
+    done = warren("queue", "list", "--request-timeout", "0.5", "--node", f"{closed_url},{slow_server}")
     assert (done.returncode, done.stderr) == (69, (
-        f"warren: no node answers: {gone} does not accept: connection refused; "
-        f"{slow} accepted and has not answered for 0.5 s\n"))
-    assert warren("queue", "list", "--request-timeout", "0", "--node", slow).returncode == 64
+        f"warren: no node answers: {closed_url} does not accept: connection refused; "
+        f"{slow_server} accepted and has not answered for 0.5 s\n"))
+    assert warren("queue", "list", "--request-timeout", "0", "--node", slow_server).returncode == 64
 
 
-def test_timed_out_drain_is_not_retried_on_another_node(slow):
+def test_timed_out_drain_is_not_retried_on_another_node(slow_server):
     """The first node may have executed the request, so the command must not send it to a second one."""
     other = http.server.ThreadingHTTPServer(("127.0.0.1", 0), SlowHandler)
-    done = warren("drain", "--request-timeout", "0.5", "--node", f"{slow},http://127.0.0.1:{other.server_port}")
+    done = warren("drain", "--request-timeout", "0.5", "--node", f"{slow_server},http://127.0.0.1:{other.server_port}")
     other.server_close()
     assert done.returncode == 69 and done.stderr.count("accepted and has not answered") == 1

@@ -67,8 +67,8 @@ def test_single_node_with_data_starts_despite_a_node_list_numbered_from_0(tmp_pa
         node.declare("kept")
         node.publish("kept", [b"m"])
         node.kill()
-        listed = next(index for index, part in enumerate(node.command) if "classic_config" in str(part))
-        node.command[listed] = f"distribution.listener.port_range.min={node.peer}"
+        member_list_index = next(index for index, part in enumerate(node.command) if "classic_config" in str(part))
+        node.command[member_list_index] = f"distribution.listener.port_range.min={node.peer}"
         members = [f"other@127.0.0.1:{free_port()}", f"{node.name}:{node.peer}"]
         (tmp_path / "rabbitmq.conf").write_text("".join(
             f"cluster_formation.classic_config.nodes.{number} = {member}\n" for number, member in enumerate(members)))

@@ -36,7 +36,7 @@ def run(*command, **variables):
     return subprocess.run(command, capture_output=True, text=True, env=os.environ | variables, check=False)
 
 
-def output(*command, **variables):
+def command_output(*command, **variables):
     done = run(*command, **variables)
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
@@ -54,17 +54,18 @@ def libraries(tmp_path_factory, pkg_config):
             pytest.skip("a newer PCRE2 needs a Debian mirror")
     directory = tmp_path_factory.mktemp("static")
     # An unoptimized build is several times faster.
-    output(SCRIPT, directory, DEB_BUILD_OPTIONS="noopt")
+    command_output(SCRIPT, directory, DEB_BUILD_OPTIONS="noopt")
     return directory
 
 
 @pytest.fixture(scope="module")
 def matcher(libraries, pkg_config):
     """A program that gets its flags from pkg-config and its header from CPCRE2, as the server does."""
-    flags = output(pkg_config, "--cflags", "--libs", "libpcre2-8", PKG_CONFIG_PATH=str(libraries)).split()
+    flags = command_output(pkg_config, "--cflags", "--libs", "libpcre2-8", PKG_CONFIG_PATH=str(libraries)).split()
     (libraries / "matcher.c").write_text(MATCHER)
-    output("clang", f"-I{ROOT}/Sources/Base/CPCRE2", libraries / "matcher.c", *flags, "-o", libraries / "matcher")
-    assert "pcre2" not in output("readelf", "--dynamic", libraries / "matcher")
+    command_output(
+        "clang", f"-I{ROOT}/Sources/Base/CPCRE2", libraries / "matcher.c", *flags, "-o", libraries / "matcher")
+    assert "pcre2" not in command_output("readelf", "--dynamic", libraries / "matcher")
     return libraries / "matcher"
 
 
@@ -75,7 +76,7 @@ def matcher(libraries, pkg_config):
     (r"^q\d{,3}$", "q1234", "no match")])
 @pytest.mark.long
 def test_patterns_match_as_in_rabbitmq(matcher, pattern, name, expected):
-    assert output(matcher, pattern, name).splitlines()[-1] == expected
+    assert command_output(matcher, pattern, name).splitlines()[-1] == expected
 
 
 @pytest.mark.long
@@ -83,16 +84,16 @@ def test_built_using_file_lists_the_linked_versions(libraries, matcher):
     entries = (libraries / "built-using").read_text().strip().split(", ")
     versions = dict(re.fullmatch(r"(\S+) \(= (\S+)\)", entry).groups() for entry in entries)
     assert {re.sub(r"^gcc-\d+$", "gcc", name) for name in versions} == {"gcc", "lz4", "openssl", "pcre2"}
-    assert versions["openssl"] == output("dpkg-query", "--show", "--showformat=${source:Version}", "libssl-dev")
+    assert versions["openssl"] == command_output("dpkg-query", "--show", "--showformat=${source:Version}", "libssl-dev")
     upstream = versions["pcre2"].split("-")[0]
-    assert output(matcher, "", "").startswith(f"header {upstream} library {upstream} ")
+    assert command_output(matcher, "", "").startswith(f"header {upstream} library {upstream} ")
 
 
 def test_a_system_library_that_is_new_enough_is_used(tmp_path):
     (tmp_path / "libpcre2-8.pc").write_text("Name: pcre2\nDescription: claims to be new\nVersion: 10.43\n")
-    output(SCRIPT, tmp_path / "static", PKG_CONFIG_PATH=str(tmp_path))
-    assert (tmp_path / "static/libpcre2-8.a").samefile(output("clang", "-print-file-name=libpcre2-8.a"))
-    version = output("dpkg-query", "--show", "--showformat=${source:Version}", "libpcre2-dev")
+    command_output(SCRIPT, tmp_path / "static", PKG_CONFIG_PATH=str(tmp_path))
+    assert (tmp_path / "static/libpcre2-8.a").samefile(command_output("clang", "-print-file-name=libpcre2-8.a"))
+    version = command_output("dpkg-query", "--show", "--showformat=${source:Version}", "libpcre2-dev")
     assert f"pcre2 (= {version})" in (tmp_path / "static/built-using").read_text()
 
 

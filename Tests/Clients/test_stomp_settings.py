@@ -12,7 +12,7 @@ from websocket import ABNF
 
 
 @pytest.fixture
-def serve(node):
+def start_node(node):
     """Starts a node with the user alice. Its methods `stomp` and `web_stomp` open connections."""
     with contextlib.ExitStack() as opened:
         def start(*settings):
@@ -36,29 +36,29 @@ def test_stomp_listeners_are_closed_by_default(node):
     assert "amqp" in listeners and not [name for name in listeners if "stomp" in name or "web" in name]
 
 
-def test_an_implicit_connect_uses_the_default_login(serve):
-    server = serve(
+def test_an_implicit_connect_uses_the_default_login(start_node):
+    server = start_node(
         "stomp.implicit_connect=true", "stomp.default_user=alice", "stomp.default_pass=secret",
         "stomp.default_vhost=shop")
     server.stomp().publish("/queue/q", b"x", user_id="alice")
     assert server.get("queues/shop/q")[0] == 200
 
 
-def test_the_topic_exchange_can_be_changed(serve):
-    client = serve("stomp.default_topic_exchange=amq.direct").stomp().login().subscribe("/topic/a")
+def test_the_topic_exchange_can_be_changed(start_node):
+    client = start_node("stomp.default_topic_exchange=amq.direct").stomp().login().subscribe("/topic/a")
     client.publish("/exchange/amq.direct/a", b"x")
     assert client.message()["destination"] == "/topic/a"
 
 
-def test_a_nack_can_discard_by_default(serve):
-    client = serve("stomp.default_nack_requeue=false").stomp().login()
+def test_a_nack_can_discard_by_default(start_node):
+    client = start_node("stomp.default_nack_requeue=false").stomp().login()
     client.subscribe("/queue/q", ack="client", prefetch_count=1).publish("/queue/q", b"1", b"2")
     client.settle("NACK", client.message())
     assert client.message().body == b"2"
 
 
-def test_the_frame_limits_can_be_lowered(serve):
-    server = serve("stomp.max_frame_size=2000", "stomp.max_frame_size_unauthenticated=500")
+def test_the_frame_limits_can_be_lowered(start_node):
+    server = start_node("stomp.max_frame_size=2000", "stomp.max_frame_size_unauthenticated=500")
     assert server.stomp().try_login(padding="x" * 1000)["message"] == "Frame too large"
     client = server.stomp().login()
     client.publish("/queue/q", b"x" * 1500)
@@ -66,24 +66,24 @@ def test_the_frame_limits_can_be_lowered(serve):
     assert client.error()["message"] == "Frame too large"
 
 
-def test_the_server_header_can_be_hidden(serve):
-    assert "server" not in serve("stomp.hide_server_info=true").stomp().login().connected.headers
+def test_the_server_header_can_be_hidden(start_node):
+    assert "server" not in start_node("stomp.hide_server_info=true").stomp().login().connected.headers
 
 
-def test_websocket_frames_can_be_binary(serve):
-    assert serve("web_stomp.ws_frame=binary").web_stomp().login().stream.opcodes == [ABNF.OPCODE_BINARY]
+def test_websocket_frames_can_be_binary(start_node):
+    assert start_node("web_stomp.ws_frame=binary").web_stomp().login().stream.opcodes == [ABNF.OPCODE_BINARY]
 
 
 @pytest.mark.parametrize("is_on, answer", [("true", "CONNECTED"), ("false", "ERROR")])
-def test_login_by_authorization_header_needs_use_http_auth(serve, is_on, answer):
+def test_login_by_authorization_header_needs_use_http_auth(start_node, is_on, answer):
     header = "Authorization: Basic " + base64.b64encode(b"alice:secret").decode()
-    client = serve(f"web_stomp.use_http_auth={is_on}", "stomp.default_pass=wrong").web_stomp(header=[header])
+    client = start_node(f"web_stomp.use_http_auth={is_on}", "stomp.default_pass=wrong").web_stomp(header=[header])
     assert client.try_login(login=None, passcode=None, host="shop").command == answer
 
 
 @pytest.mark.parametrize("name, answer", [("localhost", "CONNECTED"), ("rebound.example", "ERROR")])
-def test_only_a_local_page_can_log_in_as_guest(serve, name, answer):
-    client = serve().web_stomp(origin=f"http://{name}:8000", host=f"{name}:15674")
+def test_only_a_local_page_can_log_in_as_guest(start_node, name, answer):
+    client = start_node().web_stomp(origin=f"http://{name}:8000", host=f"{name}:15674")
     assert client.try_login().command == answer
 
 
@@ -113,8 +113,8 @@ def test_the_benchmark_reports_a_wrong_address(options, status, complaint):
     assert done.returncode == status and complaint in done.stderr, done.stderr
 
 
-def test_a_text_message_may_carry_a_binary_body(serve):
-    client = serve().web_stomp().login()
+def test_a_text_message_may_carry_a_binary_body(start_node):
+    client = start_node().web_stomp().login()
     client.subscribe("/queue/q")
     client.stream.websocket.send(b"SEND\ndestination:/queue/q\n\n\xff\xfe\0", ABNF.OPCODE_TEXT)
     assert client.message().body == b"\xff\xfe"

@@ -193,11 +193,11 @@ def test_backup_reports_lost_messages_and_saves_the_rest(warren_cluster, tmp_pat
     assert "is not a stream" in warren(source, "stream", "give-up", "jobs", "--from", 0, "--to", 0, status=1).stderr
     warren(source, "stream", "give-up", "log", "--from", first, "--to", last)
     assert f"lacks offsets {first} to {last}" in warren(source, "backup", tmp_path / "later").stderr
-    kept = [(offset, body) for offset, body in enumerate(bodies) if not first <= offset <= last]
+    surviving = [(offset, body) for offset, body in enumerate(bodies) if not first <= offset <= last]
     done = warren(target, "restore", file)
-    assert done.stdout == f"2 queues, {len(kept) + 1} messages\n"
+    assert done.stdout == f"2 queues, {len(surviving) + 1} messages\n"
     assert f"lacks offsets {first} to {last} of queue 'log'" in done.stderr
     target.publish("log", [b"new"])
-    assert read(target, "log", len(kept) + 1) == [*kept, (160, b"new")]
+    assert read(target, "log", len(surviving) + 1) == [*surviving, (160, b"new")]
     assert target.take("jobs", 1)[0][2] == b"job"
-    assert warren(target, "backup", file).stdout == f"2 queues, {len(kept) + 1} messages\n"
+    assert warren(target, "backup", file).stdout == f"2 queues, {len(surviving) + 1} messages\n"

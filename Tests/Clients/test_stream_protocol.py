@@ -8,7 +8,7 @@ import pytest
 import rstream
 import stream_wire as wire
 from local_cluster import OFFSET
-from stream_wire import StreamWire, at, entry, table, text, texts
+from stream_wire import StreamWire, entry, offset_spec, table, text, texts
 
 
 @pytest.fixture
@@ -83,10 +83,11 @@ def test_every_node_reports_itself_as_the_leader(client, log_in, name):
 def test_subscription_starts_at_the_requested_offset(client, log_in, name):
     publish_chunk(client, b"a", b"b")
     publish_chunk(client, b"c", b"d")
-    starts = {wire.FIRST: 0, wire.LAST: 2, wire.NEXT: 4, at(1): 1, at(99): 4, struct.pack(">Hq", 5, -1): 0}
+    starts = {
+        wire.FIRST: 0, wire.LAST: 2, wire.NEXT: 4, offset_spec(1): 1, offset_spec(99): 4, struct.pack(">Hq", 5, -1): 0}
     readers = {start: log_in(2) for start in starts}
     for start, reader in readers.items():
-        assert reader.request(wire.RESOLVE_OFFSET, text(name) + start + table({})) == (1, at(starts[start]))
+        assert reader.request(wire.RESOLVE_OFFSET, text(name) + start + table({})) == (1, offset_spec(starts[start]))
         assert (reader.subscribe(1, name, start), reader.subscribe(1, name, start)) == (1, 3)
     publish_chunk(client, b"e")
     for start, offset in starts.items():
@@ -182,7 +183,7 @@ def test_the_next_single_active_consumer_takes_over(client, log_in, name):
     assert read(first, 2) == [(0, b"a"), (1, b"b")] and not has_sent(second, wire.CONSUMER_UPDATE, name)
     first.stream.close()
     is_active, answer = next_consumer_update(second)
-    answer(at(1))
+    answer(offset_spec(1))
     assert is_active and read(second, 1) == [(1, b"b")]
 
 

@@ -13,7 +13,7 @@ import stream_wire as wire
 from machine import peak_memory
 from single import free_port
 from stream_segments import written_end
-from stream_wire import StreamWire, at, entry, text, texts
+from stream_wire import StreamWire, entry, offset_spec, text, texts
 from waiting import wait_for
 
 MIB = 1 << 20
@@ -59,7 +59,7 @@ def subscribe_many(log_in, stream, count, messages, credit):
     clients = [log_in() for _ in range(count // 250)]
     for index, client in enumerate(clients):
         for subscription in range(250):
-            start = at((index * 250 + subscription) % messages)
+            start = offset_spec((index * 250 + subscription) % messages)
             client.send(wire.SUBSCRIBE, struct.pack(">IB", subscription, subscription) + text(stream) + start
                         + struct.pack(">H", credit) + wire.table({}))
         if not credit:
@@ -129,7 +129,8 @@ def test_memory_alarm_caused_by_unread_sockets_clears_by_itself(start):
     clients = [log_in() for _ in range(400)]
     # Readers at one offset would share their chunk.
     for offset, client in enumerate(clients):
-        client.send(wire.SUBSCRIBE, struct.pack(">IB", 1, 0) + text("large") + at(offset) + b"\1\0" + wire.table({}))
+        client.send(
+            wire.SUBSCRIBE, struct.pack(">IB", 1, 0) + text("large") + offset_spec(offset) + b"\1\0" + wire.table({}))
     wait_for(lambda: "memory alarm raised" in cluster[0].log(), 60)
     wait_for(lambda: "memory alarm cleared" in cluster[0].log(), 60)
 
@@ -163,7 +164,7 @@ def test_reader_gets_its_chunks_although_every_file_read_is_slow(start):
 @pytest.mark.long
 def test_give_up_is_refused_while_a_replica_has_not_opened_its_files(start):
     cluster, log_in = start(2)
-    damaged, intact = cluster[0], cluster[1]
+    damaged_node, intact = cluster[0], cluster[1]
     # Damaged messages are lost only after the log has released them, which needs this many messages.
     fill(log_in(), "log", 80, 500_000)
     wait_for(lambda: written_end(segments(intact)) >= 80)
@@ -171,7 +172,7 @@ def test_give_up_is_refused_while_a_replica_has_not_opened_its_files(start):
     command = intact.command
     intact.command = [*inject_fault_command(segments(intact), "openat:error=EMFILE"), "-D", *command]
     intact.start()
-    with segments(damaged)[0].open("r+b") as file:
+    with segments(damaged_node)[0].open("r+b") as file:
         file.seek(100_000)
         file.write(bytes(16))
     assert log_in().subscribe(0, "log") == 1
@@ -179,7 +180,7 @@ def test_give_up_is_refused_while_a_replica_has_not_opened_its_files(start):
     answers = []
 
     def has_found_the_damage():
-        answers.append(damaged.ask("POST", "warren/streams/%2F/log/give-up", {"from": 0, "to": 0}))
+        answers.append(damaged_node.ask("POST", "warren/streams/%2F/log/give-up", {"from": 0, "to": 0}))
         return not re.search("no messages are known to be lost|did not answer", str(answers[-1]))
 
     wait_for(has_found_the_damage)

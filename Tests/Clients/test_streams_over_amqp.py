@@ -25,7 +25,7 @@ def publish(name, management):
 
 
 @pytest.fixture
-def read(connect, name):
+def read_stream(connect, name):
     """Returns the offset, the body and the properties of the first deliveries, which come one at a time."""
     def consume(count, offset="first", **arguments):
         channel = connect(2).channel()
@@ -48,22 +48,22 @@ def sub_batch(*messages, compressed=False):
     return struct.pack(">BHII", 0x90 if compressed else 0x80, len(messages), len(data), len(packed)) + packed
 
 
-def test_sections_become_properties_and_other_bytes_become_the_body(publish, read):
+def test_sections_become_properties_and_other_bytes_become_the_body(publish, read_stream):
     message = rstream.AMQPMessage(
         body=b"body", properties=rstream.Properties(message_id="id"), application_properties={"count": 7})
     publish(entry(bytes(message)), entry(b"not AMQP"))
-    (_, body, properties), (_, raw, _) = read(2)
+    (_, body, properties), (_, raw, _) = read_stream(2)
     assert (body, properties.message_id, properties.headers["count"], raw) == (b"body", "id", 7, b"not AMQP")
 
 
 @pytest.mark.parametrize("start", [0, 1, 4])
-def test_plain_sub_batches_are_unpacked_and_compressed_ones_are_skipped(publish, read, start):
+def test_plain_sub_batches_are_unpacked_and_compressed_ones_are_skipped(publish, read_stream, start):
     publish(sub_batch(b"0", b"1", b"2"), sub_batch(b"3", b"4", compressed=True), entry(b"5"), sub_batch(b"6"))
     wanted = [(offset, b"%d" % offset) for offset in (0, 1, 2, 5, 6) if offset >= start]
-    assert [message[:2] for message in read(len(wanted), start)] == wanted
+    assert [message[:2] for message in read_stream(len(wanted), start)] == wanted
 
 
-def test_a_filter_skips_chunks(publish, read):
+def test_a_filter_skips_chunks(publish, read_stream):
     for colour in ("red", "green", "red", "green"):
         publish(text(colour) + entry(colour.encode()), version=2)
-    assert [message[:2] for message in read(2, **{"x-stream-filter": "green"})] == [(1, b"green"), (3, b"green")]
+    assert [message[:2] for message in read_stream(2, **{"x-stream-filter": "green"})] == [(1, b"green"), (3, b"green")]

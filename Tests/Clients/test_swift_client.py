@@ -13,10 +13,10 @@ OWN_OFFSET = OFFSET + 60
 @pytest.fixture
 def cluster(tmp_path):
     """Runs the scripts in Cluster/ against three nodes that only this test uses."""
-    own = {"WARREN_BINARY": BINARY, "WARREN_CLUSTER_DIR": str(tmp_path), "WARREN_PORT_OFFSET": str(OWN_OFFSET)}
+    cluster_env = {"WARREN_BINARY": BINARY, "WARREN_CLUSTER_DIR": str(tmp_path), "WARREN_PORT_OFFSET": str(OWN_OFFSET)}
 
     def run(script, *arguments):
-        subprocess.run([ROOT / "Cluster" / script, *arguments], env=os.environ | own, check=True, timeout=120)
+        subprocess.run([ROOT / "Cluster" / script, *arguments], env=os.environ | cluster_env, check=True, timeout=120)
 
     try:
         run("up")

@@ -12,7 +12,7 @@ from http_requests import http_request
 from single import BINARY, free_port
 
 
-def ask(api, user, method, path, body=b""):
+def request_as(api, user, method, path, body=b""):
     """Sends a request as `user`, and returns the status and the reason of a refusal."""
     status, answer = http_request(method, api.address + path, body, f"{user}:secret")
     return status, "" if status < 300 else json.loads(answer)["reason"]
@@ -96,9 +96,9 @@ def test_responses_have_the_fields_that_rabbitmqadmin_requires(api, connect, nam
     assert set(consumer) >= CONSUMER and consumer["arguments"] == {"x-priority": 3}
     details = consumer["channel_details"]
     assert set(details) >= {"number", "name", "connection_name", "node", "peer_host", "peer_port", "user"}
-    own = next(one for one in api.get("channels") if one["name"] == details["name"])
-    assert set(own) >= CHANNEL
-    assert own["connection_details"] == {
+    channel_row = next(one for one in api.get("channels") if one["name"] == details["name"])
+    assert set(channel_row) >= CHANNEL
+    assert channel_row["connection_details"] == {
         "name": details["connection_name"], "peer_host": "127.0.0.1", "peer_port": details["peer_port"]}
 
 
@@ -121,7 +121,7 @@ def test_protected_virtual_host_cannot_be_deleted(api, name):
 def test_unauthorized_user_gets_401_regardless_of_the_body(api, name, path):
     assert api.put(f"users/{name}", {"password": "secret", "tags": "management"}) == 201
     for body in (b"{}", b"no json"):
-        assert ask(api, name, "PUT", path, body)[0] == 401
+        assert request_as(api, name, "PUT", path, body)[0] == 401
     assert api.delete(f"users/{name}") == 204
 
 
@@ -171,7 +171,7 @@ def test_starting_node_never_refuses_a_valid_password(tmp_path):
 
         def is_logged_in():
             try:
-                statuses.add(ask(Management(port), users[-1]["name"], "GET", "whoami", None)[0])
+                statuses.add(request_as(Management(port), users[-1]["name"], "GET", "whoami", None)[0])
             except urllib.error.URLError:
                 return False
             return 200 in statuses

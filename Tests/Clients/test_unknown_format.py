@@ -10,7 +10,7 @@ import pytest
 from local_cluster import NODES, http_port
 from waiting import wait_for
 
-UNKNOWN = b"\0\0\7from a newer release"
+UNKNOWN_FORMAT_MESSAGE = b"\0\0\7from a newer release"
 
 
 def request(node, path, body=None):
@@ -47,7 +47,7 @@ def backup(queue):
 
 
 @pytest.fixture
-def fill(connect, name):
+def declare_filled_queue(connect, name):
     """Declares a queue that holds the unreadable message and then the messages 0, 1 and 2."""
     channel = connect().channel()
     channel.confirm_delivery()
@@ -55,7 +55,7 @@ def fill(connect, name):
 
     def declare(arguments=None):
         channel.queue_declare(name, durable=True, arguments=arguments)
-        assert restore(name, UNKNOWN) == {"messages": 1, "refused": 0}
+        assert restore(name, UNKNOWN_FORMAT_MESSAGE) == {"messages": 1, "refused": 0}
         for number in range(3):
             channel.basic_publish("", name, b"%d" % number)
 
@@ -70,27 +70,27 @@ def get(api, queue, mode):
     return [message["payload"] for message in messages]
 
 
-def test_get_skips_the_unreadable_message(management, name, fill):
-    fill()
+def test_get_skips_the_unreadable_message(management, name, declare_filled_queue):
+    declare_filled_queue()
     assert get(management(1), name, "ack_requeue_false") == ["0", "1", "2"]
-    management(1).wait(lambda: backup(name) == [UNKNOWN])
+    management(1).wait(lambda: backup(name) == [UNKNOWN_FORMAT_MESSAGE])
 
 
-def test_peek_shows_each_readable_message_once(management, name, fill):
-    fill({"x-queue-type": "quorum", "x-single-active-consumer": True})
+def test_peek_shows_each_readable_message_once(management, name, declare_filled_queue):
+    declare_filled_queue({"x-queue-type": "quorum", "x-single-active-consumer": True})
     assert get(management(1), name, "ack_requeue_true") == ["0", "1", "2"]
-    assert backup(name)[0] == UNKNOWN
+    assert backup(name)[0] == UNKNOWN_FORMAT_MESSAGE
 
 
-def test_move_leaves_the_unreadable_message_in_the_source(management, name, fill):
-    fill()
+def test_move_leaves_the_unreadable_message_in_the_source(management, name, declare_filled_queue):
+    declare_filled_queue()
     status, moved = management(1).ask("POST", f"queues/%2F/{name}/move", {"destination": name + "-2"})
     assert (status, moved["messages"]) == (200, 3)
-    management(1).wait(lambda: backup(name) == [UNKNOWN])
+    management(1).wait(lambda: backup(name) == [UNKNOWN_FORMAT_MESSAGE])
 
 
-def test_a_damaged_message_is_not_restored(name, fill):
-    fill()
+def test_a_damaged_message_is_not_restored(name, declare_filled_queue):
+    declare_filled_queue()
     with pytest.raises(urllib.error.HTTPError) as refusal:
         restore(name + "-2", b"\0\0")
     assert refusal.value.code == 400

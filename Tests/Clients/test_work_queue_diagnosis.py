@@ -11,7 +11,7 @@ from conftest import process_until
 from local_cluster import NODES, http_port
 from scraping import scrape_port, total
 
-GROUPED = {"group_by": "header:tenant"}
+GROUP_BY_TENANT = {"group_by": "header:tenant"}
 
 
 class Queue:
@@ -71,8 +71,9 @@ def test_paused_queue_is_shown_in_the_api_metrics_and_listing(api, queue):
 @pytest.mark.parametrize(("cause", "settings", "text"), [
     ("delivery_rate", {"delivery_rate": 1, "delivery_rate_interval": 600_000}, "delivery-rate of 1 per 600 s"),
     ("max_unacknowledged", {"max_unacknowledged": 1}, "max-unacknowledged 1, so 11 messages are waiting"),
-    ("group_concurrency", GROUPED, "(group-concurrency 1): 'a' (11 waiting)"),
-    ("group_rate", {**GROUPED, "group_concurrency": -1, "group_delivery_rate": 1, "delivery_rate_interval": 600_000},
+    ("group_concurrency", GROUP_BY_TENANT, "(group-concurrency 1): 'a' (11 waiting)"),
+    ("group_rate",
+     {**GROUP_BY_TENANT, "group_concurrency": -1, "group_delivery_rate": 1, "delivery_rate_interval": 600_000},
      "of 1 per 600 s: 'a' (11 waiting)")])
 def test_a_limit_is_not_blamed_on_the_consumer(queue, cause, settings, text):
     queue.fill("a" * 12, **settings)
@@ -81,8 +82,8 @@ def test_a_limit_is_not_blamed_on_the_consumer(queue, cause, settings, text):
 
 
 @pytest.mark.parametrize(("cause", "settings", "text"), [
-    ("group_full", {**GROUPED, "group_max_length": 9}, "group-max-length 9: 'a' (9 waiting)"),
-    ("longest_groups", GROUPED, "2 groups. The longest: 'a' (9 waiting), 'b' (2 waiting)"),
+    ("group_full", {**GROUP_BY_TENANT, "group_max_length": 9}, "group-max-length 9: 'a' (9 waiting)"),
+    ("longest_groups", GROUP_BY_TENANT, "2 groups. The longest: 'a' (9 waiting), 'b' (2 waiting)"),
     ("no_group_key", {"group_by": "header:Tenant"}, "lack the key of group-by 'header:Tenant'"),
     ("no_group_key", {"group_concurrency": 2}, "ignores group-concurrency")])
 def test_the_groups_of_a_backlog_are_described(queue, cause, settings, text):
@@ -91,25 +92,25 @@ def test_the_groups_of_a_backlog_are_described(queue, cause, settings, text):
 
 
 def test_group_waiting_for_a_retry_is_reported(queue):
-    queue.fill("a" * 12, **GROUPED, delayed_retry_type="all", delayed_retry_min=600_000)
+    queue.fill("a" * 12, **GROUP_BY_TENANT, delayed_retry_type="all", delayed_retry_min=600_000)
     queue.channel.basic_reject(queue.consume(1)[0])
     queue.await_finding("group_retry", "'a' (11 waiting)")
 
 
 def test_every_node_reports_a_parked_group(management, queue):
-    queue.fill(["acme\x1b" + "x" * 500] * 12, **GROUPED, delivery_limit=0, quorum_initial_group_size=1)
+    queue.fill(["acme\x1b" + "x" * 500] * 12, **GROUP_BY_TENANT, delivery_limit=0, quorum_initial_group_size=1)
     queue.channel.basic_reject(queue.consume(1)[0])
     queue.await_fields(groups=1, groups_eligible=0, groups_parked=1, messages_blocked=11)
     queue.await_metric("warren_queue_groups_parked", 1)
-    named = f"'acme\ufffd{'x' * 55}…' (11 waiting)"
+    group_description = f"'acme\ufffd{'x' * 55}…' (11 waiting)"
     for node in NODES:
         queue.api.wait(lambda node=node: management(node).ask("GET", queue.path)[0] == 200)
-        queue.await_finding("group_parked", named, management(node))
-    queue.api.wait(lambda: named in warren("queue", "why", queue.name)[1])
+        queue.await_finding("group_parked", group_description, management(node))
+    queue.api.wait(lambda: group_description in warren("queue", "why", queue.name)[1])
 
 
 def test_group_keys_are_shown_only_with_read_permission(api, queue, name):
-    queue.fill(["secret"] * 12, **GROUPED)
+    queue.fill(["secret"] * 12, **GROUP_BY_TENANT)
     assert api.put(f"users/{name}", {"password": "p", "tags": "monitoring"}) < 300
     try:
         for read, shown in [("^$", ": one group (12 waiting)"), (".*", ": 'secret' (12 waiting)")]:

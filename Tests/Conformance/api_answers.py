@@ -5,7 +5,7 @@ import re
 from api_scenario import HOST
 
 # Members whose values depend on the machine, the time or other clients. Only their types are compared.
-VARYING = re.compile(r"""(^|\.)(
+VARYING_MEMBERS = re.compile(r"""(^|\.)(
     rate|avg|avg_rate|timestamp|sample|reason|node|leader|members|online|cluster_state|password_hash|\w*port|\w*host|
     connected_at|idle_since|(recv|send)_(oct|cnt|pend)|\w*_version|\w*cluster_name|product_name|memory|reductions|
     consumer_capacity|consumer_utilisation|garbage_collection|pid|
@@ -34,7 +34,7 @@ def json_type(value):
         type(value), "null")
 
 
-def members(name, answer, aliases):
+def flatten_members(name, answer, aliases):
     """Maps the path of each member of an answer to its value, or to `<type>` where the value varies."""
     status, body = answer
     found = {"status": status}
@@ -47,7 +47,7 @@ def members(name, answer, aliases):
         return text
 
     def visit(place, value):
-        varies = is_type_only or VARYING.search(re.sub(r"\[.*?\]", "[]", place).replace("vhost", "virtual"))
+        varies = is_type_only or VARYING_MEMBERS.search(re.sub(r"\[.*?\]", "[]", place).replace("vhost", "virtual"))
         if isinstance(value, dict) and not place.endswith("cluster_state"):
             found[place] = "<object>"
             for member, inner in value.items():

@@ -12,7 +12,7 @@ TIME = 1_700_000_000
 DEAD_LETTERS = {"dead-letter-exchange": "", "dead-letter-routing-key": "empty"}
 
 
-def at(kind, *names):
+def vhost_path(kind, *names):
     return path(kind, HOST, *names)
 
 
@@ -28,8 +28,8 @@ class Scenario:
         self.http.put(path("vhosts", HOST), {"description": "compared", "tags": "one,two"})
         self.http.put(path("users", USER), {"password": "secret", "tags": "management"})
         self.http.put(path("users", USER + "-idle"), {"password": "secret", "tags": []})
-        self.http.put(at("permissions", USER), {"configure": ".*", "write": ".*", "read": ".*"})
-        self.http.put(at("vhost-limits", "max-queues"), {"value": 100})
+        self.http.put(vhost_path("permissions", USER), {"configure": ".*", "write": ".*", "read": ".*"})
+        self.http.put(vhost_path("vhost-limits", "max-queues"), {"value": 100})
         self.http.put(path("user-limits", USER, "max-channels"), {"value": 50})
         self.http.put(path("global-parameters", "compared"), {"value": {"a": [1, "b"]}})
         for kind, name, pattern, scope, definition in [
@@ -38,9 +38,9 @@ class Scenario:
             ("policies", "alternate", "^events", "exchanges", {"alternate-exchange": "amq.fanout"}),
             ("operator-policies", "capped", "^ruled", "queues", {"max-length": 7}),
         ]:
-            self.http.put(at(kind, name), {"pattern": pattern, "apply-to": scope, "definition": definition})
+            self.http.put(vhost_path(kind, name), {"pattern": pattern, "apply-to": scope, "definition": definition})
         self.fill()
-        self.http.put(at("topic-permissions", USER), {"exchange": "events", "write": ".*", "read": ".*"})
+        self.http.put(vhost_path("topic-permissions", USER), {"exchange": "events", "write": ".*", "read": ".*"})
         return self
 
     def __exit__(self, *_):
@@ -94,12 +94,12 @@ class Scenario:
             single = declare("single", 0, single_active_consumer=True)
             for tag in ("first.", "second."):
                 holder.basic_consume(single, lambda *_: None, consumer_tag=tag + kind)
-            taken = declare("taken", 3)
-            channel.basic_get(taken, auto_ack=True)
-            channel.basic_reject(channel.basic_get(taken)[0].delivery_tag)
+            consumed_queue = declare("taken", 3)
+            channel.basic_get(consumed_queue, auto_ack=True)
+            channel.basic_reject(channel.basic_get(consumed_queue)[0].delivery_tag)
             for _ in range(2):
-                channel.basic_ack(channel.basic_get(taken)[0].delivery_tag)
-            channel.basic_get(taken)
+                channel.basic_ack(channel.basic_get(consumed_queue)[0].delivery_tag)
+            channel.basic_get(consumed_queue)
         wait_for(lambda: len(delivered) == 12, connection=main)
         transaction.tx_select()
         transaction.basic_ack(transaction.basic_get("backlog.classic")[0].delivery_tag)
@@ -110,7 +110,8 @@ class Scenario:
     def reads(self):
         """Returns the responses to all GET requests, by a name that is the same for every broker, and the aliases."""
         node = self.http.get("overview")["node"]
-        own = wait_for(lambda: self.http.get(path("vhosts", HOST, "connections")), what="the connection")[0]["name"]
+        own_connections = wait_for(
+            lambda: self.http.get(path("vhosts", HOST, "connections")), what="the connection")[0]["name"]
         addresses = {name: name for name in """
             overview nodes cluster-name version auth extensions whoami feature-flags deprecated-features vhosts users
             users/without-permissions permissions topic-permissions user-limits vhost-limits policies operator-policies
@@ -157,12 +158,12 @@ class Scenario:
             queues/HOST/empty?lengths_age=0&lengths_incr=5""".split()
         templates += [f"queues/HOST/{name}.{kind}" for kind in ("classic", "quorum")
                       for name in ("backlog", "ruled", "held", "drained", "single", "taken")]
-        names = {"NODE": node, "CONNECTION": own}
+        names = {"NODE": node, "CONNECTION": own_connections}
         addresses |= {template: expand(template, names) for template in templates}
         answers = {"GET " + name: self.http.request("GET", address) for name, address in addresses.items()}
         for name in ("overview", "whoami", "vhosts", "users", "nodes", "policies", "connections", "definitions"):
             answers[f"GET {name} as USER"] = self.own.request("GET", name)
-        return answers, {node: "NODE", own: "CONNECTION"}
+        return answers, {node: "NODE", own_connections: "CONNECTION"}
 
     def changes(self):
         """Returns the responses to the requests that change something, in order."""

@@ -19,7 +19,7 @@ VALUES = {
     b"T" + b"\0" * 8, b"V", b"A" + long(b"t\1Vl" + b"\1" * 8), b"F" + long(short(LATIN) + b"t\1")}
 
 
-def fields(table):
+def parse_field_table(table):
     """Returns the names and values of a field table, as bytes."""
     found = {}
     while table:
@@ -42,7 +42,7 @@ def parse_header(header):
         size = {13: 4, 12: 1, 11: 1, 6: 8}.get(bit, 1)
         if bit == 13:
             size += struct.unpack(">I", rest[:4])[0]
-            headers = fields(rest[4:size])
+            headers = parse_field_table(rest[4:size])
         elif size == 1 and bit not in (12, 11):
             size += rest[0]
             texts[bit] = rest[1:size]
@@ -75,7 +75,7 @@ def client(broker):
 
 
 @pytest.fixture
-def reader(broker):
+def new_reader(broker):
     """Opens clients with a frame_max of 8,192 bytes."""
     def open_reader():
         client = Client(broker)
@@ -204,14 +204,14 @@ def test_getting_a_message_with_non_utf8_properties_over_http(http, client, queu
 
 
 @differs("no frame exceeds the client's frame_max", rabbitmq=[{}, {7: b"2"}], warren=[{7: b"2"}, {7: b"3"}])
-def test_client_with_a_small_frame_max_skips_a_message_with_larger_headers(client, reader, queue, expected):
+def test_client_with_a_small_frame_max_skips_a_message_with_larger_headers(client, new_reader, queue, expected):
     name = queue()
     large = {b"trace": b"S" + long(b"t" * 9_000)}
     client.publish("", name, b"", **properties(large))
     client.publish("", name, b"", **properties(message_id=b"2"))
     client.publish("", name, b"", **properties(message_id=b"3"))
     client.confirms(3)
-    small = reader()
+    small = new_reader()
     assert parse_header(get(small, name)[1])[0] == expected[0]
     small.call(BASIC, 10, struct.pack(">IHB", 0, 1, 0))
     small.consume(name)
@@ -223,13 +223,13 @@ def test_client_with_a_small_frame_max_skips_a_message_with_larger_headers(clien
 
 
 @differs("no frame exceeds the client's frame_max", rabbitmq=False, warren=True)
-def test_headers_added_by_the_broker_are_trimmed_to_fit_frame_max(client, reader, queue, expected):
+def test_headers_added_by_the_broker_are_trimmed_to_fit_frame_max(client, new_reader, queue, expected):
     dead_queue = queue()
     name = queue(dead_letter_exchange="", dead_letter_routing_key=dead_queue)
     sent = {b"trace": b"S" + long(b"t" * 8_100)}
     client.publish("", name, b"", **properties(sent))
     client.confirms(1)
-    small = reader()
+    small = new_reader()
     tag = get(small, name, auto_ack=False)[2]
     small.send(method(1, BASIC, 90, struct.pack(">QB", tag, 0)))
     header = get(small, dead_queue)[1]

@@ -5,7 +5,7 @@ from broker import Consumer, bodies, differs, get, is_empty, take, wait_for, x
 
 
 @pytest.fixture
-def full(channel, fresh, publish, letters):
+def full_queue(channel, fresh, publish, letters):
     """A full queue that dead-letters the messages that it refuses."""
     name = fresh("queue")
     channel.queue_declare(name, durable=True, arguments=x(
@@ -14,8 +14,8 @@ def full(channel, fresh, publish, letters):
     return name
 
 
-def test_full_queue_dead_letters_a_refused_dead_letter_only_once(channel, queue, letters, full, publish):
-    name = queue(dead_letter_exchange="", dead_letter_routing_key=full)
+def test_full_queue_dead_letters_a_refused_dead_letter_only_once(channel, queue, letters, full_queue, publish):
+    name = queue(dead_letter_exchange="", dead_letter_routing_key=full_queue)
     publish(name, b"first", b"second")
     for _ in range(2):
         channel.basic_reject(get(channel, name).tag, requeue=False)
@@ -25,12 +25,13 @@ def test_full_queue_dead_letters_a_refused_dead_letter_only_once(channel, queue,
     assert bodies(consumer.rest(seconds=1.5)) == [b"first", b"second"]
 
 
-def test_move_to_a_full_queue_leaves_the_message_in_the_source(channel, http, queue, letters, full, publish, broker):
+def test_move_to_a_full_queue_leaves_the_message_in_the_source(
+    channel, http, queue, letters, full_queue, publish, broker):
     if not broker.is_warren:
         pytest.skip("RabbitMQ has no such call")
     name = queue()
     publish(name, b"x")
-    assert http.request("POST", f"queues/%2F/{name}/move", {"destination": full})[0] == 400
+    assert http.request("POST", f"queues/%2F/{name}/move", {"destination": full_queue})[0] == 400
     assert bodies(take(channel, name, 1)) == [b"x"] and is_empty(channel, letters)
 
 
@@ -62,14 +63,14 @@ def test_rejected_messages_are_dead_lettered_although_their_queue_is_deleted(
 
 
 def test_expiring_queue_keeps_dead_letters_until_their_target_has_room(channel, fresh, queue, publish):
-    letters = queue(max_length=1, overflow="reject-publish")
-    publish(letters, b"there")
+    dead_letter_queue = queue(max_length=1, overflow="reject-publish")
+    publish(dead_letter_queue, b"there")
     name = fresh("queue")
     channel.queue_declare(name, durable=True, arguments=x(
-        message_ttl=100, expires=1_000, dead_letter_exchange="", dead_letter_routing_key=letters))
+        message_ttl=100, expires=1_000, dead_letter_exchange="", dead_letter_routing_key=dead_letter_queue))
     publish(name, b"x")
     channel.connection.sleep(2.5)
-    assert bodies(take(channel, letters, 2)) == [b"there", b"x"]
+    assert bodies(take(channel, dead_letter_queue, 2)) == [b"there", b"x"]
 
 
 def reject_and_cancel(connect, publish, name, letters, previous=None):
@@ -88,16 +89,16 @@ def reject_and_cancel(connect, publish, name, letters, previous=None):
 @pytest.mark.parametrize("door", ["AMQP", "HTTP"])
 def test_auto_delete_queue_with_pending_dead_letters_can_be_redeclared(
         connect, channel, http, fresh, queue, publish, door):
-    letters = queue(max_length=1, overflow="reject-publish")
-    publish(letters, b"there")
+    dead_letter_queue = queue(max_length=1, overflow="reject-publish")
+    publish(dead_letter_queue, b"there")
     name = fresh("queue")
-    reject_and_cancel(connect, publish, name, letters)
+    reject_and_cancel(connect, publish, name, dead_letter_queue)
     if door == "AMQP":
         channel.queue_declare(name, durable=True, auto_delete=True, arguments=x(
-            dead_letter_exchange="", dead_letter_routing_key=letters))
+            dead_letter_exchange="", dead_letter_routing_key=dead_letter_queue))
     else:
         http.do("PUT", f"queues/%2F/{name}", {"durable": True, "auto_delete": True, "arguments": x(
-            dead_letter_exchange="", dead_letter_routing_key=letters)})
+            dead_letter_exchange="", dead_letter_routing_key=dead_letter_queue)})
     publish(name, b"confirmed")
     # Wait for as long as the pending dead letter could have kept the old queue alive.
     channel.connection.sleep(2)
@@ -108,15 +109,15 @@ def test_auto_delete_waits_for_dead_letters_each_time_the_last_consumer_leaves(
         connect, channel, fresh, queue, publish, broker):
     if not broker.is_warren:
         pytest.skip("nobody comes back to a queue that is gone at once")
-    letters = queue(max_length=1, overflow="reject-publish")
-    publish(letters, b"there")
+    dead_letter_queue = queue(max_length=1, overflow="reject-publish")
+    publish(dead_letter_queue, b"there")
     name = fresh("queue")
-    reject_and_cancel(connect, publish, name, letters)
+    reject_and_cancel(connect, publish, name, dead_letter_queue)
     staying = Consumer(channel, name)
-    assert bodies(take(channel, letters, 2)) == [b"there", b"rejected"]
+    assert bodies(take(channel, dead_letter_queue, 2)) == [b"there", b"rejected"]
     channel.connection.sleep(1.5)
-    reject_and_cancel(connect, publish, name, letters, staying)
-    assert bodies(take(channel, letters, 1)) == [b"rejected"]
+    reject_and_cancel(connect, publish, name, dead_letter_queue, staying)
+    assert bodies(take(channel, dead_letter_queue, 1)) == [b"rejected"]
 
 
 def test_bcc_keys_route_dead_letters_but_stay_hidden(channel, queue, exchange, publish):
@@ -135,10 +136,10 @@ def test_bcc_keys_route_dead_letters_but_stay_hidden(channel, queue, exchange, p
 def test_dead_letter_routing_key_permanently_replaces_cc_keys(channel, queue, exchange, publish):
     copies, last = queue(), queue()
     dead = exchange("direct", (copies, "copy"), (last, "parked"))
-    parked = queue(dead_letter_exchange=dead)
-    name = queue(dead_letter_exchange=exchange("direct", (parked, "parked")), dead_letter_routing_key="parked")
+    parking_queue = queue(dead_letter_exchange=dead)
+    name = queue(dead_letter_exchange=exchange("direct", (parking_queue, "parked")), dead_letter_routing_key="parked")
     publish(name, b"x", headers={"CC": ["copy"]})
-    for source in (name, parked):
+    for source in (name, parking_queue):
         channel.basic_reject(get(channel, source).tag, requeue=False)
     message = get(channel, last)
     assert message.headers["CC"] == ["copy"] and message.deaths[0]["routing-keys"] == ["parked"]
@@ -180,9 +181,9 @@ def test_at_least_once_keeps_a_dead_letter_that_is_in_a_cycle(channel, http, fre
 
 
 def test_waiting_for_room_in_the_target_does_not_count_as_a_delivery(channel, queue, publish):
-    letters = queue(max_length=1, overflow="reject-publish")
-    publish(letters, b"there")
-    name = queue(message_ttl=100, dead_letter_exchange="", dead_letter_routing_key=letters)
+    dead_letter_queue = queue(max_length=1, overflow="reject-publish")
+    publish(dead_letter_queue, b"there")
+    name = queue(message_ttl=100, dead_letter_exchange="", dead_letter_routing_key=dead_letter_queue)
     publish(name, b"x")
     channel.connection.sleep(2.5)
-    assert "x-acquired-count" not in take(channel, letters, 2)[1].headers
+    assert "x-acquired-count" not in take(channel, dead_letter_queue, 2)[1].headers

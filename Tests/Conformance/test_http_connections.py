@@ -12,7 +12,7 @@ def wire(http):
         yield connection
 
 
-def head(http, line, *headers):
+def request_head(http, line, *headers):
     return "\r\n".join([line, "Host: broker", f"Authorization: {http.authorization}", *headers, "", ""]).encode()
 
 
@@ -26,14 +26,15 @@ def read_response(wire):
 @pytest.mark.parametrize("version, headers", [
     ("1.0", []), ("1.1", ["Connection: close"]), ("1.1", ["Connection: Close"]), ("1.1", ["Connection: TE, close"])])
 def test_connection_closes_after_http_1_0_or_connection_close(http, wire, version, headers):
-    wire.sendall(head(http, f"GET /api/whoami HTTP/{version}", *headers))
+    wire.sendall(request_head(http, f"GET /api/whoami HTTP/{version}", *headers))
     assert read_response(wire).status == 200
     assert wire.recv(1) == b""
 
 
 @pytest.mark.parametrize("line, body, status", [("GET /api/whoami", b"", 200), ("POST /api/definitions", b"{}", 204)])
 def test_an_offered_upgrade_does_not_stall_the_next_request(http, wire, line, body, status):
-    request = head(http, f"{line} HTTP/1.1", "Connection: Upgrade", "Upgrade: other", "Content-Type: application/json",
+    request = request_head(
+        http, f"{line} HTTP/1.1", "Connection: Upgrade", "Upgrade: other", "Content-Type: application/json",
                    f"Content-Length: {len(body)}") + body
     wire.sendall(request)
     first = read_response(wire)
@@ -47,7 +48,7 @@ def test_an_offered_upgrade_does_not_stall_the_next_request(http, wire, line, bo
 
 def test_expect_100_continue_gets_an_interim_response(http, wire):
     for _ in range(2):
-        wire.sendall(head(http, "POST /api/definitions HTTP/1.1", "Expect: 100-continue", "Content-Length: 2",
+        wire.sendall(request_head(http, "POST /api/definitions HTTP/1.1", "Expect: 100-continue", "Content-Length: 2",
                           "Content-Type: application/json"))
         interim = b""
         while not interim.endswith(b"\r\n\r\n"):

@@ -8,27 +8,27 @@ import pathlib
 import time
 
 import pytest
-from api_answers import covers, differences, members, read_list
+from api_answers import covers, differences, flatten_members, read_list
 from api_scenario import Scenario
 from manual import is_documented
 
 HERE = pathlib.Path(__file__).parent
 RECORD = HERE / "management-answers-rabbitmq.json"
-REVIEWED = read_list(HERE / "management-differences.txt")
+REVIEWED_DIFFERENCES = read_list(HERE / "management-differences.txt")
 
 
 def read(scenario):
     answers, aliases = scenario.reads()
-    return {name: members(name, answer, aliases) for name, answer in answers.items()}
+    return {name: flatten_members(name, answer, aliases) for name, answer in answers.items()}
 
 
 def change(scenario):
-    return {name + " (later)" * name.startswith("GET"): members(name, answer, {})
+    return {name + " (later)" * name.startswith("GET"): flatten_members(name, answer, {})
             for name, answer in scenario.changes().items()}
 
 
-def unreviewed(found):
-    return [row for row in found if not any(covers(entry, *row[:2]) for entry in REVIEWED)]
+def unreviewed_differences(found):
+    return [row for row in found if not any(covers(entry, *row[:2]) for entry in REVIEWED_DIFFERENCES)]
 
 
 def record(broker):
@@ -50,17 +50,17 @@ def test_answers_differ_only_as_reviewed(broker, http, request):
         while True:
             actual = read(scenario)
             found = list(differences({name: expected[name] for name in actual}, actual))
-            if not unreviewed(found) or time.monotonic() > deadline:
+            if not unreviewed_differences(found) or time.monotonic() > deadline:
                 break
         actual = change(scenario)
         found += differences({name: expected[name] for name in actual}, actual)
     print(f"{len(expected)} requests, {sum(map(len, expected.values()))} members, {len(found)} differences")
-    rows = sorted({"{} {}: RabbitMQ {!r}, Warren {!r}".format(*row) for row in unreviewed(found)})
+    rows = sorted({"{} {}: RabbitMQ {!r}, Warren {!r}".format(*row) for row in unreviewed_differences(found)})
     assert not rows, "\n".join(rows)
-    outdated = [entry for entry in REVIEWED if not any(covers(entry, *row[:2]) for row in found)]
+    outdated = [entry for entry in REVIEWED_DIFFERENCES if not any(covers(entry, *row[:2]) for row in found)]
     assert not outdated, "these are no longer different"
 
 
-@pytest.mark.parametrize("heading", sorted({entry[0] for entry in REVIEWED}))
+@pytest.mark.parametrize("heading", sorted({entry[0] for entry in REVIEWED_DIFFERENCES}))
 def test_a_reviewed_difference_is_in_the_manual(heading):
     assert is_documented(heading)

@@ -15,18 +15,18 @@ PAGE = pathlib.Path(__file__).parents[2] / "docs/reference/access-control.md"
 RIGHTS = ("configure", "write", "read")
 
 
-def fresh(kind):
+def unique_name(kind):
     return f"{kind.replace(' ', '-')}-{uuid.uuid4().hex[:8]}"
 
 
-class Stage:
+class OperationObjects:
     """The objects that an operation uses. `make` declares one and returns its name. `new` only returns the name."""
 
     def __init__(self, channel, vhost):
         self.channel, self.vhost, self.names = channel, vhost, {"default exchange": "amq.default"}
 
     def new(self, kind):
-        return self.names.setdefault(kind, fresh(kind))
+        return self.names.setdefault(kind, unique_name(kind))
 
     def make(self, kind):
         """Declares the object of this kind, and returns its name. Repeating the call changes nothing."""
@@ -115,7 +115,7 @@ def publish(exchange, key="b", **headers):
 WITH_DLX = declare_queue(dead_letter_exchange="dead letter exchange")
 ALTERNATE = declare_exchange(alternate_exchange="alternate exchange")
 PEEK = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
-PARKING = differs(
+PARKING_DIFFERENCE = differs(
     "a message over the delivery limit is parked if there is no dead letter exchange", rabbitmq=405, warren=None)
 OWN_ROUTES = differs("the HTTP API can read, truncate and replay streams", rabbitmq=405, warren=None)
 
@@ -169,9 +169,9 @@ OPERATIONS = [
               lambda s: ("DELETE", s.at("queues", s.make("queue"), "contents"))),
     Operation("requeue parked messages", {"read": "queue"},
               http=lambda s: ("POST", s.at("queues", s.make("queue"), "dead-letters", "requeue"), {}),
-              differs=PARKING),
+              differs=PARKING_DIFFERENCE),
     Operation("drop parked messages", {"read": "queue"},
-              http=lambda s: ("DELETE", s.at("queues", s.make("queue"), "dead-letters")), differs=PARKING),
+              http=lambda s: ("DELETE", s.at("queues", s.make("queue"), "dead-letters")), differs=PARKING_DIFFERENCE),
     Operation("move messages to another queue", {"write": "default exchange", "read": "queue"},
               http=lambda s: (
                   "POST", s.at("queues", s.make("queue"), "move"), {"destination": s.make("other queue")}),
@@ -195,7 +195,7 @@ class Case(NamedTuple):
     operation: Operation
     protocol: str
     rights: frozenset
-    #: `ok` if the user has only the needed permissions, `refused` if the user has all but a needed one.
+    #: `ok` if the user has only the needed permissions, `is_refused` if the user has all but a needed one.
     outcome: str
 
     def pattern(self, right, resource):
@@ -223,7 +223,7 @@ def vhosts(broker):
     """Two virtual hosts. guest creates them, and so has all permissions in them."""
     if not broker.http:
         pytest.skip("no management API")
-    names = [fresh(kind) for kind in ("home", "abroad")]
+    names = [unique_name(kind) for kind in ("home", "abroad")]
     for name in names:
         broker.http.put(path("vhosts", name))
     yield names
@@ -239,11 +239,11 @@ def stage_channel(broker, vhosts):
 
 
 def http_outcome(http, *request):
-    """Returns `ok`, `refused` or the error status, and the response body."""
+    """Returns `ok`, `is_refused` or the error status, and the response body."""
     status, body = http.request(*request)
     # RabbitMQ answers 400 to a user who may not publish.
-    refused = status in (401, 403) or (status == 400 and "ACCESS_REFUSED" in str(body))
-    return "refused" if refused else "ok" if status < 300 else status, body
+    is_refused = status in (401, 403) or (status == 400 and "ACCESS_REFUSED" in str(body))
+    return "refused" if is_refused else "ok" if status < 300 else status, body
 
 
 @pytest.mark.parametrize("case", [
@@ -251,7 +251,7 @@ def http_outcome(http, *request):
     for case, who in operation_cases()])
 def test_operation_needs_exactly_its_documented_permissions(
         request, case, broker, connect, http, vhosts, stage_channel):
-    stage, needs, user = Stage(stage_channel, vhosts[0]), case.operation.needs, fresh("user")
+    stage, needs, user = OperationObjects(stage_channel, vhosts[0]), case.operation.needs, unique_name("user")
     resources = {right: resource if "key" in right else stage.new(resource) for right, resource in needs.items()}
     http.put(path("users", user), {"password": "secret", "tags": "management"})
     try:
@@ -279,7 +279,7 @@ def test_operation_needs_exactly_its_documented_permissions(
 TAGS = ("management", "policymaker", "monitoring", "administrator")
 POLICY = {"pattern": "^nothing$", "definition": {"max-length": 5}, "apply-to": "queues"}
 TOPICS = {"exchange": "amq.topic", "write": ".*", "read": ".*"}
-ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+ALL_PERMISSIONS = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
 class TagScope(NamedTuple):
@@ -334,7 +334,7 @@ TAG_SCOPES = [
     TagScope("set virtual hosts, users, their permissions and limits, definitions", "- - - all", [
         ("PUT DELETE", "vhosts/{new}", {}),
         ("PUT DELETE", "users/{new}", {"password": "secret", "tags": ""}),
-        ("PUT DELETE", "permissions/{vhost}/{user}", ALL),
+        ("PUT DELETE", "permissions/{vhost}/{user}", ALL_PERMISSIONS),
         ("PUT DELETE", "topic-permissions/{vhost}/{user}", TOPICS),
         ("PUT DELETE", "user-limits/{user}/max-channels", {"value": 1000}),
         ("POST", "definitions", {})]),
@@ -345,13 +345,13 @@ TAG_SCOPES = [
 
 
 @pytest.fixture(scope="module")
-def visitors(broker, vhosts):
+def users_by_tag(broker, vhosts):
     """A user for each tag, one without tags, and one as the target of changes.
 
     Each has all permissions in the first virtual host and a connection to it. guest is connected to both.
     """
-    http, connections, parameter = broker.http, [], path("global-parameters", fresh("rights"))
-    names = {tag: fresh(tag or "nobody") for tag in ("", *TAGS, "other")}
+    http, connections, parameter = broker.http, [], path("global-parameters", unique_name("rights"))
+    names = {tag: unique_name(tag or "nobody") for tag in ("", *TAGS, "other")}
 
     def enter(vhost, user, password):
         connection = broker.connect(virtual_host=vhost, credentials=pika.PlainCredentials(user, password))
@@ -369,7 +369,7 @@ def visitors(broker, vhosts):
     http.put(parameter, {"value": 1})
     for tag, name in names.items():
         http.put(path("users", name), {"password": "secret", "tags": tag if tag in TAGS else ""})
-        http.put(path("permissions", vhosts[0], name), ALL)
+        http.put(path("permissions", vhosts[0], name), ALL_PERMISSIONS)
         http.put(path("user-limits", name, "max-channels"), {"value": 1000})
         enter(vhosts[0], name, "secret")
     wait_for(lambda: all(
@@ -398,7 +398,7 @@ def read_scope(http, user, address, home, abroad):
 
 def write_scope(http, user, other, home, abroad, guest, method, address, body):
     for word, vhost, whose in (("all", abroad, other), ("permissions", home, other), ("own", home, user)):
-        where = address.format(vhost=vhost, user=whose, new=fresh("new"))
+        where = address.format(vhost=vhost, user=whose, new=unique_name("new"))
         if method == "DELETE" and body is not None:
             guest.put(where, body)
         found = http_outcome(http, method, where, body if method != "DELETE" else None)[0]
@@ -419,17 +419,17 @@ def scope_cases():
 
 
 @pytest.mark.parametrize("words, method, address, body", scope_cases())
-def test_each_tag_has_its_documented_scope(request, broker, http, vhosts, visitors, words, method, address, body):
+def test_each_tag_has_its_documented_scope(request, broker, http, vhosts, users_by_tag, words, method, address, body):
     if address.startswith("warren/") and not broker.is_warren:
         pytest.skip("RabbitMQ has no such route")
     if request.node.get_closest_marker("differs") and not broker.is_warren:
         words = request.getfixturevalue("expected")
     address, found = address.replace("{node}", path(http.get("overview")["node"])), {}
     for tag in ("", *TAGS):
-        visitor = Management(http.address, visitors[tag], "secret")
+        visitor = Management(http.address, users_by_tag[tag], "secret")
         found[tag] = (
-            read_scope(visitor, visitors[tag], address, *vhosts) if method == "GET" else
-            write_scope(visitor, visitors[tag], visitors["other"], *vhosts, http, method, address, body))
+            read_scope(visitor, users_by_tag[tag], address, *vhosts) if method == "GET" else
+            write_scope(visitor, users_by_tag[tag], users_by_tag["other"], *vhosts, http, method, address, body))
     assert found == dict(zip(("", *TAGS), ["-", *words.split()], strict=True))
 
 

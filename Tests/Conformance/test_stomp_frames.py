@@ -9,7 +9,7 @@ from broker import bodies, differs, get
 PROPERTIES = {
     "content_type": "text/plain", "content_encoding": "utf-8", "priority": 3, "correlation_id": "c-1",
     "expiration": "60000", "timestamp": 1_700_000_000, "type": "greeting", "user_id": "guest", "app_id": "tests"}
-REPORTED = "Every STOMP error is reported in an ERROR frame"
+ERROR_FRAME_DIFFERENCE = "Every STOMP error is reported in an ERROR frame"
 
 
 def test_headers_become_amqp_properties(stomp, queue, channel):
@@ -146,7 +146,7 @@ def test_error_frame_carries_the_receipt_id_of_the_failed_frame(stomp, expected,
     assert client.error().headers.get("receipt-id") == expected
 
 
-MALFORMED = {
+MALFORMED_FRAMES = {
     "an unknown escape": encode("SEND", destination="/topic/a", note=r"a\tb"),
     "too many headers": encode("SEND", {f"h{number}": 1 for number in range(150)}, destination="/topic/a"),
     "a header without a colon": b"SEND\ndestination:/topic/a\nnote\n\n\0",
@@ -155,12 +155,12 @@ MALFORMED = {
 }
 
 
-@differs(REPORTED, rabbitmq=[], warren=["ERROR"])
-@pytest.mark.parametrize("fault", MALFORMED)
+@differs(ERROR_FRAME_DIFFERENCE, rabbitmq=[], warren=["ERROR"])
+@pytest.mark.parametrize("fault", MALFORMED_FRAMES)
 def test_malformed_frame_closes_the_connection(stomp, queue, channel, expected, fault):
     name, client = queue(), stomp()
     client.publish(f"/amq/queue/{name}", b"confirmed")
-    client.write(MALFORMED[fault])
+    client.write(MALFORMED_FRAMES[fault])
     assert [frame.command for frame in client.ending()] == expected
     assert get(channel, name).body == b"confirmed"
 
@@ -174,7 +174,7 @@ def test_oversized_header_or_content_length_is_refused_immediately(stomp, expect
     assert client.is_closed == bool(expected)
 
 
-@differs(REPORTED, rabbitmq=[], warren=["ERROR"])
+@differs(ERROR_FRAME_DIFFERENCE, rabbitmq=[], warren=["ERROR"])
 def test_a_frame_before_the_login_is_limited_to_64_kib(stomp_socket, expected):
     client = stomp_socket()
     client.send("CONNECT", body=b"x" * 100_000, accept_version="1.2")

@@ -37,7 +37,7 @@ def stream(broker, fresh):
 
 
 @pytest.fixture
-def archived(http, queue):
+def archived_queue(http, queue):
     """A quorum queue that keeps a history."""
     name = queue()
     policy = path("policies", "/", name)
@@ -89,8 +89,8 @@ def test_the_lag_of_a_consumer_is_reported(http, warren, stream, connect):
     assert (found["consumers"], sum(found["readers"].values()), found["max_offset_lag"]) == (1, 1, 140)
     assert found["consumer_details"][0]["stream"] == {"next_offset": 10, "offset_lag": 140, "consumed": 10}
     assert metric(http, "per-object", "rabbitmq_stream_consumer_max_offset_lag", stream) == [140]
-    detailed = "detailed?family=stream_consumer_metrics"
-    assert metric(http, detailed, "rabbitmq_detailed_stream_consumer_max_offset_lag", stream) == [140]
+    metrics_path = "detailed?family=stream_consumer_metrics"
+    assert metric(http, metrics_path, "rabbitmq_detailed_stream_consumer_max_offset_lag", stream) == [140]
     assert warren("stream", "offsets", stream).stdout.splitlines()[-1].split() == ["slow", "connected", "9", "140"]
     wait_for(lambda: "1 consumer is 140 messages behind" in warren("queue", "why", stream).stdout, 30)
 
@@ -133,39 +133,39 @@ def test_offsets_can_be_stored_and_a_stream_can_be_truncated(http, warren, strea
     assert http.request("POST", stream_route(stream, "truncate"), {})[0] == 400
 
 
-def test_a_range_of_the_history_is_replayed(http, warren, archived, queue, exchange, channel, publish):
+def test_a_range_of_the_history_is_replayed(http, warren, archived_queue, queue, exchange, channel, publish):
     bystander, other = queue(), queue()
-    source = exchange("topic", (archived, "order.*"), (bystander, "order.*"))
+    source = exchange("topic", (archived_queue, "order.*"), (bystander, "order.*"))
     publish("order.paid", *numbered(0, 9), exchange=source, message_id="m", headers={"h": 1})
-    since, until, _ = [acknowledge(http, channel, archived, 3) for _ in range(3)]
-    wait_for(lambda: http.get(path("queues", "/", archived))["history"]["messages"] == 9)
-    replay = ("queue", "replay", archived, "--since", since, "--until", until)
+    since, until, _ = [acknowledge(http, channel, archived_queue, 3) for _ in range(3)]
+    wait_for(lambda: http.get(path("queues", "/", archived_queue))["history"]["messages"] == 9)
+    replay = ("queue", "replay", archived_queue, "--since", since, "--until", until)
 
-    counted = warren(*replay, "--dry-run")
-    assert counted.stdout == f"Would replay 3 messages to '{archived}'.\n"
-    assert counted.stderr.startswith("Range: from ") and counted.stderr.endswith("(3 messages, offsets 3 to 5).\n")
-    assert is_empty(channel, archived)
+    dry_run = warren(*replay, "--dry-run")
+    assert dry_run.stdout == f"Would replay 3 messages to '{archived_queue}'.\n"
+    assert dry_run.stderr.startswith("Range: from ") and dry_run.stderr.endswith("(3 messages, offsets 3 to 5).\n")
+    assert is_empty(channel, archived_queue)
 
     assert warren(*replay, "--to", other).stdout == f"Replayed 3 messages to '{other}'.\n"
     again = take(channel, other, 3)
-    assert bodies(again) == numbered(3, 6) and is_empty(channel, other) and is_empty(channel, archived)
+    assert bodies(again) == numbered(3, 6) and is_empty(channel, other) and is_empty(channel, archived_queue)
     assert {(one.exchange, one.key, one.properties.message_id, one.headers["h"]) for one in again} == {
         (source, "order.paid", "m", 1)}
 
-    everything = warren("queue", "replay", archived, "--since", "30m")
+    everything = warren("queue", "replay", archived_queue, "--since", "30m")
     assert "which is later than --since" in everything.stderr
-    assert bodies(take(channel, archived, 9)) == numbered(0, 9) and is_empty(channel, archived)
+    assert bodies(take(channel, archived_queue, 9)) == numbered(0, 9) and is_empty(channel, archived_queue)
     assert channel.queue_declare(bystander, passive=True).method.message_count == 9
 
 
-def test_replay_into_its_own_busy_source_terminates(http, archived, connect):
-    publish_in_transaction(connect(), archived, numbered(0, 2500))
-    consumer = Consumer(connect().channel(), archived, auto_ack=True)
+def test_replay_into_its_own_busy_source_terminates(http, archived_queue, connect):
+    publish_in_transaction(connect(), archived_queue, numbered(0, 2500))
+    consumer = Consumer(connect().channel(), archived_queue, auto_ack=True)
     consumer.wait(2500)
-    wait_for(lambda: http.get(stream_route(archived, "offsets"))["next_offset"] == 2500)
-    step = http.do("POST", path("queues", "/", archived, "replay"), {"next_offset": 0, "dry_run": True})
+    wait_for(lambda: http.get(stream_route(archived_queue, "offsets"))["next_offset"] == 2500)
+    step = http.do("POST", path("queues", "/", archived_queue, "replay"), {"next_offset": 0, "dry_run": True})
     while step["left"]:
-        step = http.do("POST", path("queues", "/", archived, "replay"), step)
+        step = http.do("POST", path("queues", "/", archived_queue, "replay"), step)
     consumer.wait(5000)
     assert bodies(consumer.rest()) == numbered(0, 2500) * 2
 
@@ -185,15 +185,15 @@ def test_an_interrupted_replay_resumes_without_duplicates(http, warren, stream, 
     assert is_empty(channel, small)
 
 
-def test_invalid_replay_reports_the_reason(warren, stream, archived, queue):
+def test_invalid_replay_reports_the_reason(warren, stream, archived_queue, queue):
     def reason(*arguments, code=1):
         return warren("queue", "replay", *arguments, code=code).stderr
 
     assert "keeps no history" in reason(queue(), "--since", "1h")
     assert "must be replayed to another queue" in reason(stream, "--since", "1h")
-    assert "there is no queue 'nothing'" in reason(archived, "--since", "1h", "--to", "nothing")
+    assert "there is no queue 'nothing'" in reason(archived_queue, "--since", "1h", "--to", "nothing")
     assert "there is no queue 'nothing'" in reason("nothing", "--since", "1h")
-    assert "'noon' is not a time" in reason(archived, "--since", "noon", code=64)
-    assert "must be later than --since" in reason(archived, "--since", "1h", "--until", "2h", code=64)
-    assert "Give either --since or --from-offset" in reason(archived, code=64)
-    assert "is empty" in reason(archived, "--since", "1h", code=0)
+    assert "'noon' is not a time" in reason(archived_queue, "--since", "noon", code=64)
+    assert "must be later than --since" in reason(archived_queue, "--since", "1h", "--until", "2h", code=64)
+    assert "Give either --since or --from-offset" in reason(archived_queue, code=64)
+    assert "is empty" in reason(archived_queue, "--since", "1h", code=0)

@@ -30,9 +30,9 @@ def message(body):
 
 
 def sub_batch(*contents, compress=None):
-    plain = b"".join(map(message, contents))
-    data = compress(plain) if compress else plain
-    return struct.pack(">BHII", 0x90 if compress else 0x80, len(contents), len(plain), len(data)) + data
+    uncompressed = b"".join(map(message, contents))
+    data = compress(uncompressed) if compress else uncompressed
+    return struct.pack(">BHII", 0x90 if compress else 0x80, len(contents), len(uncompressed), len(data)) + data
 
 
 def test_clients_are_listed_and_closed(http, client, name, connect, fresh):
@@ -47,16 +47,16 @@ def test_clients_are_listed_and_closed(http, client, name, connect, fresh):
     connections = http.get("stream/connections")
     assert {one["protocol"] for one in connections} == {"stream"}
     [connection] = [one for one in connections if one["peer_port"] == client.stream.getsockname()[1]]
-    own = path("stream", "connections", "/", connection["name"])
-    assert http.get(own)["node"] == connection["node"]
+    connection_path = path("stream", "connections", "/", connection["name"])
+    assert http.get(connection_path)["node"] == connection["node"]
     details = {key: connection[key] for key in ("name", "node", "user", "peer_host", "peer_port")}
     common = {"queue": {"name": name, "vhost": "/"}, "connection_details": details}
     publisher = {**common, "publisher_id": 7, "reference": "writer", "published": 3, "confirmed": 3, "errored": 0}
     consumer = {
         **common, "subscription_id": 4, "credits": 0, "consumed": 1, "offset": 0, "offset_lag": 2, "active": True,
         "activity_status": "up", "properties": {"name": "reader"}}
-    assert http.get(own + "/publishers") == http.get(path("stream", "publishers", "/", name)) == [publisher]
-    wait_for(lambda: http.get(own + "/consumers") == [consumer], what="a consumer with a lag of 2")
+    assert http.get(connection_path + "/publishers") == http.get(path("stream", "publishers", "/", name)) == [publisher]
+    wait_for(lambda: http.get(connection_path + "/consumers") == [consumer], what="a consumer with a lag of 2")
     for suffix in ("", "/%2F"):
         assert publisher in http.get("stream/publishers" + suffix) and consumer in http.get("stream/consumers" + suffix)
     assert http.get(path("stream", "/", name, "tracking")) == {"offsets": {}, "writers": {"writer": 3}}
@@ -67,13 +67,13 @@ def test_clients_are_listed_and_closed(http, client, name, connect, fresh):
         http.put(path("permissions", "/", user), {"configure": ".*", "write": ".*", "read": ".*"})
         stranger = Management(http.address, user, "secret")
         assert [stranger.get("stream/" + kind) for kind in ("connections", "consumers", "publishers")] == [[], [], []]
-        assert stranger.request("DELETE", own)[0] == 404
+        assert stranger.request("DELETE", connection_path)[0] == 404
     finally:
         http.request("DELETE", path("users", user))
-    http.do("DELETE", own)
+    http.do("DELETE", connection_path)
     with pytest.raises(EOFError):
         client.read()
-    wait_for(lambda: http.request("GET", own)[0] == 404, what="the end of the connection")
+    wait_for(lambda: http.request("GET", connection_path)[0] == 404, what="the end of the connection")
 
 
 def test_messages_of_the_stream_protocol_are_read_and_replayed(http, client, name, queue, channel):
@@ -81,9 +81,9 @@ def test_messages_of_the_stream_protocol_are_read_and_replayed(http, client, nam
     client.publish(7, list(enumerate(entries, 1)))
     client.confirms(4)
     found = http.get("warren/" + path("streams", "/", name, "messages") + "?offset=2")["messages"]
-    compressed = "part of a compressed sub-batch"
+    sub_batch_note = "part of a compressed sub-batch"
     assert [(one["offset"], one.get("payload") or one["unreadable"]) for one in found] == [
-        (2, "c"), (3, compressed), (4, compressed), (5, "f")]
+        (2, "c"), (3, sub_batch_note), (4, sub_batch_note), (5, "f")]
 
     destination = queue()
     step = http.do("POST", path("queues", "/", name, "replay"), {"since": 0, "destination": destination})

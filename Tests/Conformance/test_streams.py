@@ -22,7 +22,7 @@ def stream(broker, fresh):
 
 
 @pytest.fixture
-def read(connect):
+def start_consumer(connect):
     """Starts a consumer on its own connection."""
     def consume(name, offset="first", node=0, prefetch=1_000, **arguments):
         channel = connect(node).channel()
@@ -35,15 +35,15 @@ def read(connect):
 
 
 @pytest.fixture
-def policy(http):
-    made = []
+def set_policy(http):
+    created_paths = []
 
     def apply(queue, definition, scope="queues"):
-        made.append(path("policies", "/", queue))
-        http.put(made[-1], {"pattern": f"^{queue}$", "definition": definition, "apply-to": scope})
+        created_paths.append(path("policies", "/", queue))
+        http.put(created_paths[-1], {"pattern": f"^{queue}$", "definition": definition, "apply-to": scope})
 
     yield apply
-    for policy_path in made:
+    for policy_path in created_paths:
         http.request("DELETE", policy_path)
 
 
@@ -111,8 +111,8 @@ def test_a_virtual_host_can_make_streams_its_default(http, connect, fresh):
         http.do("DELETE", path("vhosts", vhost))
 
 
-def test_policy_sets_the_initial_cluster_size_of_a_stream(warren, http, channel, name, policy):
-    policy(name, {"initial-cluster-size": 2}, "streams")
+def test_policy_sets_the_initial_cluster_size_of_a_stream(warren, http, channel, name, set_policy):
+    set_policy(name, {"initial-cluster-size": 2}, "streams")
     channel.queue_declare(name, durable=True, arguments=x(queue_type="stream", initial_cluster_size=1))
     assert len(wait_for(lambda: http.get(path("queues", "/", name)).get("members"))) == 2
 
@@ -124,10 +124,10 @@ def test_get_and_purge_are_refused_on_a_stream(channel, stream, method):
     assert not channel.connection.is_open
 
 
-def test_deleting_ignores_the_conditions_and_cancels_consumers(channel, stream, publish, read):
+def test_deleting_ignores_the_conditions_and_cancels_consumers(channel, stream, publish, start_consumer):
     name = stream()
     publish(name, b"0")
-    consumer = read(name, node=1)
+    consumer = start_consumer(name, node=1)
     consumer.wait(1)
     assert channel.queue_delete(name, if_unused=True, if_empty=True).method.message_count == 0
     wait_for(lambda: consumer.cancelled, connection=consumer.channel.connection)
@@ -146,46 +146,46 @@ def test_a_consumer_needs_a_prefetch_count_and_acknowledgements(connect, stream)
 
 
 @pytest.mark.parametrize("arguments", [{"offset": "5"}, {"offset": "soon"}, {"priority": 1}])
-def test_invalid_consumer_arguments_are_refused(stream, read, arguments):
+def test_invalid_consumer_arguments_are_refused(stream, start_consumer, arguments):
     with refused(406):
-        read(stream(), **arguments)
+        start_consumer(stream(), **arguments)
 
 
 @pytest.mark.parametrize("offset, first", [
     ("first", 0), ("last", 2), ("next", 3), (None, 3), (1, 1), (-1, 0), (4, 4), ("1h", 0),
     (datetime.datetime(2001, 1, 1), 0)])
-def test_a_consumer_starts_at_its_offset(stream, publish, read, offset, first):
+def test_a_consumer_starts_at_its_offset(stream, publish, start_consumer, offset, first):
     name = stream()
     publish(name, *numbered(0, 3))
-    consumer = read(name, offset)
+    consumer = start_consumer(name, offset)
     publish(name, *numbered(3, 5))
     assert offsets(consumer.wait(5 - first)) == list(range(first, 5)) and consumer.bodies == numbered(first, 5)
 
 
-def test_a_timestamp_skips_older_messages(stream, publish, read):
+def test_a_timestamp_skips_older_messages(stream, publish, start_consumer):
     name = stream()
     publish(name, b"old")
     # A timestamp has whole seconds.
     second = int(time.time()) + 1
     wait_for(lambda: time.time() > second + 0.05)
     publish(name, b"new")
-    assert read(name, datetime.datetime.fromtimestamp(second, datetime.UTC)).wait(1)[0].body == b"new"
+    assert start_consumer(name, datetime.datetime.fromtimestamp(second, datetime.UTC)).wait(1)[0].body == b"new"
 
 
-def test_delivery_keeps_its_exchange_routing_key_and_properties(stream, exchange, publish, read):
+def test_delivery_keeps_its_exchange_routing_key_and_properties(stream, exchange, publish, start_consumer):
     name = stream()
     source = exchange("fanout", (name, ""))
     publish("key", b"body", exchange=source, message_id="m", headers={"colour": "red", "x-stream-offset": 99})
-    message, = read(name).wait(1)
+    message, = start_consumer(name).wait(1)
     assert (message.exchange, message.key, message.redelivered, message.body) == (source, "key", False, b"body")
     assert message.properties.message_id == "m" and message.headers["colour"] == "red" and offsets([message]) == [0]
 
 
-def test_headers_of_every_type_are_preserved(warren, stream, publish, read):
+def test_headers_of_every_type_are_preserved(warren, stream, publish, start_consumer):
     name = stream()
     headers = {"price": decimal.Decimal("1.5"), "table": {"list": [1, 2]}}
     publish(name, b"", headers=headers)
-    assert read(name).wait(1)[0].headers == {**headers, "x-stream-offset": 0}
+    assert start_consumer(name).wait(1)[0].headers == {**headers, "x-stream-offset": 0}
 
 
 def test_properties_larger_than_frame_max_are_delivered_in_the_body(warren, connect, stream, publish):
@@ -200,22 +200,22 @@ def test_properties_larger_than_frame_max_are_delivered_in_the_body(warren, conn
     assert large.properties.type == "amqp-1.0" and large.body.endswith(b"large") and b"p" * 20_000 in large.body
 
 
-def test_every_ack_nack_or_reject_grants_credit_without_redelivery(stream, publish, read):
+def test_every_ack_nack_or_reject_grants_credit_without_redelivery(stream, publish, start_consumer):
     name = stream()
     publish(name, *numbered(0, 6))
-    consumer = read(name, prefetch=2)
+    consumer = start_consumer(name, prefetch=2)
     first, second = consumer.wait(2)
     assert len(consumer.rest()) == 2
     consumer.channel.basic_nack(first.tag, requeue=True)
     consumer.channel.basic_reject(second.tag, requeue=False)
     consumer.ack(consumer.wait(4)[3], multiple=True)
-    assert offsets(consumer.wait(6)) == list(range(6)) == offsets(read(name).wait(6))
+    assert offsets(consumer.wait(6)) == list(range(6)) == offsets(start_consumer(name).wait(6))
 
 
-def test_a_cancelled_consumer_gets_nothing_more(stream, publish, read):
+def test_a_cancelled_consumer_gets_nothing_more(stream, publish, start_consumer):
     name = stream()
     publish(name, *numbered(0, 2))
-    consumer = read(name, prefetch=1)
+    consumer = start_consumer(name, prefetch=1)
     message, = consumer.wait(1)
     consumer.channel.basic_cancel(consumer.tag)
     consumer.ack(message)
@@ -240,55 +240,55 @@ def test_a_revoked_permission_cancels_the_consumer(warren, http, connect, fresh,
 @pytest.mark.parametrize("arguments, wanted", [
     ({"stream_filter": "red"}, [0, 3]), ({"stream_filter": ["red", "blue"]}, [0, 1, 3]),
     ({"stream_filter": "red", "stream_match_unfiltered": True}, [0, 2, 3])])
-def test_a_filter_selects_messages(stream, publish, read, arguments, wanted):
+def test_a_filter_selects_messages(stream, publish, start_consumer, arguments, wanted):
     name = stream()
     for value in ["red", "blue", None, "red"]:
         publish(name, b"", headers=value and x(stream_filter_value=value))
-    assert offsets(read(name, **arguments).wait(len(wanted))) == wanted
+    assert offsets(start_consumer(name, **arguments).wait(len(wanted))) == wanted
 
 
-def test_an_empty_filter_value_counts_as_none(stream, publish, read):
+def test_an_empty_filter_value_counts_as_none(stream, publish, start_consumer):
     name = stream()
     for value in ["", "blue", "red"]:
         publish(name, b"", headers=x(stream_filter_value=value))
-    assert offsets(read(name, stream_filter="red", stream_match_unfiltered=True).wait(2)) == [0, 2]
+    assert offsets(start_consumer(name, stream_filter="red", stream_match_unfiltered=True).wait(2)) == [0, 2]
 
 
-def test_a_slow_reader_and_a_narrow_filter_miss_nothing(warren, channel, stream, publish, read):
+def test_a_slow_reader_and_a_narrow_filter_miss_nothing(warren, channel, stream, publish, start_consumer):
     name = stream()
-    slow = read(name, prefetch=65_535)
+    slow = start_consumer(name, prefetch=65_535)
     for _ in range(6_000):
         channel.basic_publish("", name, bytes(4_000))
     channel.confirm_delivery()
     channel.basic_publish("", name, b"end", pika.BasicProperties(headers=x(stream_filter_value="end")))
-    assert offsets(read(name, stream_filter="end").wait(1)) == [6_000]
+    assert offsets(start_consumer(name, stream_filter="end").wait(1)) == [6_000]
     assert offsets(slow.wait(6_001, seconds=60)) == list(range(6_001))
 
 
-def test_a_follower_serves_consumers(stream, publish, read):
+def test_a_follower_serves_consumers(stream, publish, start_consumer):
     name = stream()
     publish(name, *numbered(0, 2))
-    consumer = read(name, node=1)
+    consumer = start_consumer(name, node=1)
     publish(name, *numbered(2, 4))
     assert offsets(consumer.wait(4)) == list(range(4))
 
 
 @differs("a node without a replica serves a stream's consumers", rabbitmq=406, warren="ok")
-def test_a_node_without_a_replica_serves_consumers(stream, publish, read, expected):
+def test_a_node_without_a_replica_serves_consumers(stream, publish, start_consumer, expected):
     name = stream(initial_cluster_size=1)
     publish(name, b"0")
-    assert outcome(read, name, node=1) == expected
+    assert outcome(start_consumer, name, node=1) == expected
     if expected == "ok":
-        consumer = read(name, node=1)
+        consumer = start_consumer(name, node=1)
         publish(name, b"1")
         assert offsets(consumer.wait(2)) == [0, 1]
 
 
-def test_the_initial_offset_numbers_the_first_message(warren, channel, stream, publish, read):
+def test_the_initial_offset_numbers_the_first_message(warren, channel, stream, publish, start_consumer):
     name = stream(stream_initial_offset=1_000)
-    waiting = read(name, "next")
+    waiting = start_consumer(name, "next")
     publish(name, b"")
-    assert offsets(waiting.wait(1)) == [1_000] == offsets(read(name).wait(1))
+    assert offsets(waiting.wait(1)) == [1_000] == offsets(start_consumer(name).wait(1))
     with refused(406, "inequivalent arg 'x-stream-initial-offset'"):
         channel.queue_declare(name, durable=True, arguments=x(queue_type="stream", stream_initial_offset=5))
 
@@ -307,37 +307,38 @@ def test_stomp_declares_and_reads_a_stream(stomp, fresh, headers, wanted):
 
 # Retention
 
-def test_old_messages_are_removed_within_seconds(warren, broker, stream, publish, read, policy):
+def test_old_messages_are_removed_within_seconds(warren, broker, stream, publish, start_consumer, set_policy):
     name = stream(max_age="1Y")
     publish(name, *numbered(0, 3))
     assert broker.count(name) == 3
-    policy(name, {"max-age": "1s"}, "streams")
+    set_policy(name, {"max-age": "1s"}, "streams")
     wait_for(lambda: broker.count(name) == 0)
-    consumer = read(name, node=1)
+    consumer = start_consumer(name, node=1)
     publish(name, b"3")
     assert offsets(consumer.wait(1)) == [3]
 
 
-def test_stream_is_truncated_to_max_length_bytes_within_seconds(warren, broker, stream, publish, read):
+def test_stream_is_truncated_to_max_length_bytes_within_seconds(warren, broker, stream, publish, start_consumer):
     name = stream(max_length_bytes=50_000)
     publish(name, *[bytes(10_000)] * 20)
     wait_for(lambda: broker.count(name) <= 5)
-    kept = broker.count(name)
-    assert kept >= 4 and offsets(read(name).wait(kept)) == list(range(20 - kept, 20))
+    kept_count = broker.count(name)
+    assert kept_count >= 4 and offsets(start_consumer(name).wait(kept_count)) == list(range(20 - kept_count, 20))
 
 
 # The history of a quorum queue
 
 @differs("a quorum queue can keep a history", rabbitmq=False, warren=True)
-def test_queue_history_contains_the_acknowledged_messages(broker, channel, fresh, publish, read, policy, expected):
+def test_queue_history_contains_the_acknowledged_messages(
+    broker, channel, fresh, publish, start_consumer, set_policy, expected):
     if not expected:
         pytest.skip("RabbitMQ refuses the policy")
     name = fresh("queue")
-    policy(name, {"history-max-age": "1h"})
+    set_policy(name, {"history-max-age": "1h"})
     channel.queue_declare(name, durable=True, arguments=x(queue_type="quorum"))
     publish(name, b"first", b"rejected", b"second", b"waiting")
     first, rejected, second = (get(channel, name) for _ in range(3))
-    history = read(name, node=1)
+    history = start_consumer(name, node=1)
     channel.basic_ack(second.tag)
     history.wait(1)
     channel.basic_reject(rejected.tag, requeue=False)
@@ -346,22 +347,23 @@ def test_queue_history_contains_the_acknowledged_messages(broker, channel, fresh
     assert broker.count(name) == 1 and take(channel, name, 1)[0].body == b"waiting"
 
 
-def test_queue_history_survives_a_temporary_replacement_of_its_policy(warren, channel, fresh, publish, read, policy):
+def test_queue_history_survives_a_temporary_replacement_of_its_policy(
+    warren, channel, fresh, publish, start_consumer, set_policy):
     name = fresh("queue")
-    policy(name, {"history-max-age": "1h"})
+    set_policy(name, {"history-max-age": "1h"})
     channel.queue_declare(name, durable=True, arguments=x(queue_type="quorum"))
     publish(name, b"kept")
     channel.basic_ack(get(channel, name).tag)
-    assert read(name, node=1).wait(1)[0].body == b"kept"
-    policy(name, {"max-length": 100})
+    assert start_consumer(name, node=1).wait(1)[0].body == b"kept"
+    set_policy(name, {"max-length": 100})
     # The passive declare returns only after the leader has applied everything that it proposed earlier.
     channel.queue_declare(name, passive=True)
-    policy(name, {"history-max-age": "1h"})
-    assert read(name, node=2).wait(1)[0].body == b"kept"
+    set_policy(name, {"history-max-age": "1h"})
+    assert start_consumer(name, node=2).wait(1)[0].body == b"kept"
 
 
-def test_a_queue_without_a_history_ignores_the_offset(queue, publish, read):
+def test_a_queue_without_a_history_ignores_the_offset(queue, publish, start_consumer):
     name = queue()
     publish(name, b"live")
-    message, = read(name).wait(1)
+    message, = start_consumer(name).wait(1)
     assert message.body == b"live" and "x-stream-offset" not in message.headers

@@ -21,15 +21,16 @@ def declare(broker, fresh):
 
 @pytest.fixture
 def policy(http, fresh):
-    made = []
+    created_paths = []
 
     def set_policy(queue, definition, scope="queues", priority=0):
-        made.append(path("policies", "/", fresh("queue")))
-        http.put(made[-1], {"pattern": f"^{queue}$", "definition": definition, "apply-to": scope, "priority": priority})
-        return made[-1]
+        created_paths.append(path("policies", "/", fresh("queue")))
+        http.put(created_paths[-1],
+                 {"pattern": f"^{queue}$", "definition": definition, "apply-to": scope, "priority": priority})
+        return created_paths[-1]
 
     yield set_policy
-    for address in made:
+    for address in created_paths:
         http.request("DELETE", address)
 
 
@@ -72,11 +73,11 @@ def test_delete_if_empty_counts_delayed_messages(channel, declare, publish, expe
 @pytest.mark.parametrize("scope, more", [("queues", {"queue-mode": "lazy"}), ("all", {"queue-mode": "lazy"}),
                                          ("classic_queues", {})])
 def test_a_policy_for_classic_queues_applies(channel, declare, publish, policy, scope, more):
-    name, failed = declare(), declare()
-    policy(name, {"dead-letter-exchange": "", "dead-letter-routing-key": failed, **more}, scope)
+    name, failed_queue = declare(), declare()
+    policy(name, {"dead-letter-exchange": "", "dead-letter-routing-key": failed_queue, **more}, scope)
     publish(name, b"m")
     channel.basic_reject(get(channel, name).tag, requeue=False)
-    assert get(channel, failed).body == b"m"
+    assert get(channel, failed_queue).body == b"m"
 
 
 @pytest.mark.parametrize("scope, more, priority", [
@@ -176,13 +177,13 @@ def test_clean_closes_do_not_use_up_a_delivery_limit(connect, declare, publish, 
 
 @differs("classic queues accept quorum queue arguments", rabbitmq=0, warren=1)
 def test_clean_closes_count_towards_an_explicit_delivery_limit(broker, connect, declare, publish, policy, expected):
-    name, failed = declare(), declare()
-    policy(name, {"delivery-limit": 1, "dead-letter-exchange": "", "dead-letter-routing-key": failed})
+    name, failed_queue = declare(), declare()
+    policy(name, {"delivery-limit": 1, "dead-letter-exchange": "", "dead-letter-routing-key": failed_queue})
     publish(name, b"m")
     for _ in range(2):
         with connect().channel() as channel:
             Consumer(channel, name).wait(1)
-    wait_for(lambda: broker.count(failed) == expected)
+    wait_for(lambda: broker.count(failed_queue) == expected)
 
 
 @NOT_QUORUM

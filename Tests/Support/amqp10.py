@@ -25,22 +25,23 @@ def exchange_address(exchange, key=None):
     return "/exchanges/" + "/".join(urllib.parse.quote(part, safe="") for part in parts)
 
 
-def symbols(mapping):
+def with_symbol_keys(mapping):
     """Returns the mapping with symbols as keys, as annotations and link properties need them."""
     return {symbol(key): value for key, value in mapping.items()}
 
 
-def data(body, annotations=None, **fields):
+def data_message(body, annotations=None, **fields):
     """Returns a durable message whose body is one data section."""
-    return Message(body, inferred=True, annotations=annotations and symbols(annotations), **{"durable": True, **fields})
+    return Message(
+        body, inferred=True, annotations=annotations and with_symbol_keys(annotations), **{"durable": True, **fields})
 
 
-def filters(mapping):
+def source_filters(mapping):
     """Returns the link option for source filters. Each filter is named after its descriptor."""
     return Filter({symbol(name): Described(symbol(name), value) for name, value in mapping.items()})
 
 
-class Configure(LinkOption):
+class CallbackLinkOption(LinkOption):
     """A link option that calls a function with the link before it is attached."""
 
     def __init__(self, function):
@@ -51,7 +52,7 @@ class Configure(LinkOption):
 
 
 def link_properties(mapping):
-    return Configure(lambda link: setattr(link, "properties", symbols(mapping)))
+    return CallbackLinkOption(lambda link: setattr(link, "properties", with_symbol_keys(mapping)))
 
 
 class Receiver:
@@ -99,7 +100,7 @@ class Receiver:
         """The last three arguments are the fields of the outcome `MODIFIED`."""
         delivery.local.failed, delivery.local.undeliverable = failed, undeliverable
         if annotations:
-            delivery.local.annotations = symbols(annotations)
+            delivery.local.annotations = with_symbol_keys(annotations)
         delivery.update(outcome)
         delivery.settle()
         self.client.flush()
@@ -136,7 +137,7 @@ class Client(BlockingConnection):
     def publish(self, address, *messages):
         """Sends the messages on a new link and checks that all are accepted. Bytes become a data section."""
         sender = self.sender(address)
-        deliveries = [sender.link.send(data(one) if isinstance(one, bytes) else one) for one in messages]
+        deliveries = [sender.link.send(data_message(one) if isinstance(one, bytes) else one) for one in messages]
         self.wait(lambda: all(delivery.settled for delivery in deliveries), msg="waiting for outcomes")
         assert [delivery.remote_state for delivery in deliveries] == [Delivery.ACCEPTED] * len(messages)
         for delivery in deliveries:

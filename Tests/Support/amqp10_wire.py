@@ -7,7 +7,7 @@ import struct
 import types
 
 import pytest
-from amqp10 import TIMEOUT, data
+from amqp10 import TIMEOUT, data_message
 from local_cluster import OFFSET
 from proton import UNDESCRIBED, Array, Data, Described, Message, symbol, ubyte, uint, ulong, ushort
 from socket_client import SocketClient, open_socket
@@ -50,8 +50,8 @@ COMPOSITES = {
     "sasl_init": (0x41, "mechanism:S initial_response hostname"),
     "sasl_outcome": (0x44, "code:B"),
 }
-KINDS = {code: kind for kind, (code, _) in COMPOSITES.items()}
-TYPES = {
+KIND_BY_DESCRIPTOR = {code: kind for kind, (code, _) in COMPOSITES.items()}
+TYPE_BY_SUFFIX = {
     "B": ubyte, "H": ushort, "I": uint, "S": symbol, "A": lambda value: Array(UNDESCRIBED, Data.SYMBOL, symbol(value)),
     "": lambda value: value}
 
@@ -74,7 +74,7 @@ def composite(kind, **values):
     for field in fields.split():
         name, _, suffix = field.partition(":")
         value = values.pop(name, None)
-        encoded.append(None if value is None else TYPES[suffix](value))
+        encoded.append(None if value is None else TYPE_BY_SUFFIX[suffix](value))
     assert not values, f"{kind} has no fields {list(values)}"
     return Described(ulong(code), encoded)
 
@@ -91,8 +91,8 @@ def encode(value):
 def decode(octets):
     """Returns the first value and the bytes after it."""
     def convert(value):
-        if isinstance(value, Described) and value.descriptor in KINDS:
-            return Composite(KINDS[value.descriptor], [convert(field) for field in value.value])
+        if isinstance(value, Described) and value.descriptor in KIND_BY_DESCRIPTOR:
+            return Composite(KIND_BY_DESCRIPTOR[value.descriptor], [convert(field) for field in value.value])
         if isinstance(value, Array):
             return list(value.elements)
         return bytes(value) if isinstance(value, memoryview) else value
@@ -299,7 +299,7 @@ class Link:
 
     def send(self, message, **fields):
         """Sends a message in one frame, and returns the delivery ID. Bytes become a data section."""
-        return self.start((data(message) if isinstance(message, bytes) else message).encode(), **fields)
+        return self.start((data_message(message) if isinstance(message, bytes) else message).encode(), **fields)
 
     def outcome(self, message, **fields):
         return self.session.disposition(self.send(message, **fields)).state

@@ -14,12 +14,13 @@ from chart import HELM
 from single import ROOT, free_port
 from waiting import waiter
 
-ETCD, SERVER = (
+ETCD, KUBE_APISERVER = (
     shutil.which(ROOT / ".build/kubernetes/bin" / name) or shutil.which(name) for name in ("etcd", "kube-apiserver"))
-needs_api_server = pytest.mark.skipif(not (ETCD and SERVER), reason="needs Tests/install-helm --with-api-server")
+needs_api_server = pytest.mark.skipif(
+    not (ETCD and KUBE_APISERVER), reason="needs Tests/install-helm --with-api-server")
 
-SETS = "/apis/apps/v1/namespaces/default/statefulsets"
-JOBS = "/apis/batch/v1/namespaces/default/jobs"
+STATEFUL_SETS_PATH = "/apis/apps/v1/namespaces/default/statefulsets"
+JOBS_PATH = "/apis/batch/v1/namespaces/default/jobs"
 wait_for_api = waiter(120, pause=0.2)
 
 
@@ -29,8 +30,8 @@ class APIServer(contextlib.ExitStack):
         self.directory = directory
         self.port, self.token = free_port(), secrets.token_hex()
         self.certificate, self.key = Authority(directory).sign("server", "/CN=server")
-        self.trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self.trust.load_verify_locations(directory / "ca.pem")
+        self.tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self.tls_context.load_verify_locations(directory / "ca.pem")
         self.completed_jobs = 0
         (directory / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
         cluster = {"server": f"https://127.0.0.1:{self.port}", "certificate-authority": str(directory / "ca.pem")}
@@ -56,7 +57,8 @@ class APIServer(contextlib.ExitStack):
             f"--listen-peer-urls={peers}", f"--initial-advertise-peer-urls={peers}",
             f"--initial-cluster=default={peers}")
         server = self.spawn(
-            "server.log", SERVER, f"--etcd-servers={clients}", "--bind-address=127.0.0.1", f"--secure-port={self.port}",
+            "server.log", KUBE_APISERVER, f"--etcd-servers={clients}", "--bind-address=127.0.0.1",
+            f"--secure-port={self.port}",
             "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none", "--token-auth-file=tokens",
             f"--tls-cert-file={self.certificate}", f"--tls-private-key-file={self.key}", "--anonymous-auth=false",
             f"--service-account-key-file={self.certificate}", f"--service-account-signing-key-file={self.key}",
@@ -71,7 +73,7 @@ class APIServer(contextlib.ExitStack):
 
     def request(self, method, path, patch=None):
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/merge-patch+json"}
-        connection = http.client.HTTPSConnection("127.0.0.1", self.port, context=self.trust, timeout=60)
+        connection = http.client.HTTPSConnection("127.0.0.1", self.port, context=self.tls_context, timeout=60)
         with contextlib.closing(connection):
             connection.request(method, path, patch and json.dumps(patch), headers)
             response = connection.getresponse()
@@ -80,10 +82,10 @@ class APIServer(contextlib.ExitStack):
             return json.load(response)
 
     def complete_jobs(self):
-        for job in self.request("GET", JOBS)["items"]:
+        for job in self.request("GET", JOBS_PATH)["items"]:
             if not job["status"]:
                 time = job["metadata"]["creationTimestamp"]
-                self.request("PATCH", f"{JOBS}/{job['metadata']['name']}/status", {"status": {
+                self.request("PATCH", f"{JOBS_PATH}/{job['metadata']['name']}/status", {"status": {
                     "startTime": time, "completionTime": time, "succeeded": 1,
                     "conditions": [{"type": name, "status": "True"} for name in ("SuccessCriteriaMet", "Complete")]}})
                 self.completed_jobs += 1

@@ -15,18 +15,18 @@ TRANSIENT_ERRORS = (
     exceptions.NoSuchElementException, exceptions.StaleElementReferenceException,
     exceptions.ElementClickInterceptedException)
 
-ROWS = """
+TABLE_ROWS_SCRIPT = """
 const table = document.querySelector(`[aria-label="${arguments[0]}"] table`)
 const titles = [...table?.tHead.rows[0].cells ?? []].map(cell => cell.textContent)
 return [...table?.tBodies[0].rows ?? []].filter(row => row.cells.length === titles.length)
   .map(row => Object.fromEntries(titles.map((title, place) => [title, row.cells[place].innerText.trim()])))
 """
-IN_VIEWPORT = """
+IN_VIEWPORT_SCRIPT = """
 const box = arguments[0].getBoundingClientRect(), screen = document.documentElement
 return box.top >= 0 && box.left >= 0 && box.bottom <= screen.clientHeight && box.right <= screen.clientWidth
 """
 # Basic accessibility and layout checks: names of controls, headings, unique IDs, contrast and overflow.
-AUDIT = r"""
+AUDIT_SCRIPT = r"""
 const problems = []
 const name = e => (e.getAttribute("aria-label") || e.labels?.[0]?.textContent || e.textContent || "").trim()
 for (const e of document.querySelectorAll("a, button, input, select, textarea, [role=img], [role=region]"))
@@ -120,13 +120,13 @@ class Page:
 
     def rows(self, table):
         """Returns each row as a dictionary from column titles to cell texts."""
-        return self.script(ROWS, table)
+        return self.script(TABLE_ROWS_SCRIPT, table)
 
     def column(self, table, title):
         return [row[title] for row in self.rows(table)]
 
     def is_in_viewport(self, element):
-        return self.script(IN_VIEWPORT, element)
+        return self.script(IN_VIEWPORT_SCRIPT, element)
 
     def errors(self):
         """Returns script and content security policy errors. Failed API requests are left out: the page shows them."""
@@ -229,16 +229,16 @@ def page(browser):
 
 
 @pytest.fixture
-def make(cluster):
+def create_object(cluster):
     """Yields a function that creates an object with a PUT request to the API. The object is deleted after the test."""
     paths = []
 
-    def make(path, body=None):
+    def create_object(path, body=None):
         status, answer = exchange(1, path, json.dumps(body or {}).encode(), "PUT")
         assert status // 100 == 2, answer
         paths.append(path)
 
-    yield make
+    yield create_object
     run("Cluster/up")
     for path in reversed(paths):
         exchange(1, path, method="DELETE")

@@ -3,7 +3,7 @@ import re
 
 from wire import HEADER, Wire
 
-FASTER = {"debug": "--quick", "demo": "--quick", "quick": "--full"}
+FASTER_BUILD_OPTION = {"debug": "--quick", "demo": "--quick", "quick": "--full"}
 
 
 def build_at(port):
@@ -16,7 +16,8 @@ def build_at(port):
 
 
 def remark(build):
-    advice = f" 'Cluster/build {FASTER[build]}' makes a faster one." if build in FASTER else ""
+    advice = f" 'Cluster/build {FASTER_BUILD_OPTION[build]}' makes a faster one." \
+        if build in FASTER_BUILD_OPTION else ""
     return f"The broker is a {build} build.{advice}" if build else "The broker does not report its kind of build."
 
 

@@ -13,11 +13,11 @@ def confirming(connection):
     return channel
 
 
-def count(channel, queue):
+def message_count(channel, queue):
     return channel.queue_declare(queue, passive=True).method.message_count
 
 
-def bodies(channel, queue):
+def drain_bodies(channel, queue):
     """Removes all messages from a queue, and returns their bodies."""
     found = []
     while True:
@@ -44,7 +44,7 @@ def publish_in_transaction(connection, queue, bodies):
     channel.tx_commit()
 
 
-def publishes(key, **properties):
+def publish_operation(key, **properties):
     """Returns an operation that publishes an empty message to `amq.topic` on a channel."""
     return lambda channel: channel.basic_publish("amq.topic", key, b"", pika.BasicProperties(**properties))
 
@@ -53,7 +53,7 @@ def declare(channel, arguments, queue="q"):
     channel.queue_declare(queue, durable=True, arguments=arguments)
 
 
-def declares(name):
+def declare_operation(name):
     """Returns an operation that declares this queue on a channel."""
     return lambda channel: channel.queue_declare(name, durable=True)
 

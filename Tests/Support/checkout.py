@@ -7,7 +7,7 @@ from single import ROOT
 
 # A fake `swift`. It records its calls, writes the build plan that Package.swift would produce, and fails on request.
 # Like Swift 6.4, it writes the plan only with the native build system, and warns that this system is deprecated.
-SWIFT = """#!/bin/sh
+FAKE_SWIFT = """#!/bin/sh
 [ "$1" != --version ] || { echo "Swift version $(cat "$0.version") (swift-RELEASE)"; exit; }
 kind=${WARREN_DEMO_BUILD:+demo} kind=${kind:-${WARREN_QUICK_BUILD:+quick}} kind=${kind:-full} place=.build/release
 case "$*" in *"-c debug"*) kind=debug place=.build/debug ;; esac
@@ -45,12 +45,13 @@ class Checkout:
         for folder in ["Sources", "bin"]:
             (root / folder).mkdir()
         (root / "Package.swift").touch()
-        self.add_tools({"swift": SWIFT, "swift.version": "6.4"})
+        self.add_tools({"swift": FAKE_SWIFT, "swift.version": "6.4"})
 
     def run(self, script, *arguments, env=None, timeout=60):
-        clean = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
+        clean_environment = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
         return subprocess.run(
-            [self.root / script, *arguments], env=clean | {"PATH": f"{self.root}/bin:{clean['PATH']}"} | (env or {}),
+            [self.root / script, *arguments], env=clean_environment
+            | {"PATH": f"{self.root}/bin:{clean_environment['PATH']}"} | (env or {}),
             cwd=self.root, capture_output=True, text=True, timeout=timeout)
 
     def builds(self):

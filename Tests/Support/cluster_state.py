@@ -43,9 +43,9 @@ def await_metadata_leader():
         lambda: next((node["id"] for node in ask("nodes", 1) if node["cluster_leader"]), None), what="a leader")
 
 
-def connections(lower, upper):
+def peer_connection_addresses(lower_node, higher_node):
     """Returns the local addresses of the connections that a node has opened to the peer port of a higher one."""
-    listed = subprocess.run(
-        ["ss", "-Htn", "state", "established", "src", f"127.0.0.{lower}", "dst",
-         f"127.0.0.{upper}:{25671 + upper + OFFSET}"], capture_output=True, text=True, check=True)
-    return {line.split()[2] for line in listed.stdout.splitlines()}
+    ss_result = subprocess.run(
+        ["ss", "-Htn", "state", "established", "src", f"127.0.0.{lower_node}", "dst",
+         f"127.0.0.{higher_node}:{25671 + higher_node + OFFSET}"], capture_output=True, text=True, check=True)
+    return {line.split()[2] for line in ss_result.stdout.splitlines()}

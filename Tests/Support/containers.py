@@ -9,13 +9,13 @@ import subprocess
 from single import BINARY, ROOT
 from waiting import waiter
 
-BASE = ROOT / ".build/base-image.tar"
+BASE_IMAGE = ROOT / ".build/base-image.tar"
 CLEAN_ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("WARREN_", "RABBITMQ_"))}
 # Where the tests themselves run in a container, they cannot raise their limits to Podman's defaults.
 FILE_LIMIT = min(65536, resource.getrlimit(resource.RLIMIT_NOFILE)[1])
 PROCESS_LIMIT = 4096
 
-ENGINE = """
+CONTAINERS_CONF_TEMPLATE = """
 [containers]
 default_ulimits = ["nofile={files}:{files}", "nproc={processes}:{processes}"]
 log_driver = "k8s-file"
@@ -32,13 +32,13 @@ network_backend = "netavark"
 network_config_dir = "{directory}/networks"
 """
 
-STORAGE = """
+STORAGE_CONF_TEMPLATE = """
 [storage]
 driver = "overlay"
 graphroot = "{directory}/storage"
 runroot = "{directory}/run"
 """
-until = waiter(90, pause=0.1)
+wait_for = waiter(90, pause=0.1)
 
 
 class Podman:
@@ -47,7 +47,8 @@ class Podman:
     def __init__(self, directory):
         self.directory = directory
         self.environment = dict(CLEAN_ENVIRONMENT)
-        for variable, template in {"CONTAINERS_CONF": ENGINE, "CONTAINERS_STORAGE_CONF": STORAGE}.items():
+        for variable, template in {
+                "CONTAINERS_CONF": CONTAINERS_CONF_TEMPLATE, "CONTAINERS_STORAGE_CONF": STORAGE_CONF_TEMPLATE}.items():
             text = template.format(directory=directory, files=FILE_LIMIT, processes=PROCESS_LIMIT)
             (directory / variable).write_text(text)
             self.environment[variable] = str(directory / variable)
@@ -71,7 +72,7 @@ class Podman:
             assert self("inspect", "--format={{.State.Running}}", container).stdout == "true\n", self.log(container)
             return self("exec", container, "warren", "check", "ready", check=False).returncode == 0
 
-        until(is_ready)
+        wait_for(is_ready)
 
     def build_image(self):
         """Builds the image `warren` from the executable under test."""
@@ -90,8 +91,8 @@ class Podman:
         (context / "libraries").mkdir(parents=True)
         for path in re.findall(r"=> (\S*/swift/\S+)", subprocess.check_output(["ldd", BINARY], text=True)):
             shutil.copy(path, context / "libraries" / pathlib.Path(path).name)
-        shutil.copy(BASE, context)
-        (context / "Dockerfile").write_text(f"FROM scratch\nADD {BASE.name} /\nCOPY libraries /usr/lib/\n")
+        shutil.copy(BASE_IMAGE, context)
+        (context / "Dockerfile").write_text(f"FROM scratch\nADD {BASE_IMAGE.name} /\nCOPY libraries /usr/lib/\n")
         self("build", "--layers=false", "--format=docker", "--tag=base", context)
 
     def remove_containers(self):

@@ -25,7 +25,7 @@ def keep_exact_types(monkeypatch):
 
 # AMQP 0-9-1
 
-NUMBERS = {
+NUMBER_FORMATS = {
     "t": ">?", "b": ">b", "B": ">B", "s": ">h", "u": ">H", "I": ">i", "i": ">I", "l": ">q", "f": ">f", "d": ">d",
     "T": ">Q"}
 # The properties in the order of their encoding, each with its type tag. None is a short string.
@@ -46,8 +46,8 @@ def to_text(data):
 def encode_field(tag, value):
     if tag is None:
         return bytes([len(to_bytes(value))]) + to_bytes(value)
-    if tag in NUMBERS:
-        return struct.pack(NUMBERS[tag], value)
+    if tag in NUMBER_FORMATS:
+        return struct.pack(NUMBER_FORMATS[tag], value)
     if tag == "V":
         return b""
     if tag == "D":
@@ -65,8 +65,8 @@ def encode_field(tag, value):
 def decode_field(tag, reader):
     if tag is None:
         return to_text(reader.read(reader.read(1)[0]))
-    if tag in NUMBERS:
-        return struct.unpack(NUMBERS[tag], reader.read(struct.calcsize(NUMBERS[tag])))[0]
+    if tag in NUMBER_FORMATS:
+        return struct.unpack(NUMBER_FORMATS[tag], reader.read(struct.calcsize(NUMBER_FORMATS[tag])))[0]
     if tag == "V":
         return None
     if tag == "D":
@@ -82,7 +82,7 @@ def decode_field(tag, reader):
     return dict(items) if tag == "F" else [item for _, item in items]
 
 
-def with_prefix(prefix, message):
+def items_with_prefix(prefix, message):
     """Returns the items of a message whose keys start with the prefix, without it."""
     return {key.removeprefix(prefix): value for key, value in message.items() if key.startswith(prefix)}
 
@@ -95,7 +95,7 @@ class ExactProperties(pika.BasicProperties):
         self.message = message or {}
 
     def encode(self):
-        values = {**self.message, "headers": with_prefix("Header ", self.message) or None}
+        values = {**self.message, "headers": items_with_prefix("Header ", self.message) or None}
         flags, parts = 0, []
         for bit, (name, tag) in enumerate(BASIC_PROPERTIES.items()):
             if values.get(name) is not None:
@@ -137,12 +137,12 @@ class AMQP091Client:
 # AMQP 1.0
 
 HEADER, ANNOTATIONS, PROPERTIES, APPLICATION_PROPERTIES, DATA, SEQUENCE, VALUE, FOOTER = 0x70, *range(0x72, 0x79)
-LISTS = {
+LIST_SECTION_FIELDS = {
     HEADER: ["durable", "priority", "ttl"],
     PROPERTIES: [
         "message-id", "user-id", "to", "subject", "reply-to", "correlation-id", "content-type", "content-encoding",
         "absolute-expiry-time", "creation-time", "group-id", "group-sequence", "reply-to-group-id"]}
-MAPS = {
+MAP_SECTION_KEYS = {
     ANNOTATIONS: ("Annotation ", symbol), APPLICATION_PROPERTIES: ("Application property ", str),
     FOOTER: ("Footer ", symbol)}
 
@@ -157,20 +157,20 @@ def encode_sections(message):
     """The body is bytes for one data section, or a list of sections, each of which is a code and a value."""
     body = message["body"]
     sections = [(DATA, body)] if isinstance(body, bytes) else list(body)
-    sections += [(code, [message.get(name) for name in names]) for code, names in LISTS.items()]
-    for code, (prefix, kind) in MAPS.items():
-        if entries := with_prefix(prefix, message):
+    sections += [(code, [message.get(name) for name in names]) for code, names in LIST_SECTION_FIELDS.items()]
+    for code, (prefix, kind) in MAP_SECTION_KEYS.items():
+        if entries := items_with_prefix(prefix, message):
             sections.append((code, {kind(name): value for name, value in entries.items()}))
     return b"".join(encode_section(*section) for section in sorted(sections, key=lambda section: section[0]))
 
 
-def copied(value):
+def copy_memoryviews(value):
     """Proton returns a binary value as a view of memory that it frees."""
     if isinstance(value, memoryview):
         return bytes(value)
     if isinstance(value, dict):
-        return {key: copied(item) for key, item in value.items()}
-    return [copied(item) for item in value] if isinstance(value, list) else value
+        return {key: copy_memoryviews(item) for key, item in value.items()}
+    return [copy_memoryviews(item) for item in value] if isinstance(value, list) else value
 
 
 def decode_sections(encoded):
@@ -181,13 +181,14 @@ def decode_sections(encoded):
         data.rewind()
         data.next()
         section = data.get_object()
-        code, value = int(section.descriptor), copied(section.value)
+        code, value = int(section.descriptor), copy_memoryviews(section.value)
         codes.append(code)
-        if code in LISTS:
-            message |= {name: item for name, item in zip(LISTS[code], value, strict=False) if item is not None}
-        elif code in MAPS:
-            assert all(type(key) is MAPS[code][1] for key in value), value
-            message |= {MAPS[code][0] + key: item for key, item in value.items()}
+        if code in LIST_SECTION_FIELDS:
+            message |= {
+                name: item for name, item in zip(LIST_SECTION_FIELDS[code], value, strict=False) if item is not None}
+        elif code in MAP_SECTION_KEYS:
+            assert all(type(key) is MAP_SECTION_KEYS[code][1] for key in value), value
+            message |= {MAP_SECTION_KEYS[code][0] + key: item for key, item in value.items()}
         else:
             body.append((code, value))
     assert codes == sorted(codes)
@@ -213,7 +214,7 @@ class AMQP10Client:
         self.client.publish(amqp10.exchange_address("amq.topic", name), EncodedMessage(encode_sections(message)))
 
     def subscribe(self, name, is_stream):
-        options = [amqp10.filters({"rabbitmq:stream-offset-spec": "first"})] if is_stream else []
+        options = [amqp10.source_filters({"rabbitmq:stream-offset-spec": "first"})] if is_stream else []
         self.receiver = self.client.receiver(amqp10.queue_address(name), *options)
 
     def receive(self):
@@ -279,8 +280,8 @@ class MQTTClient:
         self.close = self.mqtt.close
 
     def publish(self, name, message):
-        properties = {short: message[key] for key, short in MQTT_PROPERTIES.items() if key in message}
-        pairs = list(with_prefix("User property ", message).items())
+        properties = {property_name: message[key] for key, property_name in MQTT_PROPERTIES.items() if key in message}
+        pairs = list(items_with_prefix("User property ", message).items())
         assert self.mqtt.publish(name, message["body"], message.get("QoS", 1), user_properties=pairs, **properties) == 0
 
     def subscribe(self, name, is_stream):
@@ -290,6 +291,6 @@ class MQTTClient:
     def receive(self):
         packet = self.mqtt.take()
         message = {f"User property {name}": value for name, value in packet.properties.pop("user_properties", [])}
-        keys = {short: key for key, short in MQTT_PROPERTIES.items()}
-        message |= {keys[short]: value for short, value in packet.properties.items()}
+        keys = {property_name: key for key, property_name in MQTT_PROPERTIES.items()}
+        message |= {keys[property_name]: value for property_name, value in packet.properties.items()}
         return {**message, "QoS": packet.qos, "body": packet.payload}

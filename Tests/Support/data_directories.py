@@ -7,12 +7,12 @@ from cluster_state import log_of
 from local_cluster import CLUSTER, run, wait_for
 
 
-def data(node):
+def data_path(node):
     return CLUSTER / f"node-{node}" / "data"
 
 
 def directory(node):
-    return str(data(node))
+    return str(data_path(node))
 
 
 def await_unused_incarnation(node):

@@ -26,7 +26,7 @@ SECRET = {"user": "admin", "password": "open sesame", "cluster-secret": "between
 PATH = "/opt/warren:/usr/sbin:/usr/bin:/sbin:/bin"
 
 # Arguments: the root directory, the host name, triples of source, target and mount option, "--", and a command.
-ENTER = """
+ENTER_CONTAINER_SCRIPT = """
 root=$1; echo "$2" >/proc/sys/kernel/hostname; shift 2
 while [ "$1" != -- ]; do
     mkdir -p "$root${2%/*}"
@@ -35,7 +35,7 @@ while [ "$1" != -- ]; do
 done
 shift; exec "$@"
 """
-until = waiter(120, pause=0.2)
+wait_for = waiter(120, pause=0.2)
 
 
 def run(line):
@@ -76,17 +76,17 @@ class Manifest:
         """Adds a variable for each configuration key. None removes it."""
         for key, value in settings.items():
             name = "WARREN_" + key.upper().replace(".", "_")
-            kept = [entry for entry in self.container["env"] if entry["name"] != name]
-            self.container["env"] = kept + ([] if value is None else [{"name": name, "value": value}])
+            other_entries = [entry for entry in self.container["env"] if entry["name"] != name]
+            self.container["env"] = other_entries + ([] if value is None else [{"name": name, "value": value}])
 
     def variables(self, pod_name):
-        known = SECRET | {"metadata.namespace": NAMESPACE, "metadata.name": pod_name}
-        known["metadata.labels['topology.kubernetes.io/zone']"] = self.zones.get(pod_name, "")
+        referenced_values = SECRET | {"metadata.namespace": NAMESPACE, "metadata.name": pod_name}
+        referenced_values["metadata.labels['topology.kubernetes.io/zone']"] = self.zones.get(pod_name, "")
         variables = {"PATH": PATH}
         for entry in self.container["env"]:
             source = entry.get("valueFrom", {})
             name = source.get("fieldRef", {}).get("fieldPath") or source.get("secretKeyRef", {}).get("key")
-            variables[entry["name"]] = known[name] if name else re.sub(
+            variables[entry["name"]] = referenced_values[name] if name else re.sub(
                 r"\$\((\w+)\)", lambda found: variables[found[1]], entry["value"])
         return variables
 
@@ -123,7 +123,7 @@ class Pod:
         self.sandbox = subprocess.Popen(
             ["unshare", "--net", "sh", "-c", "echo; exec cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.sandbox.stdout.readline()
-        self.in_network = f"nsenter --target {self.sandbox.pid} --net"
+        self.nsenter_prefix = f"nsenter --target {self.sandbox.pid} --net"
         self.connect(f"veth{serial}")
         self.start()
 
@@ -131,9 +131,10 @@ class Pod:
         run(f"ip link add {link} type veth peer name eth0 netns {self.sandbox.pid}")
         run(f"ip link set {link} master pods up")
         for line in ["link set lo up", f"address add {self.address}/24 dev eth0", "link set eth0 up"]:
-            run(f"{self.in_network} ip {line}")
+            run(f"{self.nsenter_prefix} ip {line}")
         subprocess.run(
-            [*self.in_network.split(), "iptables-restore", "-w"], input=self.manifest.firewall(), text=True, check=True)
+            [*self.nsenter_prefix.split(), "iptables-restore", "-w"], input=self.manifest.firewall(), text=True,
+            check=True)
 
     def write(self, path, text):
         (self.directory / path).parent.mkdir(parents=True, exist_ok=True)
@@ -165,10 +166,11 @@ class Pod:
         with open(self.directory / "log", "a") as log:
             os.fchown(log.fileno(), *self.user)
             self.process = subprocess.Popen(
-                [*self.in_network.split(), "unshare", "--uts", "--pid", "--fork", "--mount-proc", "sh", "-ec", ENTER,
+                [*self.nsenter_prefix.split(), "unshare", "--uts", "--pid", "--fork", "--mount-proc", "sh", "-ec",
+                 ENTER_CONTAINER_SCRIPT,
                  "-", root, self.name, *self.mounts(), "--", "chroot", "--userspec={}:{}".format(*self.user), root,
                  *command], env=self.variables, stdout=log, stderr=log)
-        until(self.log, what=f"the first output of {self.name}")
+        wait_for(self.log, what=f"the first output of {self.name}")
 
     def pid(self):
         found = subprocess.run(["ps", "-o", "pid=", "--ppid", str(self.process.pid)], capture_output=True).stdout
@@ -197,7 +199,7 @@ class Pod:
         return all(self.execute(self.manifest.container[f"{name}Probe"]["exec"]["command"])[0] == 0 for name in probes)
 
     def await_log(self, text):
-        until(lambda: self.pid() and text in self.log(), what=f"'{text}' in the log of {self.name}")
+        wait_for(lambda: self.pid() and text in self.log(), what=f"'{text}' in the log of {self.name}")
 
     def stop(self, number):
         if self.process.poll() is None:
@@ -249,7 +251,7 @@ class Kubelet:
 
     def await_ready(self):
         for pod in self.pods.values():
-            until(lambda pod=pod: pod.passes("readiness", "startup", "liveness"), what=f"the probes of {pod.name}")
+            wait_for(lambda pod=pod: pod.passes("readiness", "startup", "liveness"), what=f"the probes of {pod.name}")
 
     def delete(self, ordinal, with_volume=False):
         """Runs the hook, stops the pod whatever the hook's status is, and returns the pod's log."""

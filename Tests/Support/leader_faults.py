@@ -12,15 +12,15 @@ def make_leader(node, *queues):
     name = f"warren-{node}@127.0.0.{node}"
     paths = [f"%2F/{urllib.parse.quote(queue, safe='')}" for queue in queues]
 
-    def is_led(path):
-        answers = (exchange(asked, f"queues/{path}") for asked in NODES)
+    def is_led_by_node(path):
+        answers = (exchange(queried_node, f"queues/{path}") for queried_node in NODES)
         return all(status == 200 and json.loads(body).get("leader") == name for status, body in answers)
 
     def leads_all():
-        elsewhere = [path for path in paths if not is_led(path)]
-        for path in elsewhere:
+        led_elsewhere = [path for path in paths if not is_led_by_node(path)]
+        for path in led_elsewhere:
             exchange(node, f"queues/quorum/{path}/transfer", json.dumps({"node": name}).encode())
-        return not elsewhere
+        return not led_elsewhere
 
     wait_for(leads_all, 60, f"the leadership of node {node}")
 

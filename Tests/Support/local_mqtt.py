@@ -8,7 +8,7 @@ from mqtt_clients import accepts_mqtt
 from stomp_wire import local_port
 
 
-def port(node, transport="tcp"):
+def mqtt_port(node, transport="tcp"):
     return local_port({"tcp": 1882, "tls": 8882, "websockets": 15700}[transport], node, OFFSET)
 
 
@@ -22,18 +22,18 @@ def store_leader(node=2):
 
 def await_all_nodes():
     wait_for(is_healthy, what="a healthy cluster")
-    wait_for(lambda: all(accepts_mqtt(port(node)) for node in NODES), what="MQTT on all nodes")
+    wait_for(lambda: all(accepts_mqtt(mqtt_port(node)) for node in NODES), what="MQTT on all nodes")
 
 
 @pytest.fixture(scope="module")
-def running():
+def fresh_cluster_afterwards():
     """Replaces the cluster afterwards, because other tests do not expect the MQTT store that these tests create."""
     yield
     run("Cluster/up", "--fresh")
 
 
 @pytest.fixture
-def closing(running):
+def close_after_test(fresh_cluster_afterwards):
     """Starts all nodes, and yields a function that registers a client to be closed at the end of the test."""
     ensure_up()
     await_all_nodes()

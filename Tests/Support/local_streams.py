@@ -2,10 +2,10 @@
 import itertools
 import random
 
-from data_directories import data
+from data_directories import data_path
 from local_cluster import connect
 
-ARGUMENTS = {"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 500_000}
+STREAM_ARGUMENTS = {"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 500_000}
 
 
 def publish(stream, count, size, replicas=3):
@@ -14,7 +14,7 @@ def publish(stream, count, size, replicas=3):
     with connect(1) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
-        channel.queue_declare(stream, durable=True, arguments={**ARGUMENTS, "x-initial-cluster-size": replicas})
+        channel.queue_declare(stream, durable=True, arguments={**STREAM_ARGUMENTS, "x-initial-cluster-size": replicas})
         for body in bodies:
             channel.basic_publish("", stream, body)
     return bodies
@@ -36,7 +36,7 @@ def read(stream, node, count, start="first"):
 
 def segments(node):
     """The node's segment files, by their first offset."""
-    return sorted(data(node).glob("stream-*.seg"), key=lambda path: int(path.stem.split("-")[3]))
+    return sorted(data_path(node).glob("stream-*.seg"), key=lambda path: int(path.stem.split("-")[3]))
 
 
 def stored_bytes(node):

@@ -21,8 +21,8 @@ class LocalPage(Page):
 
     def nodes(self):
         """The role, term and commit index that the page shows for each node."""
-        shown = self.script("return [...document.querySelectorAll('[data-node]')].map(row => ({...row.dataset}))")
-        return {row["node"]: row for row in shown}
+        node_rows = self.script("return [...document.querySelectorAll('[data-node]')].map(row => ({...row.dataset}))")
+        return {row["node"]: row for row in node_rows}
 
     def leader(self):
         return self.find("[data-node][data-role=leader]").get_attribute("data-node")
@@ -31,8 +31,8 @@ class LocalPage(Page):
         return int(self.text(f"[data-count={name}]").replace(",", ""))
 
     def await_confirms(self, count=20):
-        enough = self.count("confirmed") + count
-        self.until(lambda: self.count("confirmed") >= enough)
+        target_count = self.count("confirmed") + count
+        self.until(lambda: self.count("confirmed") >= target_count)
 
     def await_guide(self, status):
         guide = self.find("#guide:not([data-status=working])")

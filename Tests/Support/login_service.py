@@ -4,7 +4,7 @@ import threading
 import urllib.parse
 
 ALICE = {"user": "alice", "password": "secret"}
-CHAIN = ("auth_backends.1=internal", "auth_backends.2=http")
+BACKEND_CHAIN = ("auth_backends.1=internal", "auth_backends.2=http")
 
 
 class LoginService(http.server.ThreadingHTTPServer):
@@ -41,7 +41,7 @@ class LoginService(http.server.ThreadingHTTPServer):
 
     def asked(self, kind):
         """Returns the parameters of the requests of one kind, apart from those for the tests' own user."""
-        return [each for _, of, each in self.requests if of == kind and each["username"] != "guest"]
+        return [each for _, request_kind, each in self.requests if request_kind == kind and each["username"] != "guest"]
 
     def answer(self, kind, parameters):
         if self.denies(kind, parameters) or parameters["username"] != "alice":

@@ -11,7 +11,7 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounts, packet filter
 FAKETIME = f"/usr/lib/{os.uname().machine}-linux-gnu/faketime/libfaketime.so.1"
 
 
-def wrong_clock(shift):
+def skewed_clock_environment(shift):
     """The environment of a node whose time of day is off by `shift`, such as "-1h"; its monotonic clock is right."""
     return {"LD_PRELOAD": FAKETIME, "FAKETIME": shift, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
 
@@ -27,7 +27,7 @@ def mounted(directory, *source, umount="--quiet", check=False):
         subprocess.run(["umount", umount, directory], check=check)
 
 
-def script(path, text):
+def write_script(path, text):
     path.write_text(f"#!/bin/sh\n{text}\n")
     path.chmod(0o755)
     return path

@@ -4,8 +4,8 @@ import re
 import textwrap
 
 DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
-ANSWERS = DOCS / "reference/http-api-differences.md"
-FENCE = re.compile(r"^( *)```(\w*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
+HTTP_API_DIFFERENCES = DOCS / "reference/http-api-differences.md"
+CODE_FENCE = re.compile(r"^( *)```(\w*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
 
 
 def page(name):
@@ -18,9 +18,9 @@ def sections(name):
     return dict(zip(parts[1::2], parts[2::2], strict=True))
 
 
-def blocks(text, language):
-    return [textwrap.dedent(code) for _, kind, code in FENCE.findall(text) if kind == language]
+def code_blocks(text, language):
+    return [textwrap.dedent(code) for _, kind, code in CODE_FENCE.findall(text) if kind == language]
 
 
 def is_documented(difference):
-    return f"**{difference}".lower() in (page("differences") + ANSWERS.read_text()).lower()
+    return f"**{difference}".lower() in (page("differences") + HTTP_API_DIFFERENCES.read_text()).lower()

@@ -10,7 +10,7 @@ from waiting import wait_for
 from wire import HEADER, Wire, frame, long, method, short
 
 TIMEOUT = 180
-QUORUM = long(short(b"x-queue-type") + b"S" + long(b"quorum"))
+QUORUM_ARGUMENTS = long(short(b"x-queue-type") + b"S" + long(b"quorum"))
 # A persistent message whose body is its number in its queue.
 CONTENT_HEADER = frame(2, 1, struct.pack(">HHQHB", 60, 0, 8, 0x1000, 2))
 ACK, DELIVER, CONSUME_OK = (60, 80), (60, 60), (60, 21)
@@ -49,7 +49,7 @@ def declare_all(ports, queues, channels=100):
     for first in range(0, len(queues), len(targets)):
         batch = list(zip(targets, queues[first:first + len(targets)], strict=False))
         for (client, channel), queue in batch:
-            client.send(method(channel, 50, 10, b"\0\0" + short(queue.encode()) + b"\2" + QUORUM))
+            client.send(method(channel, 50, 10, b"\0\0" + short(queue.encode()) + b"\2" + QUORUM_ARGUMENTS))
         for (client, _), _ in batch:
             client.expect((50, 11))
     for client in clients:
@@ -95,7 +95,7 @@ class PacedLoad(threading.Thread):
         super().__init__(daemon=True)
         self.clients = [ConfirmingClient(port) for port in ports]
         self.sent, self.confirmed, self.rate = sent, dict(sent), rate
-        self.longest, self.error, self.is_stopping = 0, None, False
+        self.longest_confirm_wait, self.error, self.is_stopping = 0, None, False
 
     def __enter__(self):
         self.start()
@@ -112,20 +112,20 @@ class PacedLoad(threading.Thread):
 
     def run(self):
         # A queue keeps its connection, which orders its messages.
-        turns = itertools.cycle(list(zip(self.sent, itertools.cycle(self.clients))))
+        round_robin = itertools.cycle(list(zip(self.sent, itertools.cycle(self.clients))))
         try:
             while (waiting := sum(len(client.unconfirmed) for client in self.clients)) or not self.is_stopping:
                 due = time.monotonic() + self.TICK
                 if waiting < self.WINDOW and not self.is_stopping:
-                    self.publish(itertools.islice(turns, max(1, round(self.rate * self.TICK))))
-                while (left := due - time.monotonic()) > 0:
-                    self.receive(left)
+                    self.publish(itertools.islice(round_robin, max(1, round(self.rate * self.TICK))))
+                while (seconds_left := due - time.monotonic()) > 0:
+                    self.receive(seconds_left)
         except (AssertionError, EOFError, KeyError, OSError, ValueError) as error:
             self.error = error
 
-    def publish(self, turns):
+    def publish(self, round_robin):
         batches = {}
-        for queue, client in turns:
+        for queue, client in round_robin:
             batches.setdefault(client, []).append(client.frames(queue, self.sent[queue]))
             self.sent[queue] += 1
         for client, frames in batches.items():
@@ -134,7 +134,7 @@ class PacedLoad(threading.Thread):
     def receive(self, seconds):
         for client in select.select(self.clients, [], [], seconds)[0]:
             for queue, sent_at in client.confirms():
-                self.longest = max(self.longest, time.monotonic() - sent_at)
+                self.longest_confirm_wait = max(self.longest_confirm_wait, time.monotonic() - sent_at)
                 self.confirmed[queue] += 1
 
     def await_confirms(self):
@@ -142,16 +142,16 @@ class PacedLoad(threading.Thread):
 
         Returns the longest wait for a confirm since the previous call, in milliseconds.
         """
-        before = dict(self.sent)
+        sent_before = dict(self.sent)
 
         def waiting():
             assert self.error is None, repr(self.error)
-            return [queue for queue, count in before.items() if self.confirmed[queue] <= count]
+            return [queue for queue, count in sent_before.items() if self.confirmed[queue] <= count]
 
         wait_for(lambda: not waiting(), TIMEOUT, "a confirm from every queue",
                  describe=lambda: f"{len(waiting())} are silent: {waiting()[:10]}")
-        longest, self.longest = self.longest, 0
-        return round(longest * 1000)
+        longest_confirm_wait, self.longest_confirm_wait = self.longest_confirm_wait, 0
+        return round(longest_confirm_wait * 1000)
 
 
 def assert_delivered(port, sent, batch=200):

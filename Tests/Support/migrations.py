@@ -5,10 +5,10 @@ import subprocess
 from single import BINARY
 from waiting import wait_for
 
-MESSAGES = int(os.environ.get("MIGRATION_MESSAGES", "6000"))
-TIMEOUT = 90 + MESSAGES // 500
+MESSAGE_COUNT = int(os.environ.get("MIGRATION_MESSAGES", "6000"))
+TIMEOUT = 90 + MESSAGE_COUNT // 500
 PASSWORD = "s3cret:/@word"
-EVERYTHING = {"configure": ".*", "write": ".*", "read": ".*"}
+ALL_PERMISSIONS = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
 class Migration:
@@ -19,7 +19,7 @@ class Migration:
         self.processes, self.timeout = [], TIMEOUT
         source.add_vhost(name)
         source.put(f"users/{name}", {"password": PASSWORD, "tags": "administrator"})
-        source.put(f"permissions/{name}/{name}", EVERYTHING)
+        source.put(f"permissions/{name}/{name}", ALL_PERMISSIONS)
 
     def start(self, *options):
         nodes = ",".join(f"127.0.0.1:{node.http}" for node in self.target.nodes)

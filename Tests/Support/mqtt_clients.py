@@ -30,8 +30,9 @@ class MQTTCluster(WarrenCluster):
                 node.command += ["--set", setting]
         if size == 1:
             # A single node starts two seconds sooner without a secret, which it needs only for peers.
-            secret = next(index for index, part in enumerate(self[0].command) if part.startswith("cluster.secret="))
-            del self[0].command[secret - 1:secret + 1]
+            secret_index = next(
+                index for index, part in enumerate(self[0].command) if part.startswith("cluster.secret="))
+            del self[0].command[secret_index - 1:secret_index + 1]
 
     def wait_for_mqtt(self):
         """A node refuses MQTT clients until it knows that all nodes support the protocol."""
@@ -116,7 +117,7 @@ class Paho:
         self.client.loop_stop()
 
 
-class Site:
+class VirtualHost:
     """One virtual host of a cluster. Nodes are numbered from 0, and all clients are closed at the end of the test."""
 
     def __init__(self, cluster, opened, vhost="/"):
@@ -163,17 +164,18 @@ def mqtt_cluster(tmp_path_factory):
 
 
 @pytest.fixture
-def site(mqtt_cluster):
+def mqtt_vhost(mqtt_cluster):
     """A new virtual host in a cluster of three nodes, which the tests of a file share."""
     with contextlib.ExitStack() as opened:
-        result = Site(mqtt_cluster, opened, uuid.uuid4().hex[:8])
+        result = VirtualHost(mqtt_cluster, opened, uuid.uuid4().hex[:8])
         result.put(f"vhosts/{result.vhost}")
         result.put(f"permissions/{result.vhost}/guest", {"configure": ".*", "write": ".*", "read": ".*"})
         yield result
 
 
 @pytest.fixture
-def own_site(tmp_path):
-    """Starts a cluster for one test, `own_site(*settings, size=1)`, and returns its default virtual host."""
+def start_mqtt_cluster(tmp_path):
+    """Starts a cluster for one test, `start_mqtt_cluster(*settings, size=1)`, and returns its default virtual host."""
     with contextlib.ExitStack() as opened:
-        yield lambda *settings, size=1: Site(opened.enter_context(MQTTCluster(tmp_path, size, *settings)), opened)
+        yield lambda *settings, size=1: VirtualHost(
+            opened.enter_context(MQTTCluster(tmp_path, size, *settings)), opened)

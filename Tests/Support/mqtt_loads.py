@@ -7,16 +7,16 @@ from mqtt_wire import MQTT, PUBACK, packet, string
 
 def publish_all(client, messages, retain=False):
     """Publishes (topic, payload) pairs at QoS 1 and in bursts. Returns how many were taken before the first refusal."""
-    taken, messages = 0, iter(messages)
+    accepted_count, messages = 0, iter(messages)
     while burst := [each for _, each in zip(range(500), messages, strict=False)]:
         client.write(b"".join(
             packet(3, string(topic) + id.to_bytes(2) + b"\0" + payload, 2 | retain)
             for id, (topic, payload) in enumerate(burst, 1)))
         codes = [client.expect(PUBACK).code for _ in burst]
-        if refused := [index for index, code in enumerate(codes) if code >= 0x80]:
-            return taken + refused[0]
-        taken += len(burst)
-    return taken
+        if refused_indexes := [index for index, code in enumerate(codes) if code >= 0x80]:
+            return accepted_count + refused_indexes[0]
+        accepted_count += len(burst)
+    return accepted_count
 
 
 def slow_reader(port):

@@ -26,13 +26,13 @@ PROPERTIES = {
     "reason_string": (0x1F, "text"), "receive_maximum": (0x21, 2), "topic_alias_maximum": (0x22, 2),
     "topic_alias": (0x23, 2), "retain_available": (0x25, 1), "user_properties": (0x26, "pair"),
     "maximum_packet_size": (0x27, 4)}
-NAMES = {identifier: name for name, (identifier, _) in PROPERTIES.items()}
+PROPERTY_NAMES = {identifier: name for name, (identifier, _) in PROPERTIES.items()}
 # The values of these properties are lists.
-REPEATED = ("subscription_ids", "user_properties")
+REPEATABLE_PROPERTIES = ("subscription_ids", "user_properties")
 
 
-def variable(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + variable(number >> 7)
+def encode_varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + encode_varint(number >> 7)
 
 
 def string(value):
@@ -41,7 +41,7 @@ def string(value):
 
 
 def packet(kind, body=b"", flags=0):
-    return bytes([kind << 4 | flags]) + variable(len(body)) + body
+    return bytes([kind << 4 | flags]) + encode_varint(len(body)) + body
 
 
 def encode_properties(version, properties):
@@ -50,15 +50,15 @@ def encode_properties(version, properties):
     encoded = b""
     for name, values in properties.items():
         identifier, kind = PROPERTIES[name]
-        for value in values if name in REPEATED else [values]:
+        for value in values if name in REPEATABLE_PROPERTIES else [values]:
             encoded += bytes([identifier])
             if kind == "pair":
                 encoded += string(value[0]) + string(value[1])
             elif isinstance(kind, int):
                 encoded += value.to_bytes(kind, "big")
             else:
-                encoded += variable(value) if kind == "variable" else string(value)
-    return variable(len(encoded)) + encoded
+                encoded += encode_varint(value) if kind == "variable" else string(value)
+    return encode_varint(len(encoded)) + encoded
 
 
 class Will:
@@ -105,10 +105,10 @@ class Reader(io.BytesIO):
     def properties(self):
         found, inner = {}, Reader(self.read(self.variable()))
         while identifier := inner.integer(1):
-            name = NAMES[identifier]
+            name = PROPERTY_NAMES[identifier]
             kind = PROPERTIES[name][1]
             value = inner.integer(kind) if isinstance(kind, int) else getattr(inner, kind)()
-            found[name] = [*found.get(name, []), value] if name in REPEATED else value
+            found[name] = [*found.get(name, []), value] if name in REPEATABLE_PROPERTIES else value
         return found
 
 
@@ -164,8 +164,8 @@ class MQTT(SocketClient):
         while self.peek_bytes(start)[-1] & 128:
             start += 1
         end = start + Reader(self.peek_bytes(start)[1:]).variable()
-        whole = self.read_bytes(end)
-        return Packet.decode(whole[0], whole[start:], self.version)
+        packet_bytes = self.read_bytes(end)
+        return Packet.decode(packet_bytes[0], packet_bytes[start:], self.version)
 
     def expect(self, kind):
         for found in self.kept:

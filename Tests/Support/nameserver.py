@@ -25,7 +25,7 @@ def private_network():
             libc.setns(original.fileno(), CLONE_NEWNET)
 
 
-def service(host, port):
+def srv_record(host, port):
     """Returns the data of an SRV record."""
     labels = b"".join(bytes([len(label)]) + label.encode() for label in host.split("."))
     return struct.pack(">HHH", 0, 0, port) + labels + b"\0"

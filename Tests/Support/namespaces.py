@@ -9,18 +9,18 @@ import pathlib
 import shutil
 import subprocess
 
-ETC = pathlib.Path("/etc/netns")
+NETNS_CONFIG_DIRECTORY = pathlib.Path("/etc/netns")
 PEER_PORT = 25672
 CLONE_NEWNET = 0x40000000
 
 
-def command(*words):
+def run_checked(*words):
     done = subprocess.run([str(word) for word in words], check=False, capture_output=True, text=True)
     assert done.returncode == 0, f"{' '.join(map(str, words))}: {done.stderr}"
 
 
 @contextlib.contextmanager
-def inside(namespace):
+def in_namespace(namespace):
     """Moves this thread into the namespace during the block. Sockets that it opens there stay in the namespace."""
     def enter(file):
         if ctypes.CDLL(None, use_errno=True).setns(file.fileno(), CLONE_NEWNET) != 0:
@@ -50,7 +50,8 @@ class Machines:
             for machine in self.numbers:
                 self.make_namespace(self.name(machine))
                 # Resolve names only from files, never through DNS.
-                (ETC / self.name(machine) / "nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files\n")
+                (NETNS_CONFIG_DIRECTORY / self.name(machine) / "nsswitch.conf").write_text(
+                    "passwd: files\ngroup: files\nhosts: files\n")
                 self.connect(machine)
             self.write_hosts()
         except BaseException:
@@ -63,24 +64,24 @@ class Machines:
 
     def make_namespace(self, name):
         self.namespaces.append(name)
-        command("ip", "netns", "add", name)
-        (ETC / name).mkdir(parents=True, exist_ok=True)
+        run_checked("ip", "netns", "add", name)
+        (NETNS_CONFIG_DIRECTORY / name).mkdir(parents=True, exist_ok=True)
         self.ip(name, "link set lo up")
 
     def remove(self):
         for name in self.namespaces:
             subprocess.run(["ip", "netns", "del", name], check=False, capture_output=True)
-            shutil.rmtree(ETC / name, ignore_errors=True)
+            shutil.rmtree(NETNS_CONFIG_DIRECTORY / name, ignore_errors=True)
         with contextlib.suppress(OSError):
-            ETC.rmdir()
+            NETNS_CONFIG_DIRECTORY.rmdir()
 
     @staticmethod
     def ip(namespace, words):
-        command("ip", "-n", namespace, *words.split())
+        run_checked("ip", "-n", namespace, *words.split())
 
     @staticmethod
     def filter(namespace, rule):
-        command("ip", "netns", "exec", namespace, "iptables", *rule.split())
+        run_checked("ip", "netns", "exec", namespace, "iptables", *rule.split())
 
     def plug_in(self, namespace, port):
         """Connects the namespace's interface to the switch."""
@@ -107,7 +108,7 @@ class Machines:
         for machine in self.numbers:
             lines = ["127.0.0.1 localhost", f"127.0.1.1 host-{machine}", "::1 localhost ip6-localhost ip6-loopback"]
             lines += [f"{self.address(other)} host-{other}" for other in self.numbers if other != machine]
-            (ETC / self.name(machine) / "hosts").write_text("\n".join(lines) + "\n")
+            (NETNS_CONFIG_DIRECTORY / self.name(machine) / "hosts").write_text("\n".join(lines) + "\n")
 
     def move(self, machine):
         """Gives the machine another address, and makes its host name resolve to that address."""
@@ -125,11 +126,11 @@ class Machines:
 
     def peer_connections(self, machine):
         """The local and the remote end of each connection to another node, as an address and a port."""
-        listed = subprocess.run(
+        ss_output = subprocess.run(
             ["ip", "netns", "exec", self.name(machine), "ss", "-Htn", "state", "established"], check=True,
             capture_output=True, text=True).stdout
-        lines = listed.replace("[::ffff:", "").replace("]", "").splitlines()
-        ends = ([tuple(place.rsplit(":", 1)) for place in line.split()[2:4]] for line in lines)
+        lines = ss_output.replace("[::ffff:", "").replace("]", "").splitlines()
+        ends = ([tuple(endpoint.rsplit(":", 1)) for endpoint in line.split()[2:4]] for line in lines)
         return {(local, peer) for local, peer in ends if PEER_PORT in (int(local[1]), int(peer[1]))}
 
     def cut_off(self, machine):
@@ -139,7 +140,7 @@ class Machines:
         self.ip(self.switch, f"link set port{machine} up")
 
 
-class MachinesWithIPv6Alone(Machines):
+class IPv6OnlyMachines(Machines):
     subnet, prefix = "fd00:1::{}", 64
 
     def take_addresses(self, machine):
@@ -176,7 +177,7 @@ class MachinesWithRouter(Machines):
         self.ip(self.name(machine), "address add 192.168.9.2/24 dev eth0")
         self.ip(self.name(machine), "link set eth0 up")
         self.ip(self.name(machine), "route add default via 192.168.9.1")
-        with inside(router):
+        with in_namespace(router):
             pathlib.Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         self.filter(router, "-t nat -A POSTROUTING -o eth0 -j MASQUERADE")
         self.filter(

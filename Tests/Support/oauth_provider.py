@@ -19,7 +19,7 @@ ALL_SCOPES = ("rabbitmq.configure:*/*", "rabbitmq.write:*/*/*", "rabbitmq.read:*
 CURVES = {"ES256": ("P-256", 32), "ES384": ("P-384", 48), "ES512": ("P-521", 66)}
 
 
-def encode(data):
+def base64url(data):
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
@@ -41,7 +41,7 @@ class Key:
         self.private, self.file = directory / f"{id}.private", directory / f"{id}.public"
         if algorithm.startswith("HS"):
             self.secret = secrets.token_bytes(64)
-            self.jwk = {"kid": id, "kty": "oct", "k": encode(self.secret)}
+            self.jwk = {"kid": id, "kty": "oct", "k": base64url(self.secret)}
             self.file.write_text(json.dumps(self.jwk))
             return
         if algorithm in CURVES:
@@ -54,11 +54,11 @@ class Key:
         der = base64.b64decode("".join(self.file.read_text().splitlines()[1:-1]))
         if algorithm in CURVES:
             curve, size = CURVES[algorithm]
-            numbers = {"kty": "EC", "crv": curve, "x": encode(der[-2 * size:-size]), "y": encode(der[-size:])}
+            numbers = {"kty": "EC", "crv": curve, "x": base64url(der[-2 * size:-size]), "y": base64url(der[-size:])}
         elif algorithm == "EdDSA":
-            numbers = {"kty": "OKP", "crv": "Ed25519", "x": encode(der[-32:])}
+            numbers = {"kty": "OKP", "crv": "Ed25519", "x": base64url(der[-32:])}
         else:
-            numbers = {"kty": "RSA", "n": encode(der[-5 - bits // 8:-5]), "e": "AQAB"}
+            numbers = {"kty": "RSA", "n": base64url(der[-5 - bits // 8:-5]), "e": "AQAB"}
         self.jwk = {"kid": id, "use": "sig", **numbers}
 
     def sign(self, text, algorithm):
@@ -134,9 +134,9 @@ class Provider:
             "iss": self.issuer, "sub": self.user, "aud": ["rabbitmq"], "exp": int(time.time()) + self.lifetime,
             "scope": " ".join(self.scopes), "jti": secrets.token_hex(4), **claims}
         text = ".".join(
-            encode(json.dumps({name: value for name, value in part.items() if value is not None}).encode())
+            base64url(json.dumps({name: value for name, value in part.items() if value is not None}).encode())
             for part in (header, claims)).encode()
-        self.issued.append(f"{text.decode()}.{encode(sign(text) if sign else key.sign(text, header['alg']))}")
+        self.issued.append(f"{text.decode()}.{base64url(sign(text) if sign else key.sign(text, header['alg']))}")
         return self.issued[-1]
 
     def answer(self, path, parameters, origin=None):
@@ -178,7 +178,7 @@ class Provider:
             is_valid = parameters.get("refresh_token") in self._refresh_tokens
         else:
             request = self._codes.pop(parameters.get("code"), None)
-            challenge = encode(hashlib.sha256(parameters.get("code_verifier", "").encode()).digest())
+            challenge = base64url(hashlib.sha256(parameters.get("code_verifier", "").encode()).digest())
             is_valid = (
                 request and parameters.get("grant_type") == "authorization_code"
                 and request.get("code_challenge") == challenge

@@ -131,17 +131,17 @@ class Broker:
 
     def take(self, queue, count, vhost="/", seconds=30):
         """Consumes and acknowledges `count` messages, and returns (method, properties, body) of each."""
-        taken = []
+        messages = []
         with self.channel(vhost) as channel:
             channel.basic_qos(prefetch_count=min(count, 1000))
             for message in channel.consume(queue, inactivity_timeout=seconds) if count else ():
-                assert message[0] is not None, f"only {len(taken)} of {count} messages came"
-                taken.append(message)
-                if len(taken) == count or len(taken) % 100 == 0:
+                assert message[0] is not None, f"only {len(messages)} of {count} messages came"
+                messages.append(message)
+                if len(messages) == count or len(messages) % 100 == 0:
                     channel.basic_ack(message[0].delivery_tag, multiple=True)
-                if len(taken) == count:
+                if len(messages) == count:
                     break
-        return taken
+        return messages
 
 
 class Cluster:
@@ -194,18 +194,18 @@ class WarrenCluster(Cluster):
             f"cluster_formation.classic_config.nodes.{number}={node.name}:{node.peer}"
             for number, node in enumerate(self.nodes, 1)]
         for node in self.nodes:
-            own = [
+            node_settings = [
                 f"node.name={node.name.split('@')[0]}", f"data_dir={node.directory / 'data'}", f"cluster_name={name}",
                 f"listeners.tcp.default=127.0.0.1:{node.amqp}", "management.tcp.ip=127.0.0.1",
                 f"management.tcp.port={node.http}", f"cluster.secret=the secret of the test cluster {name}"]
             node.command = [BINARY, "server"]
-            node.command += [part for setting in (*own, *members, *settings) for part in ("--set", setting)]
+            node.command += [part for setting in (*node_settings, *members, *settings) for part in ("--set", setting)]
 
 
 def rabbitmq_command():
     """Returns the path of `rabbitmq-server` and the environment that it needs."""
-    if named := os.environ.get("WARREN_RABBITMQ_SERVER"):
-        return named, {}
+    if configured_path := os.environ.get("WARREN_RABBITMQ_SERVER"):
+        return configured_path, {}
     unpacked = ROOT / ".build/rabbitmq/usr/lib"
     if unpacked.exists():
         erlang = {"ERL_ROOTDIR": str(unpacked / "erlang"), "PATH": f"{unpacked}/erlang/bin:{os.environ['PATH']}"}
@@ -231,12 +231,13 @@ class RabbitMQCluster(Cluster):
             for number, node in enumerate(self.nodes, 1)]
         for node in self.nodes:
             home = node.directory
-            own = [
+            node_settings = [
                 f"cluster_name = {name}", f"listeners.tcp.1 = 127.0.0.1:{node.amqp}", "management.tcp.ip = 127.0.0.1",
                 f"management.tcp.port = {node.http}", "distribution.listener.interface = 127.0.0.1",
                 f"stream.listeners.tcp.1 = 127.0.0.1:{node.stream}",
                 "collect_statistics_interval = 500", "log.console = true", "log.file = false"]
-            (home / "rabbitmq.conf").write_text("\n".join([*own, *(members if size > 1 else ()), *settings, ""]))
+            (home / "rabbitmq.conf").write_text(
+                "\n".join([*node_settings, *(members if size > 1 else ()), *settings, ""]))
             (home / "plugins").write_text(f"[{','.join('rabbitmq_' + plugin for plugin in self.PLUGINS)}].\n")
             (home / ".erlang.cookie").touch(0o600)
             (home / ".erlang.cookie").write_text(f"COOKIE{self.epmd}")
@@ -271,7 +272,7 @@ class Proxy:
         self.planned_cuts = []
         self.rewrite = lambda data: data
         self.lock = threading.Lock()
-        self.sockets, self.muted = set(), set()
+        self.sockets, self.black_holed_sockets = set(), set()
         self.is_refusing = self.is_black_hole = False
         self.listener = socket.create_server(("127.0.0.1", self.port))
         threading.Thread(target=self.accept, daemon=True).start()
@@ -281,7 +282,7 @@ class Proxy:
         with self.lock:
             self.is_refusing = True
             for one in self.sockets:
-                self.shut(one)
+                self.shut_down(one)
 
     def cut_at(self, *totals):
         """Closes all connections each time the forwarded bytes reach one of these totals. New ones still work."""
@@ -292,7 +293,7 @@ class Proxy:
         """Silently discards the bytes of all connections from now on, and of those that open before `restore`."""
         with self.lock:
             self.is_black_hole = True
-            self.muted |= self.sockets
+            self.black_holed_sockets |= self.sockets
 
     def restore(self):
         """Forwards new connections again."""
@@ -300,44 +301,45 @@ class Proxy:
             self.is_refusing = self.is_black_hole = False
 
     def close(self):
-        self.shut(self.listener)
+        self.shut_down(self.listener)
         self.listener.close()
         self.cut()
 
     def accept(self):
         with contextlib.suppress(OSError):
             while True:
-                near, _ = self.listener.accept()
+                client_socket, _ = self.listener.accept()
                 self.accepted += 1
-                threading.Thread(target=self.serve, args=(near,), daemon=True).start()
+                threading.Thread(target=self.serve, args=(client_socket,), daemon=True).start()
 
-    def serve(self, near):
-        with contextlib.suppress(OSError), near, socket.create_connection(("127.0.0.1", self.target)) as far:
+    def serve(self, client_socket):
+        with contextlib.suppress(
+                OSError), client_socket, socket.create_connection(("127.0.0.1", self.target)) as target_socket:
             with self.lock:
                 if self.is_refusing:
                     return
-                self.sockets |= {near, far}
+                self.sockets |= {client_socket, target_socket}
                 if self.is_black_hole:
-                    self.muted |= {near, far}
-            back = threading.Thread(target=self.copy, args=(far, near), daemon=True)
-            back.start()
-            self.copy(near, far)
-            back.join()
+                    self.black_holed_sockets |= {client_socket, target_socket}
+            reverse_thread = threading.Thread(target=self.copy, args=(target_socket, client_socket), daemon=True)
+            reverse_thread.start()
+            self.copy(client_socket, target_socket)
+            reverse_thread.join()
             with self.lock:
-                self.sockets -= {near, far}
-                self.muted -= {near, far}
+                self.sockets -= {client_socket, target_socket}
+                self.black_holed_sockets -= {client_socket, target_socket}
 
     def copy(self, source, sink):
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
-                if source not in self.muted:
+                if source not in self.black_holed_sockets:
                     sink.sendall(self.rewrite(data))
                     self.count(len(data))
         # A black hole does not pass on the end of a connection either.
-        if source not in self.muted:
-            self.shut(source)
-            self.shut(sink)
+        if source not in self.black_holed_sockets:
+            self.shut_down(source)
+            self.shut_down(sink)
 
     def count(self, size):
         with self.lock:
@@ -345,9 +347,9 @@ class Proxy:
             if self.planned_cuts and self.forwarded >= self.planned_cuts[0]:
                 del self.planned_cuts[0]
                 for one in self.sockets:
-                    self.shut(one)
+                    self.shut_down(one)
 
     @staticmethod
-    def shut(one):
+    def shut_down(one):
         with contextlib.suppress(OSError):
             one.shutdown(socket.SHUT_RDWR)

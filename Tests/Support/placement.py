@@ -40,10 +40,10 @@ def placement(via):
             for page in pages for queue in page["items"]}
 
 
-def assert_one_replica_per_zone(placed):
-    wrong = {queue: nodes for queue, nodes in placed.items()
+def assert_one_replica_per_zone(nodes_by_queue):
+    misplaced = {queue: nodes for queue, nodes in nodes_by_queue.items()
              if sorted(zone_of(node, 3) for node in nodes) != ["zone-1", "zone-2", "zone-3"]}
-    assert not wrong
+    assert not misplaced
 
 
 def replicas_on(node):
@@ -55,13 +55,13 @@ def replicas_on(node):
 
 def await_fault_tolerance(nodes, queues):
     """Waits until these nodes lead all queues, and each queue can lose a replica."""
-    def tolerant(node):
+    def tolerant_queue_count(node):
         samples = scrape_port(http_port(node))[0]
         return total(samples, "rabbitmq_queues") - total(samples, "warren_queues_without_fault_tolerance")
 
     def are_tolerant():
         note_costly_poll()
-        return sum(map(tolerant, nodes)) == len(queues)
+        return sum(map(tolerant_queue_count, nodes)) == len(queues)
 
     wait_for(are_tolerant, what="fault tolerance for every queue")
 
@@ -74,9 +74,9 @@ def await_moves(before, via):
                      what=f"the voters {nodes} of {queue}")
 
 
-def await_healing(lost, nodes, before):
+def await_healing(lost_node, nodes, before):
     """Waits until the other `nodes` have rebuilt the replicas that the lost one has in the placement `before`."""
-    wait_for(lambda: not any(lost in each for each in placement(nodes[0]).values()),
-             what=f"the replacement of node {lost}")
+    wait_for(lambda: not any(lost_node in each for each in placement(nodes[0]).values()),
+             what=f"the replacement of node {lost_node}")
     await_moves(before, nodes[0])
     await_fault_tolerance(nodes, before)

@@ -23,12 +23,12 @@ TIMEOUT = 30
 Delivery = collections.namedtuple("Delivery", "body is_redelivered handle")
 
 
-class Ended(Exception):
+class EndedByServer(Exception):
     """The server has refused a request, or ended a subscription or the connection. The text is its reason, if any."""
 
 
 class AMQPClient(SocketClient):
-    """AMQP 0-9-1 on one confirming channel. A method that waits raises `Ended` or `TimeoutError`."""
+    """AMQP 0-9-1 on one confirming channel. A method that waits raises `EndedByServer` or `TimeoutError`."""
 
     def __init__(self, stream):
         super().__init__(stream)
@@ -90,7 +90,7 @@ class AMQPClient(SocketClient):
             pass
 
     def _closed_error(self):
-        return Ended("")
+        return EndedByServer("")
 
     def _read_payload(self):
         while True:
@@ -103,9 +103,10 @@ class AMQPClient(SocketClient):
         payload = self._read_payload()
         name, arguments = struct.unpack(">HH", payload[:4]), payload[4:]
         if name in ((10, 50), (20, 40)):
-            raise Ended(arguments[3:3 + arguments[2]].decode())
+            raise EndedByServer(arguments[3:3 + arguments[2]].decode())
         if name in ((60, 30), (60, 120)):
-            raise Ended("the server cancelled the consumer" if name == (60, 30) else "the server refused a message")
+            raise EndedByServer(
+                "the server cancelled the consumer" if name == (60, 30) else "the server refused a message")
         if name == (60, 80):
             tag, multiple = struct.unpack(">QB", arguments)
             self.confirmed.update(range(1 if multiple else tag, tag + 1))
@@ -122,25 +123,25 @@ class AMQP10Client:
     """AMQP 1.0 on one session. A message waits in the client until its link has credit."""
 
     # A durable header, and the beginning of a data section.
-    HEAD = b"\0\x53\x70\xc0\x02\x01\x41\0\x53\x75\xb0"
-    # `Ended` uses the AMQP 0-9-1 names of these error conditions, so that the tests need only one pattern.
+    MESSAGE_PREFIX = b"\0\x53\x70\xc0\x02\x01\x41\0\x53\x75\xb0"
+    # `EndedByServer` uses the AMQP 0-9-1 names of these error conditions, so that the tests need only one pattern.
     REPLY_NAMES = {"amqp:unauthorized-access": "ACCESS_REFUSED", "amqp:connection:forced": "CONNECTION_FORCED"}
 
     def __init__(self, stream):
         self.stream, self.wire = stream, amqp10_wire.Wire(stream)
-        self.deliveries, self.waiting, self.awaited = collections.deque(), collections.deque(), set()
+        self.deliveries, self.waiting, self.unconfirmed = collections.deque(), collections.deque(), set()
         # The links are listed by the server's handle, with the delivery count that each sender may reach.
-        self.senders, self.links, self.limits, self.partial = {}, {}, {}, None
+        self.senders, self.links, self.delivery_limits, self.partial = {}, {}, {}, None
 
     def log_in(self, user="guest", password="guest", vhost="/", heartbeat=0):
         """An AMQP 1.0 client cannot choose the server's idle timeout, so `heartbeat` is ignored."""
         login = ("PLAIN", f"\0{user}\0{password}".encode()) if user else ("EXTERNAL", b"")
         try:
             if code := self.wire.authenticate(*login):
-                raise Ended(f"refused with SASL code {code}")
+                raise EndedByServer(f"refused with SASL code {code}")
             self.wire.open(hostname=f"vhost:{vhost}", properties={amqp10_wire.symbol("product"): "contract"})
         except EOFError:
-            raise Ended("") from None
+            raise EndedByServer("") from None
         self.session = self.wire.sessions[0] = amqp10_wire.Session(self.wire, 0, 100_000)
         self.session.send("begin", next_outgoing_id=0, incoming_window=100_000, outgoing_window=100_000)
         self.session.next_incoming_id = self._expect("begin").next_outgoing_id
@@ -155,11 +156,11 @@ class AMQP10Client:
     def send(self, queue, body):
         if queue not in self.senders:
             self.senders[queue] = self._attach(amqp10_wire.SENDER, "target", f"/queues/{queue}")
-        self.waiting.append((self.senders[queue], self.HEAD + long(body)))
+        self.waiting.append((self.senders[queue], self.MESSAGE_PREFIX + long(body)))
         self._send_waiting()
 
     def await_confirms(self):
-        while self.waiting or self.awaited:
+        while self.waiting or self.unconfirmed:
             self._read_frame()
 
     def subscribe(self, queue, prefetch=0, acknowledges=True):
@@ -179,8 +180,8 @@ class AMQP10Client:
         self._grant(link, 1)
 
     def _grant(self, link, more):
-        self.limits[link] += more
-        link.grant(self.limits[link] - link.delivery_count)
+        self.delivery_limits[link] += more
+        link.grant(self.delivery_limits[link] - link.delivery_count)
 
     def _attach(self, role, terminus, address, **fields):
         handle, self.session.next_handle = self.session.next_handle, self.session.next_handle + 1
@@ -191,18 +192,18 @@ class AMQP10Client:
         if getattr(attached, terminus) is None:
             self._expect("detach")
         link = self.links[attached.handle] = amqp10_wire.Link(self.session, handle, attached)
-        self.limits[link] = link.delivery_count
+        self.delivery_limits[link] = link.delivery_count
         return link
 
     def _send_waiting(self):
-        while self.waiting and self.waiting[0][0].delivery_count < self.limits[self.waiting[0][0]]:
+        while self.waiting and self.waiting[0][0].delivery_count < self.delivery_limits[self.waiting[0][0]]:
             link, payload = self.waiting.popleft()
             for start in range(0, len(payload), 100_000):
                 part, more = payload[start:start + 100_000], start + 100_000 < len(payload)
                 if start:
                     link.transfer(part, more=more)
                 else:
-                    self.awaited.add(link.start(part, more=more))
+                    self.unconfirmed.add(link.start(part, more=more))
 
     def _expect(self, kind):
         while (received := self._read_frame()).kind != kind:
@@ -213,15 +214,15 @@ class AMQP10Client:
         try:
             received = self.wire.read()
         except EOFError:
-            raise Ended("") from None
+            raise EndedByServer("") from None
         state = getattr(received, "state", None)
         if error := getattr(state or received, "error", None):
-            raise Ended(f"{self.REPLY_NAMES.get(error.condition, error.condition)} - {error.description}")
+            raise EndedByServer(f"{self.REPLY_NAMES.get(error.condition, error.condition)} - {error.description}")
         if received.kind == "disposition":
             assert state.kind == "accepted"
-            self.awaited.difference_update(range(received.first, (received.last or received.first) + 1))
+            self.unconfirmed.difference_update(range(received.first, (received.last or received.first) + 1))
         if received.kind == "flow" and received.handle is not None and self.links[received.handle].attached.role:
-            self.limits[self.links[received.handle]] = received.delivery_count + received.link_credit
+            self.delivery_limits[self.links[received.handle]] = received.delivery_count + received.link_credit
             self._send_waiting()
         if received.kind == "transfer":
             self._take_transfer(received)
@@ -244,7 +245,7 @@ class STOMPClient:
     def __init__(self, stream):
         self.stream, self.wire = stream, Stomp(stream)
         self.deliveries = collections.deque()
-        self.sent, self.awaited = 0, set()
+        self.sent, self.unconfirmed = 0, set()
 
     def log_in(self, user="guest", password="guest", vhost="/", heartbeat=0):
         self.wire.send(
@@ -261,7 +262,7 @@ class STOMPClient:
         self._send("SEND", body, destination=f"/amq/queue/{queue}", persistent="true", content_length=len(body))
 
     def await_confirms(self):
-        while self.awaited:
+        while self.unconfirmed:
             self._read_frame()
 
     def subscribe(self, queue, prefetch=0, acknowledges=True):
@@ -279,7 +280,7 @@ class STOMPClient:
 
     def _send(self, command, body=b"", **headers):
         self.sent += 1
-        self.awaited.add(str(self.sent))
+        self.unconfirmed.add(str(self.sent))
         self.wire.write(encode(command, body=body, receipt=self.sent, **headers))
 
     def _request(self, command, **headers):
@@ -290,11 +291,11 @@ class STOMPClient:
         try:
             received = self.wire.frame()
         except EOFError:
-            raise Ended("") from None
+            raise EndedByServer("") from None
         if received.command == "ERROR":
-            raise Ended(f"{received['message']}: {received.body.decode()}")
+            raise EndedByServer(f"{received['message']}: {received.body.decode()}")
         if received.command == "RECEIPT":
-            self.awaited.remove(received["receipt-id"])
+            self.unconfirmed.remove(received["receipt-id"])
         if received.command == "MESSAGE":
             self.deliveries.append(
                 Delivery(received.body, received["redelivered"] == "true", received.headers.get("ack")))
@@ -302,7 +303,7 @@ class STOMPClient:
 
 
 class StreamClient:
-    """The stream protocol. Its refusals have no text, so `Ended` names their code."""
+    """The stream protocol. Its refusals have no text, so `EndedByServer` names their code."""
 
     def __init__(self, stream):
         self.stream, self.wire = stream, StreamWire(stream)
@@ -344,19 +345,19 @@ class StreamClient:
         try:
             code = request(*arguments)
         except EOFError:
-            raise Ended("closed") from None
+            raise EndedByServer("closed") from None
         if code != 1:
-            raise Ended(f"refused with code {code}")
+            raise EndedByServer(f"refused with code {code}")
 
     def _read_frame(self):
         try:
             key, content = self.wire.skipped.pop(0) if self.wire.skipped else self.wire.read()
         except EOFError:
-            raise Ended("closed") from None
+            raise EndedByServer("closed") from None
         if key == stream_wire.METADATA_UPDATE:
-            raise Ended("cancelled by a MetadataUpdate")
+            raise EndedByServer("cancelled by a MetadataUpdate")
         if key == stream_wire.PUBLISH_ERROR:
-            raise Ended(f"refused with code {content[-1]}")
+            raise EndedByServer(f"refused with code {content[-1]}")
         if key == stream_wire.CONFIRM:
             self.confirmed += len(content[5:]) // 8
         if key == stream_wire.DELIVER:
@@ -367,11 +368,11 @@ class StreamClient:
 
 
 class MQTTClient:
-    """MQTT 5.0 at QoS 1. A queue is a shared subscription to the topic of that name. `Ended` names the reason code."""
+    """MQTT 5.0 at QoS 1. A queue is a shared subscription to its topic. `EndedByServer` names the reason code."""
 
     def __init__(self, stream, open_stream):
         self.wire, self.open_stream = mqtt_wire.MQTT(stream), open_stream
-        self.deliveries, self.awaited = collections.deque(), set()
+        self.deliveries, self.unconfirmed = collections.deque(), set()
 
     @property
     def stream(self):
@@ -390,10 +391,10 @@ class MQTTClient:
             wire.disconnect()
 
     def send(self, queue, body):
-        self.awaited.add(self.wire.send(queue, body))
+        self.unconfirmed.add(self.wire.send(queue, body))
 
     def await_confirms(self):
-        while self.awaited:
+        while self.unconfirmed:
             self._read_packet()
 
     def subscribe(self, queue, prefetch=0, acknowledges=True):
@@ -420,21 +421,21 @@ class MQTTClient:
         try:
             self._check(wire.try_connect(client_id, **self.login, **properties).code)
         except EOFError:
-            raise Ended("closed") from None
+            raise EndedByServer("closed") from None
 
     @staticmethod
     def _check(code):
         if code >= 0x80:
-            raise Ended(f"refused with code 0x{code:02X}")
+            raise EndedByServer(f"refused with code 0x{code:02X}")
 
     def _read_packet(self):
         try:
             received = self.wire.kept.popleft() if self.wire.kept else self.wire.read()
         except EOFError:
-            raise Ended("closed") from None
+            raise EndedByServer("closed") from None
         self._check(received.code)
         if received.kind == mqtt_wire.PUBACK:
-            self.awaited.remove(received.id)
+            self.unconfirmed.remove(received.id)
         if received.kind == mqtt_wire.PUBLISH:
             self.deliveries.append(Delivery(received.payload, received.is_duplicate, received.id))
 
@@ -554,7 +555,7 @@ def protocol(request):
 
 
 @pytest.fixture
-def dial(protocol):
+def open_client(protocol):
     """Opens connections of the test's protocol to a port, and closes them afterwards."""
     opened = []
 

@@ -26,4 +26,5 @@ def scrape_port(port, path="metrics"):
 
 
 def total(samples, name, **labels):
-    return sum(value for (found, own), value in samples.items() if found == name and labels.items() <= set(own))
+    return sum(value for (found, sample_labels), value in samples.items() if found == name
+               and labels.items() <= set(sample_labels))

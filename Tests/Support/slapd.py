@@ -11,13 +11,13 @@ from authority import Authority
 from single import free_port
 from waiting import wait_for
 
-BASE = "dc=example,dc=com"
-PEOPLE, GROUPS = f"ou=people,{BASE}", f"ou=groups,{BASE}"
-SERVICE = f"cn=service,{BASE}"
+BASE_DN = "dc=example,dc=com"
+PEOPLE, GROUPS = f"ou=people,{BASE_DN}", f"ou=groups,{BASE_DN}"
+SERVICE_DN = f"cn=service,{BASE_DN}"
 # Maps each user name to its escaped form in a DN. Each user has the mail address NAME@example.com.
 USERS = {"alice": "alice", "bob": "bob", "carol": "carol", "a*(b),c+d": r"a*(b)\,c\+d"}
 # `staff` and `everybody` contain each other.
-MEMBERS = {
+GROUP_MEMBERS = {
     "admins": ["alice"], "team": ["bob", "a*(b),c+d"], "staff": ["team", "everybody", "alice"], "everybody": ["staff"],
     "vhost-/": ["everybody"], "vhost-private": ["alice"]}
 
@@ -36,14 +36,14 @@ def entries():
             f"dn: {name}\nobjectClass: inetOrgPerson\nuid: {user}\ncn: {user}\nsn: {user}\nmail: {mail}@example.com\n"
             f"userPassword: {password(user)}\n")
 
-    yield f"dn: {BASE}\nobjectClass: domain\ndc: example\n"
-    for unit, parent in (("people", BASE), ("groups", BASE), ("former", PEOPLE)):
+    yield f"dn: {BASE_DN}\nobjectClass: domain\ndc: example\n"
+    for unit, parent in (("people", BASE_DN), ("groups", BASE_DN), ("former", PEOPLE)):
         yield f"dn: ou={unit},{parent}\nobjectClass: organizationalUnit\nou: {unit}\n"
-    yield f"dn: {SERVICE}\nobjectClass: person\ncn: service\nsn: service\nuserPassword: {password('service')}\n"
+    yield f"dn: {SERVICE_DN}\nobjectClass: person\ncn: service\nsn: service\nuserPassword: {password('service')}\n"
     yield from (person(dn(user), user, user) for user in USERS)
     # Two entries have carol's address.
     yield person(f"uid=dave,ou=former,{PEOPLE}", "dave", "carol")
-    for group, members in MEMBERS.items():
+    for group, members in GROUP_MEMBERS.items():
         lines = "".join(f"member: {dn(member)}\n" for member in members)
         yield f"dn: {dn(group)}\nobjectClass: groupOfNames\ncn: {group}\n{lines}"
 
@@ -63,7 +63,7 @@ class Slapd:
             *(f"include /etc/ldap/schema/{schema}.schema" for schema in ("core", "cosine", "inetorgperson")),
             f"TLSCertificateFile {certificate}", f"TLSCertificateKeyFile {key}",
             # Like Active Directory, it accepts a DN with an empty password as an anonymous bind.
-            "allow bind_anon_dn", "database ldif", f'suffix "{BASE}"', f"directory {directory / 'entries'}",
+            "allow bind_anon_dn", "database ldif", f'suffix "{BASE_DN}"', f"directory {directory / 'entries'}",
             "access to attrs=userPassword by * auth", f'access to dn.subtree="{GROUPS}" by users read',
             "access to * by * read", ""]))
         subprocess.run(

@@ -22,7 +22,7 @@ def send(client, numbered, publisher=0):
     client.confirms(len(numbered))
 
 
-def query(client, key, name, stream):
+def query_tracking_value(client, key, name, stream):
     """Returns a stored offset or a publisher's sequence, or None."""
     code, content = client.request(key, text(name) + text(stream))
     return struct.unpack(">Q", content)[0] if code == 1 else None
@@ -30,7 +30,7 @@ def query(client, key, name, stream):
 
 def store_offset(client, name, stream, offset):
     client.send(wire.STORE_OFFSET, text(name) + text(stream) + struct.pack(">Q", offset))
-    while query(client, wire.QUERY_OFFSET, name, stream) != offset:
+    while query_tracking_value(client, wire.QUERY_OFFSET, name, stream) != offset:
         pass
 
 

@@ -26,7 +26,7 @@ def table(values):
     return struct.pack(">I", len(values)) + b"".join(text(key) + text(value) for key, value in values.items())
 
 
-def at(offset):
+def offset_spec(offset):
     return struct.pack(">HQ", 4, offset)
 
 

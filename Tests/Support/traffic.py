@@ -8,7 +8,7 @@ from channels import PERSISTENT, confirming, publish_and_close
 from local_cluster import connect, wait_for
 
 # Seconds between the messages of a background load. Without a pause, the load would occupy a whole processor.
-PAUSE = 0.01
+PUBLISH_INTERVAL = 0.01
 
 
 class Publisher(threading.Thread):
@@ -93,7 +93,7 @@ class Load(threading.Thread):
         try:
             channel = confirming(connect(self.node))
             number = 0
-            while not self.stopped.wait(PAUSE):
+            while not self.stopped.wait(PUBLISH_INTERVAL):
                 queue = self.queues[number % len(self.queues)]
                 body = b"%s-%d" % (self.mark, number)
                 began = time.monotonic()

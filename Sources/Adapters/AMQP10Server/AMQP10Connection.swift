@@ -27,10 +27,10 @@ package final class AMQP10Connection: ProtocolAdapter {
     private var handshake: Handshake
     private var state = State.handshake
     /// Whether the client has sent `close`, as opposed to dropping its socket.
-    private var hasClosedInOrder = false
+    private var hasReceivedClose = false
     private var sessions: [UInt16: Session] = [:]
     /// The session of the previous frame, which saves a lookup for each message.
-    private var recent: Session?
+    private var lastUsedSession: Session?
     /// The channels on which the server has sent `end`, and discards frames until the client's `end`.
     private var endingChannels: Set<UInt16> = []
     /// The sessions that the client has ended, and whose `end` reply waits for their queues.
@@ -63,7 +63,7 @@ package final class AMQP10Connection: ProtocolAdapter {
 
     package func resume() {
         input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
-        if gatewayConnection.output.hasLostSocket && input.isDrained { leave() }
+        if gatewayConnection.output.hasLostSocket && input.isDrained { continueClosing() }
     }
 
     private func parse(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, nextSize: Int) {
@@ -98,15 +98,15 @@ package final class AMQP10Connection: ProtocolAdapter {
             throw AMQP10Error(.framingError, "a frame of \(size) bytes exceeds the limit of \(handshake.frameLimit)")
         }
         guard size <= bytes.count else { return 0 }
-        let raw = UnsafeRawBufferPointer(rebasing: bytes[..<size])
+        let frameBytes = UnsafeRawBufferPointer(rebasing: bytes[..<size])
         let frame: AMQP10Frame
-        do { frame = try AMQP10Frame(raw) } catch { throw AMQP10Error(.decodeError, error.reason) }
+        do { frame = try AMQP10Frame(frameBytes) } catch { throw AMQP10Error(.decodeError, error.reason) }
         guard case .open = state else {
             if case .handshake = state { perform(try handshake.receive(frame)) }
             return size
         }
         switch frame {
-        case .transfer(_, _, let channel): try pass(frame, raw, to: channel)
+        case .transfer(_, _, let channel): try dispatch(frame, frameBytes, to: channel)
         case .performative(.begin, let channel) where sessions[channel]?.hasDeferredEnd == true:
             // The frame is executed again when the channel is free.
             input.pause()
@@ -115,7 +115,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         case .performative(.close(let error), _): closeByClient(error)
         case .performative(.open, _), .sasl: throw AMQP10Error(.illegalState, "the connection is already open")
         case .performative(.end, let channel) where endingChannels.contains(channel): endingChannels.remove(channel)
-        case .performative(_, let channel): try pass(frame, raw, to: channel)
+        case .performative(_, let channel): try dispatch(frame, frameBytes, to: channel)
         case .heartbeat: break
         }
         return size
@@ -152,20 +152,22 @@ package final class AMQP10Connection: ProtocolAdapter {
     // MARK: Sessions
 
     @inline(__always)
-    private func pass(_ frame: AMQP10Frame, _ raw: UnsafeRawBufferPointer, to channel: UInt16) throws(AMQP10Error) {
+    private func dispatch(_ frame: AMQP10Frame, _ frameBytes: UnsafeRawBufferPointer, to channel: UInt16)
+        throws(AMQP10Error)
+    {
         guard let session = try session(on: channel) else { return transactions.noteDiscarded(frame) }
-        session.receive(frame, raw)
+        session.receive(frame, frameBytes)
     }
 
     /// Returns nil for a session that one side has ended.
     @inline(__always)
     private func session(on channel: UInt16) throws(AMQP10Error) -> Session? {
-        if let recent, recent.number == channel { return recent }
-        recent = sessions[channel]
-        guard recent != nil || endingChannels.contains(channel) || unansweredEnds[channel] != nil else {
+        if let lastUsedSession, lastUsedSession.number == channel { return lastUsedSession }
+        lastUsedSession = sessions[channel]
+        guard lastUsedSession != nil || endingChannels.contains(channel) || unansweredEnds[channel] != nil else {
             throw AMQP10Error(.illegalState, "channel \(channel) has no session")
         }
-        return recent
+        return lastUsedSession
     }
 
     /// The server uses the client's channel number for its own side of the session.
@@ -178,7 +180,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         guard begin.remoteChannel == nil, sessions[channel] == nil, !endingChannels.contains(channel) else {
             throw AMQP10Error(.illegalState, "channel \(channel) already has a session")
         }
-        if let ended = unansweredEnds[channel] { answerEnd(of: ended) }
+        if let endedSession = unansweredEnds[channel] { answerEnd(of: endedSession) }
         let answer = Session.answer(begin, on: channel, gatewayConnection.gateway.configuration.amqp10)
         writer.send(.begin(answer), on: channel)
         do throws(Refusal) {
@@ -193,7 +195,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     /// Ends a session: with an error on the server's behalf, or without one in answer to the client's `end`.
     func endSession(on channel: UInt16, _ error: AMQP10Error?) {
         let session = sessions.removeValue(forKey: channel)
-        recent = nil
+        lastUsedSession = nil
         // Do not wait for the client's `end` if it is among the deferred frames, because no second one will come.
         if error != nil && session?.hasDeferredEnd != true { endingChannels.insert(channel) }
         session?.end(isOrderly: error == nil, keepsConnection: true)
@@ -223,7 +225,7 @@ package final class AMQP10Connection: ProtocolAdapter {
 
     func sessionBecameIdle() {
         transactions.resume()
-        if case .leaving = state { leave() }
+        if case .leaving = state { continueClosing() }
     }
 
     // MARK: Calls of the gateway
@@ -254,7 +256,7 @@ package final class AMQP10Connection: ProtocolAdapter {
             // Blocked publishes get more time while the client is connected, or while they make progress.
             let publishers = sessions.values.map(\.channel.publisher).filter(\.isWaiting)
             let mayWait = !publishers.isEmpty && !gatewayConnection.output.hasLostSocket
-            if !mayWait && now - publishers.reduce(since, { max($0, $1.lastProgress) }) > timeout { confirmClose() }
+            if !mayWait && now - publishers.reduce(since, { max($0, $1.lastProgress) }) > timeout { beginFinalClose() }
         case .closing(let since): if now - since > timeout { answerClose() }
         }
         var isActive = writer.releaseIdleMemory()
@@ -277,7 +279,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     package func socketClosed() {
         switch state {
         case .open: resume()
-        case .leaving: leave()
+        case .leaving: continueClosing()
         case .handshake, .closing, .closed: finish()
         }
     }
@@ -289,27 +291,27 @@ package final class AMQP10Connection: ProtocolAdapter {
         state = .leaving(since: gatewayConnection.gateway.now)
         gatewayConnection.deadlines.heartbeatAfter = nil
         gatewayConnection.deadlines.silenceLimit = nil
-        hasClosedInOrder = true
-        leave()
+        hasReceivedClose = true
+        continueClosing()
     }
 
     /// Continues closing the connection, unless a session is still executing the client's frames.
-    private func leave() {
+    private func continueClosing() {
         if case .open = state {
             gatewayConnection.log("client unexpectedly closed its socket", level: .warning)
             state = .leaving(since: gatewayConnection.gateway.now)
         }
         guard case .leaving = state else { return }
         let isBusy = sessions.values.contains {
-            $0.isBusy && !($0.onlyCommits && gatewayConnection.output.hasLostSocket)
+            $0.isBusy && !($0.isOnlyAwaitingCommit && gatewayConnection.output.hasLostSocket)
         }
-        if isBusy { gatewayConnection.markDirty() } else { confirmClose() }
+        if isBusy { gatewayConnection.markDirty() } else { beginFinalClose() }
     }
 
     /// Replies to `close` only after the deliveries are requeued and the exclusive queues can be declared again.
-    private func confirmClose() {
+    private func beginFinalClose() {
         state = .closing(since: gatewayConnection.gateway.now)
-        endSessions(isOrderly: hasClosedInOrder)
+        endSessions(isOrderly: hasReceivedClose)
         guard !gatewayConnection.output.hasLostSocket else { return finish() }
         gatewayConnection.close { [self] in answerClose() }
     }
@@ -338,11 +340,11 @@ package final class AMQP10Connection: ProtocolAdapter {
     private func endSessions(isOrderly: Bool) {
         input.close()
         transactions.end()
-        let ended = sessionsInOrder
+        let endedSession = sessionsInOrder
         sessions = [:]
-        recent = nil
+        lastUsedSession = nil
         confirming = []
-        for session in ended { session.end(isOrderly: isOrderly, keepsConnection: false) }
+        for session in endedSession { session.end(isOrderly: isOrderly, keepsConnection: false) }
     }
 
     /// The client's answer to a `close` is not needed, so its remaining input is discarded.

@@ -32,7 +32,7 @@ extension DecodingFailure {
 
 /// Calls the gateway, and converts its refusal.
 @inline(__always)
-func asking<Value>(_ call: () throws(Refusal) -> Value) throws(AMQP10Error) -> Value {
+func mappingRefusal<Value>(_ call: () throws(Refusal) -> Value) throws(AMQP10Error) -> Value {
     do { return try call() } catch { throw AMQP10Error(error) }
 }
 

@@ -9,7 +9,7 @@ import Primitives
 final class ConnectionTransactions {
     typealias Answer = (AMQP10Error?) -> Void
 
-    private final class Open {
+    private final class OpenTransaction {
         let id: Bytes
         let coordinator: AMQP10Link
         /// In the order in which they joined, without those that have ended.
@@ -26,22 +26,22 @@ final class ConnectionTransactions {
         }
     }
 
-    static let unknownID = AMQP10Error(.unknownTransaction, "this connection has no such transaction")
+    static let unknownIDError = AMQP10Error(.unknownTransaction, "this connection has no such transaction")
 
-    private var open: [Bytes: Open] = [:]
+    private var openTransactions: [Bytes: OpenTransaction] = [:]
     private var declaredCount: UInt64 = 0
     /// The transactions whose discharge waits for a participant, oldest first.
-    private var waiting: [Open] = []
+    private var waitingDischarges: [OpenTransaction] = []
     private var isResuming = false
 
     /// Forgets all transactions, because the connection ends.
     func end() {
-        open = [:]
-        waiting = []
+        openTransactions = [:]
+        waitingDischarges = []
     }
 
-    private func inOrder(where isIncluded: (Open) -> Bool) -> [Open] {
-        open.values.filter(isIncluded).sorted { $0.id.precedes($1.id) }
+    private func sortedTransactions(where isIncluded: (OpenTransaction) -> Bool) -> [OpenTransaction] {
+        openTransactions.values.filter(isIncluded).sorted { $0.id.precedes($1.id) }
     }
 
     // MARK: Open transactions
@@ -53,11 +53,11 @@ final class ConnectionTransactions {
         do { try coordinator.session.channel.namedTransactions.begin(id) } catch {
             throw AMQP10Error(.resourceLimitExceeded, error.text)
         }
-        open[id] = Open(id, coordinator: coordinator)
+        openTransactions[id] = OpenTransaction(id, coordinator: coordinator)
         return id
     }
 
-    func acceptsSteps(_ id: Bytes) -> Bool { open[id]?.isCommitting == false }
+    func acceptsSteps(_ id: Bytes) -> Bool { openTransactions[id]?.isCommitting == false }
 
     func hasFinished(_ id: Bytes) -> Bool {
         UInt64(String(decoding: id)).map { $0 <= declaredCount && !acceptsSteps(id) } ?? false
@@ -66,13 +66,13 @@ final class ConnectionTransactions {
     /// Adds a participant, and returns false if the transaction accepts no more steps.
     func add(_ session: Session, to id: Bytes) -> Bool {
         guard acceptsSteps(id) else { return false }
-        open[id]?.participants.append(session)
+        openTransactions[id]?.participants.append(session)
         return true
     }
 
     /// Marks an open transaction as failed, so that a commit rolls it back.
     func fail(_ id: Bytes, because reason: String) {
-        if let transaction = open[id], transaction.failure == nil { transaction.failure = reason }
+        if let transaction = openTransactions[id], transaction.failure == nil { transaction.failure = reason }
     }
 
     /// Fails the transaction of a frame that has no effect, if the frame names one.
@@ -84,35 +84,37 @@ final class ConnectionTransactions {
 
     /// Commits a transaction or rolls it back, for a frame that `session` is executing.
     func discharge(_ id: Bytes, commits: Bool, in session: Session, _ answer: @escaping Answer) throws(AMQP10Error) {
-        guard let transaction = open[id], transaction.discharge == nil else { throw ConnectionTransactions.unknownID }
+        guard let transaction = openTransactions[id], transaction.discharge == nil else {
+            throw ConnectionTransactions.unknownIDError
+        }
         transaction.discharge = (commits, answer)
         schedule(transaction, from: session)
     }
 
     /// Rolls back the transactions that a detached link has declared and not discharged.
     func rollBackAll(of coordinator: AMQP10Link) {
-        let abandoned = inOrder { $0.coordinator === coordinator && $0.discharge == nil }
+        let abandoned = sortedTransactions { $0.coordinator === coordinator && $0.discharge == nil }
         for transaction in abandoned { transaction.discharge = (false, { _ in }) }
         for transaction in abandoned { schedule(transaction, from: coordinator.session) }
     }
 
     /// The deferred frames of `session` itself came after the discharge, so they are not waited for.
-    private func schedule(_ transaction: Open, from session: Session) {
+    private func schedule(_ transaction: OpenTransaction, from session: Session) {
         let isReady = transaction.participants.allSatisfy { $0 === session ? !$0.isPaused : !$0.isBusy }
-        if isReady { start(transaction) } else { waiting.append(transaction) }
+        if isReady { start(transaction) } else { waitingDischarges.append(transaction) }
     }
 
     /// Starts the discharges whose participants have become idle.
     func resume() {
         guard !isResuming else { return }
         isResuming = true
-        while let index = waiting.firstIndex(where: { !$0.participants.contains(where: \.isBusy) }) {
-            start(waiting.remove(at: index))
+        while let index = waitingDischarges.firstIndex(where: { !$0.participants.contains(where: \.isBusy) }) {
+            start(waitingDischarges.remove(at: index))
         }
         isResuming = false
     }
 
-    private func start(_ transaction: Open) {
+    private func start(_ transaction: OpenTransaction) {
         let id = transaction.id
         let sessions = transaction.participants
         guard transaction.discharge?.commits == true else { return finish(transaction, hasCommitted: false, nil) }
@@ -125,16 +127,16 @@ final class ConnectionTransactions {
         guard !sessions.isEmpty else { return finish(transaction, hasCommitted: true, nil) }
         transaction.isCommitting = true
         for session in sessions { session.pause() }
-        var awaited = sessions.count
+        var unconfirmedSessions = sessions.count
         for session in sessions {
             session.publishing.whenConfirmed { [self] in
-                awaited -= 1
-                if awaited == 0 { commit(transaction) }
+                unconfirmedSessions -= 1
+                if unconfirmedSessions == 0 { commit(transaction) }
             }
         }
     }
 
-    private func commit(_ transaction: Open) {
+    private func commit(_ transaction: OpenTransaction) {
         let sessions = transaction.participants
         NamedTransactions.commit(transaction.id, in: sessions.map(\.channel.namedTransactions)) { [self] result in
             guard !sessions.contains(where: \.hasEnded) else { return }
@@ -147,9 +149,9 @@ final class ConnectionTransactions {
         }
     }
 
-    private func finish(_ transaction: Open, hasCommitted: Bool, _ error: AMQP10Error?) {
+    private func finish(_ transaction: OpenTransaction, hasCommitted: Bool, _ error: AMQP10Error?) {
         let id = transaction.id
-        open[id] = nil
+        openTransactions[id] = nil
         for session in transaction.participants {
             if hasCommitted { session.transactions.didCommit(id) } else { session.transactions.rollBack(id) }
         }
@@ -172,8 +174,8 @@ final class ConnectionTransactions {
 
     /// The session's steps have ended with it, so its transactions cannot commit. Call `resume` afterwards.
     func sessionEnded(_ session: Session) {
-        var interrupted: Open?
-        for transaction in inOrder(where: { _ in true }) {
+        var interrupted: OpenTransaction?
+        for transaction in sortedTransactions(where: { _ in true }) {
             if transaction.participants.contains(where: { $0 === session }) {
                 transaction.participants.removeAll { $0 === session }
                 fail(transaction.id, because: "a session of the transaction has ended")
@@ -181,16 +183,16 @@ final class ConnectionTransactions {
             }
             if transaction.coordinator.session === session && transaction.discharge == nil {
                 transaction.discharge = (false, { _ in })
-                waiting.append(transaction)
+                waitingDischarges.append(transaction)
             }
         }
         if let interrupted { interrupt(interrupted) }
     }
 
     /// Ends the other sessions too, which requeues their deliveries, because a partial commit cannot be undone.
-    private func interrupt(_ transaction: Open) {
+    private func interrupt(_ transaction: OpenTransaction) {
         let reason = "a session of the transaction ended during the commit, which may have taken effect in part"
-        open[transaction.id] = nil
+        openTransactions[transaction.id] = nil
         transaction.coordinator.session.channel.namedTransactions.abort(transaction.id)
         transaction.discharge?.answer(AMQP10Error(.internalError, reason))
         for session in transaction.participants { session.fail(.unavailable(reason)) }

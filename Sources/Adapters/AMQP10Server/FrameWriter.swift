@@ -4,7 +4,7 @@ import Primitives
 
 final class FrameWriter {
     /// The largest scratch buffer that is kept from one message to the next.
-    private static let keptSize = 256 << 10
+    private static let maxRetainedScratchSize = 256 << 10
 
     private let gatewayConnection: GatewayConnection
     let output: ConnectionOutput
@@ -49,7 +49,7 @@ final class FrameWriter {
 
     @inline(__always)
     func resetScratch() {
-        if scratch.count > FrameWriter.keptSize { scratch = ByteWriter() } else { scratch.removeAll() }
+        if scratch.count > FrameWriter.maxRetainedScratchSize { scratch = ByteWriter() } else { scratch.removeAll() }
         isScratchInUse = true
     }
 

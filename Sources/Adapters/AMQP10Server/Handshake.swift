@@ -31,7 +31,7 @@ struct Handshake {
 
     private static let anonymous = "ANONYMOUS"
     /// The largest frame before `open`, which has room for a token in place of a password.
-    private static let earlyFrameLimit = 64 << 10
+    private static let frameLimitBeforeOpen = 64 << 10
     /// Larger frames gain nothing, and an incomplete one takes memory.
     private static let largestFrameLimit: UInt32 = 1 << 20
     /// The shortest idle timeout that half-second ticks can serve, in milliseconds.
@@ -41,7 +41,7 @@ struct Handshake {
     private let writer: FrameWriter
     private var state = State.firstHeader
     /// The largest frame that the server accepts now.
-    private(set) var frameLimit = Handshake.earlyFrameLimit
+    private(set) var frameLimit = Handshake.frameLimitBeforeOpen
     /// The highest channel number.
     private(set) var channelLimit: UInt16 = 0
 
@@ -62,10 +62,10 @@ struct Handshake {
     // MARK: Headers and SASL
 
     private var mechanisms: [String] {
-        let usable = configuration.logins.mechanisms.sorted().filter {
+        let usableMechanisms = configuration.logins.mechanisms.sorted().filter {
             $0 != .external || gatewayConnection.endpoints.isEncrypted
         }
-        return usable.map(\.rawValue) + (anonymousCredentials == nil ? [] : [Handshake.anonymous])
+        return usableMechanisms.map(\.rawValue) + (anonymousCredentials == nil ? [] : [Handshake.anonymous])
     }
 
     private var anonymousCredentials: Credentials? {
@@ -81,7 +81,7 @@ struct Handshake {
             writer.send(.mechanisms(mechanisms))
             state = .saslInit
         case (.firstHeader, .amqp?):
-            guard anonymousCredentials != nil || gatewayConnection.isAuthenticatedByTransport else {
+            guard anonymousCredentials != nil || gatewayConnection.isPreauthenticated else {
                 gatewayConnection.log(
                     "connection refused: the client skipped SASL, and anonymous logins are off", level: .warning)
                 writer.send(.sasl)
@@ -107,8 +107,10 @@ struct Handshake {
         case (.saslResponse(let mechanism), .sasl(.response(let response))): return logIn(by: mechanism, response)
         case (.open, .performative(.open(let request), _)):
             let prefix = "vhost:"
-            let named = request.hostname.flatMap { $0.hasPrefix(prefix) ? String($0.dropFirst(prefix.count)) : nil }
-            return .prepare(vhost: named ?? configuration.amqp10.defaultVirtualHost, request)
+            let requestedVhost = request.hostname.flatMap {
+                $0.hasPrefix(prefix) ? String($0.dropFirst(prefix.count)) : nil
+            }
+            return .prepare(vhost: requestedVhost ?? configuration.amqp10.defaultVirtualHost, request)
         case (.open, .heartbeat): return .none
         case (.open, _): throw AMQP10Error(.illegalState, "the first frame must be 'open'")
         default: throw AMQP10Error(.illegalState, "unexpected frame during SASL")
@@ -121,15 +123,18 @@ struct Handshake {
         }
         state = .loggingIn(usesSASL: true)
         gatewayConnection.mechanism = mechanism
-        guard let known = AuthenticationMechanism(rawValue: mechanism) else { return .logIn(anonymousCredentials) }
-        guard known != .external else { return .logIn(nil) }
+        guard let knownMechanism = AuthenticationMechanism(rawValue: mechanism) else {
+            return .logIn(anonymousCredentials)
+        }
+        guard knownMechanism != .external else { return .logIn(nil) }
         guard let response else {
             // RFC 4422 lets a client wait for an empty challenge.
             writer.send(.challenge(Bytes()))
             state = .saslResponse(mechanism: mechanism)
             return .none
         }
-        let credentials = known == .plain ? Credentials(saslPlain: response) : Credentials(saslAMQPlain: response)
+        let credentials =
+            knownMechanism == .plain ? Credentials(saslPlain: response) : Credentials(saslAMQPlain: response)
         return credentials.map { .logIn($0) } ?? refuse("invalid \(mechanism) response")
     }
 
@@ -175,16 +180,16 @@ struct Handshake {
             return .close
         }
 
-        let ownLimit = min(configuration.frameMax, Handshake.largestFrameLimit)
-        frameLimit = Int(ownLimit)
-        writer.frameLimit = Int(min(request.maximumFrameSize, ownLimit))
+        let serverFrameLimit = min(configuration.frameMax, Handshake.largestFrameLimit)
+        frameLimit = Int(serverFrameLimit)
+        writer.frameLimit = Int(min(request.maximumFrameSize, serverFrameLimit))
         channelLimit = min(request.channelMaximum, configuration.amqp10.sessionsPerConnection - 1)
         // Ticks are half a second apart, and a frame must be out before half of the client's timeout has passed.
         if request.idleTimeout > 0 {
             gatewayConnection.deadlines.heartbeatAfter = .milliseconds(UInt64(request.idleTimeout / 2 - 250))
         }
-        var answer = ownOpen
-        answer.maximumFrameSize = ownLimit
+        var answer = serverOpen
+        answer.maximumFrameSize = serverFrameLimit
         answer.channelMaximum = channelLimit
         if configuration.heartbeatSeconds > 0 {
             // The specification recommends announcing half of the real limit.
@@ -196,7 +201,7 @@ struct Handshake {
         return .opened
     }
 
-    private var ownOpen: Performative.Open {
+    private var serverOpen: Performative.Open {
         let node = gatewayConnection.gateway.node
         let topology = gatewayConnection.gateway.node.topology
         let cluster = topology.announcedName(configured: configuration.clusterName)
@@ -218,7 +223,7 @@ struct Handshake {
     mutating func prepareForClose() -> Bool {
         if case .done = state { return true }
         guard case .open = state else { return false }
-        var open = ownOpen
+        var open = serverOpen
         open.extensions.properties.append(.init(.symbol("amqp:connection-establishment-failed"), .boolean(true)))
         writer.send(.open(open), on: 0)
         state = .done

@@ -17,9 +17,9 @@ struct ReceiverOutcome {
         case .modified(let hasFailed, let isUndeliverableHere, let pairs):
             let reason: ReturnReason = hasFailed ? .refused : .unused
             let delay = pairs[key: "x-opt-delivery-delay"]?.integer.map { now().milliseconds &+ UInt64(clamping: $0) }
-            let due = pairs[key: "x-opt-delivery-time"]?.integer.map { UInt64(clamping: $0) } ?? delay
-            let later = due.map { Settlement.postpone(reason, until: WallTime(milliseconds: $0)) }
-            settlement = isUndeliverableHere ? .discard : later ?? .requeue(reason)
+            let deliveryTime = pairs[key: "x-opt-delivery-time"]?.integer.map { UInt64(clamping: $0) } ?? delay
+            let postponement = deliveryTime.map { Settlement.postpone(reason, until: WallTime(milliseconds: $0)) }
+            settlement = isUndeliverableHere ? .discard : postponement ?? .requeue(reason)
             for pair in pairs { try add(pair) }
         case .received, .declared, .transactional: return nil
         }

@@ -12,7 +12,7 @@ final class Session: AdapterChannel {
     private static let window = UInt32(Int32.max)
     /// A link keeps its `attach` in memory. This leaves room for the longest filters.
     private static let attachLimit = 32 << 10
-    private static let abandonedLimit = 1_024
+    private static let maxAbandonedOperations = 1_024
 
     let number: UInt16
     let channel: GatewayChannel
@@ -23,18 +23,18 @@ final class Session: AdapterChannel {
     private(set) var links: [UInt32: AMQP10Link] = [:]
     private(set) var hasEnded = false
     /// The metadata age at which the replayed frame arrived; nil for a frame that has just arrived.
-    private(set) var frameAge: MetadataAge?
+    private(set) var frameAge: RequestArrival?
     /// The operations that are still pending for links which have been detached.
     var abandonedOperations = 0
     private let handleLimit: UInt32
     /// The link of the previous transfer, which saves a lookup for each message.
-    private var recent: IncomingLink?
+    private var lastTransferLink: IncomingLink?
     /// The handles of links that the server has detached. Their frames are discarded until the client's `detach`.
-    private var detaching: Set<UInt32> = []
+    private var detachingHandles: Set<UInt32> = []
     private var nextIncomingID: UInt32
     /// When the pending publish or commit began; nil if there is none.
     private var pausedSince: Instant?
-    private var deferred = Ring<(frame: Bytes, age: MetadataAge)>()
+    private var deferredFrames = Ring<(frame: Bytes, age: RequestArrival)>()
     private var deferredBytes = 0 { didSet { connection.gatewayConnection.heldInput.add(deferredBytes - oldValue) } }
     private var isReplaying = false
     /// Whether the client's `end` is among the deferred frames.
@@ -69,14 +69,16 @@ final class Session: AdapterChannel {
     var isPaused: Bool { pausedSince != nil }
     var isBusy: Bool { pausedSince != nil || isReplaying }
     /// Whether nothing is pending but a commit, which completes without the client, and possibly an `end`.
-    var onlyCommits: Bool { channel.isCommitting && !isReplaying && deferred.count == (hasDeferredEnd ? 1 : 0) }
+    var isOnlyAwaitingCommit: Bool {
+        channel.isCommitting && !isReplaying && deferredFrames.count == (hasDeferredEnd ? 1 : 0)
+    }
 
     @inline(__always)
     func receive(_ frame: AMQP10Frame, _ raw: UnsafeRawBufferPointer) {
         guard pausedSince != nil else { return execute(frame, size: raw.count) }
         if case .performative(.end, _) = frame { hasDeferredEnd = true }
         if let id = frame.transactionID { transactions.join(id) }
-        deferred.append((Bytes(copying: raw), gateway.metadataAge))
+        deferredFrames.append((Bytes(copying: raw), gateway.currentArrival))
         deferredBytes += raw.count
     }
 
@@ -85,20 +87,20 @@ final class Session: AdapterChannel {
             switch frame {
             case .transfer(let transfer, let payload, _):
                 nextIncomingID &+= 1
-                if recent?.handle != transfer.handle {
+                if lastTransferLink?.handle != transfer.handle {
                     let link = try link(transfer.handle)
-                    recent = link as? IncomingLink
-                    if recent == nil {
+                    lastTransferLink = link as? IncomingLink
+                    if lastTransferLink == nil {
                         connection.transactions.noteDiscarded(frame)
                         link?.fail(AMQP10Error(.notAllowed, "a receiver cannot send"))
                     }
                 }
-                recent?.receive(transfer, payload)
+                lastTransferLink?.receive(transfer, payload)
             case .performative(.attach(let request), _): try attach(request, size: size)
             case .performative(.flow(let flow), _): try receive(flow)
             case .performative(.disposition(let disposition), _): try settle(disposition)
             case .performative(.detach(let handle, let isClosed, _), _):
-                if detaching.remove(handle) == nil { try link(handle)?.detach(isClosed: isClosed, nil) }
+                if detachingHandles.remove(handle) == nil { try link(handle)?.detach(isClosed: isClosed, nil) }
             case .performative(.end, _): connection.endSession(on: number, nil)
             default: break
             }
@@ -110,7 +112,7 @@ final class Session: AdapterChannel {
 
     /// Returns nil for a link that the server has detached.
     private func link(_ handle: UInt32) throws(AMQP10Error) -> AMQP10Link? {
-        guard links[handle] != nil || detaching.contains(handle) else {
+        guard links[handle] != nil || detachingHandles.contains(handle) else {
             throw AMQP10Error(.unattachedHandle, "no link has the handle \(handle)")
         }
         return links[handle]
@@ -125,10 +127,10 @@ final class Session: AdapterChannel {
                 .resourceLimitExceeded,
                 "handle \(request.handle) exceeds the limit of \(handleLimit); see link_max_per_session")
         }
-        guard links[request.handle] == nil, !detaching.contains(request.handle) else {
+        guard links[request.handle] == nil, !detachingHandles.contains(request.handle) else {
             throw AMQP10Error(.handleInUse, "a link has the handle \(request.handle) already")
         }
-        guard abandonedOperations < Session.abandonedLimit else {
+        guard abandonedOperations < Session.maxAbandonedOperations else {
             throw AMQP10Error(.resourceLimitExceeded, "too many links were detached before they were attached")
         }
         let link = AMQP10Link.make(request, in: self)
@@ -159,14 +161,14 @@ final class Session: AdapterChannel {
         pausedSince = nil
         guard !isReplaying, !hasEnded else { return }
         isReplaying = true
-        while pausedSince == nil, let next = deferred.popFirst() {
+        while pausedSince == nil, let next = deferredFrames.popFirst() {
             deferredBytes -= next.frame.count
             frameAge = next.age
             next.frame.withUnsafeBytes { if let frame = try? AMQP10Frame($0) { execute(frame, size: $0.count) } }
         }
         isReplaying = false
         frameAge = nil
-        if deferred.isEmpty { deferred.removeAll() }
+        if deferredFrames.isEmpty { deferredFrames.removeAll() }
         if pausedSince == nil { connection.sessionBecameIdle() }
     }
 
@@ -208,8 +210,8 @@ final class Session: AdapterChannel {
     /// - Parameter awaitsClient: the client has yet to send its own `detach`.
     func remove(_ link: AMQP10Link, awaitsClient: Bool) {
         links[link.handle] = nil
-        recent = nil
-        if awaitsClient { detaching.insert(link.handle) }
+        lastTransferLink = nil
+        if awaitsClient { detachingHandles.insert(link.handle) }
     }
 
     // MARK: Calls of the gateway
@@ -238,9 +240,9 @@ final class Session: AdapterChannel {
         hasEnded = true
         pausedSince = nil
         deferredBytes = 0
-        recent = nil
-        deferred.removeAll()
-        for link in linksInOrder { link.end(deletesOwnQueue: keepsConnection) }
+        lastTransferLink = nil
+        deferredFrames.removeAll()
+        for link in linksInOrder { link.end(deletesTemporaryQueue: keepsConnection) }
         links = [:]
         outbox.end()
         transactions.end()

@@ -19,7 +19,7 @@ final class SessionPublisher {
         var end: UInt64 { firstNumber + count }
     }
 
-    private static let minCompaction = 1_024
+    private static let minCompactionThreshold = 1_024
 
     /// The session owns this object.
     private unowned let session: Session
@@ -27,7 +27,7 @@ final class SessionPublisher {
     private let writer: FrameWriter
     /// By ascending publish number. Confirms come in any order, so runs in the middle may be complete.
     private var runs = Ring<Run>()
-    private var nextCompaction = SessionPublisher.minCompaction
+    private var compactionThreshold = SessionPublisher.minCompactionThreshold
     /// Continues a commit once all earlier publishes are confirmed.
     private var afterConfirms: (() -> Void)?
 
@@ -39,7 +39,7 @@ final class SessionPublisher {
 
     /// Publishes a message, or adds it to its transaction. An asynchronous refusal goes to `link.refuse`.
     func publish(
-        _ message: UnsafeRawBufferPointer, _ arrived: ArrivedMessage, to target: PublishAddress,
+        _ message: UnsafeRawBufferPointer, _ arrived: InboundAMQP10Message, to target: PublishAddress,
         _ delivery: IncomingDelivery, transaction: Bytes?, on link: PublishingLink
     ) throws(Refusal) {
         writer.resetScratch()
@@ -53,7 +53,7 @@ final class SessionPublisher {
         }
         let number = publisher.nextNumber
         publisher.expectConfirm(!delivery.isSettled)
-        let congested = publisher.congestion.messageCount
+        let congestedCountBefore = publisher.congestion.messageCount
         link.creditWindow.note(messageSize: message.count)
         if link.unconfirmed == 0 { link.creditWindow.isCongested = false }
         // A direct reply to this connection uses the scratch buffer too, so the properties are moved out of it.
@@ -70,11 +70,11 @@ final class SessionPublisher {
         } else {
             track(number, delivery, isForTopic: target.isTopic, on: link)
         }
-        noteCongestion(since: congested, on: link)
+        noteCongestion(since: congestedCountBefore, on: link)
         guard let continuation else { return }
         session.pause()
         continuation { [self, session] refusal in
-            noteCongestion(since: congested, on: link)
+            noteCongestion(since: congestedCountBefore, on: link)
             if let refusal, publisher.nextNumber == number {
                 untrackLast()
                 link.refuse(delivery, refusal)
@@ -94,12 +94,12 @@ final class SessionPublisher {
         link.unconfirmed += 1
         if !runs.isEmpty, runs[runs.count - 1].extend(number, delivery, isForTopic: isForTopic, on: link) { return }
         runs.append(Run(link: link, first: delivery, firstNumber: number, isForTopic: isForTopic))
-        guard runs.count >= nextCompaction else { return }
+        guard runs.count >= compactionThreshold else { return }
         // Drop completed runs, so that one queue without a leader does not keep all later runs in memory.
-        var open = Ring<Run>()
-        while let run = runs.popFirst() { if run.confirmedCount < run.count { open.append(run) } }
-        runs = open
-        nextCompaction = max(SessionPublisher.minCompaction, 2 * open.count)
+        var incompleteRuns = Ring<Run>()
+        while let run = runs.popFirst() { if run.confirmedCount < run.count { incompleteRuns.append(run) } }
+        runs = incompleteRuns
+        compactionThreshold = max(SessionPublisher.minCompactionThreshold, 2 * incompleteRuns.count)
     }
 
     private func untrackLast() {

@@ -20,30 +20,30 @@ final class SessionTransactions {
     private let channel: GatewayChannel
     private var parts: [Bytes: Part] = [:]
     /// The subscriptions of detached links that may have deliveries in open transactions.
-    private var detached: [Subscription] = []
+    private var detachedSubscriptions: [Subscription] = []
 
     init(_ session: Session) {
         self.session = session
         channel = session.channel
     }
 
-    private var all: ConnectionTransactions { session.connection.transactions }
+    private var connectionTransactions: ConnectionTransactions { session.connection.transactions }
 
     func end() {
         parts = [:]
-        detached = []
+        detachedSubscriptions = []
     }
 
     func check(_ id: Bytes) throws(AMQP10Error) {
-        guard all.acceptsSteps(id) else { throw ConnectionTransactions.unknownID }
+        guard connectionTransactions.acceptsSteps(id) else { throw ConnectionTransactions.unknownIDError }
     }
 
     /// Makes the session a participant of an open transaction, whose discharge then waits for the session's frames.
     func join(_ id: Bytes) {
-        guard parts[id] == nil, all.add(session, to: id) else { return }
+        guard parts[id] == nil, connectionTransactions.add(session, to: id) else { return }
         parts[id] = Part()
         guard !channel.namedTransactions.isOpen(id) else { return }
-        do { try channel.namedTransactions.begin(id) } catch { all.fail(id, because: error.text) }
+        do { try channel.namedTransactions.begin(id) } catch { connectionTransactions.fail(id, because: error.text) }
     }
 
     // MARK: Messages
@@ -69,16 +69,20 @@ final class SessionTransactions {
         _ tags: ClosedRange<UInt64>, _ outcome: ReceiverOutcome?, isSettled: Bool, in id: Bytes
     ) throws(AMQP10Error) {
         // Clients repeat the state when they settle a delivery after its transaction.
-        guard let outcome, !isSettled || !all.hasFinished(id) else { return isSettled ? settleByDefault(tags) : () }
+        guard let outcome, !isSettled || !connectionTransactions.hasFinished(id) else {
+            return isSettled ? settleByDefault(tags) : ()
+        }
         let table = channel.subscriptions
         // The outcome of a revoked delivery is recorded too, so that the commit fails.
-        guard table.hasUnsettled(in: tags) || all.acceptsSteps(id) && table.wasRevoked(tags) else { return }
+        guard table.hasUnsettled(in: tags) || connectionTransactions.acceptsSteps(id) && table.wasRevoked(tags) else {
+            return
+        }
         try check(id)
         join(id)
         guard let part = parts[id] else { return }
         for range in part.deliveries.gaps(in: tags) {
             let step = NamedTransactions.Step.settleRange(range, outcome.settlement, annotations: outcome.annotations)
-            try asking { () throws(Refusal) in try channel.namedTransactions.add(step, receipt: nil, to: id) }
+            try mappingRefusal { () throws(Refusal) in try channel.namedTransactions.add(step, receipt: nil, to: id) }
         }
         part.deliveries.insert(tags)
         if isSettled { part.settled.insert(tags) }
@@ -98,9 +102,9 @@ final class SessionTransactions {
 
     /// Ends the subscription of a detached link. Its deliveries in open transactions stay there.
     func release(_ subscription: Subscription) {
-        let kept = parts.values.flatMap(\.deliveries.ranges)
-        channel.subscriptions.release(subscription, keeping: kept)
-        if !kept.isEmpty && subscription.hasUnsettled { detached.append(subscription) }
+        let enlistedRanges = parts.values.flatMap(\.deliveries.ranges)
+        channel.subscriptions.release(subscription, keeping: enlistedRanges)
+        if !enlistedRanges.isEmpty && subscription.hasUnsettled { detachedSubscriptions.append(subscription) }
     }
 
     // MARK: Discharging
@@ -127,8 +131,8 @@ final class SessionTransactions {
     }
 
     private func releaseDetached() {
-        let waiting = detached
-        detached = []
-        for subscription in waiting { release(subscription) }
+        let subscriptionsToRelease = detachedSubscriptions
+        detachedSubscriptions = []
+        for subscription in subscriptionsToRelease { release(subscription) }
     }
 }

@@ -7,7 +7,7 @@ import Primitives
 /// A message is begun only while the window is open, so delivery IDs have no gaps, and at most one message is
 /// incomplete. None is begun while the incomplete messages of all sessions of the connection are too large.
 final class TransferOutbox {
-    private static let interruptedLimit = 32 << 20
+    private static let partialBytesLimit = 32 << 20
 
     private struct PartialMessage {
         let link: OutgoingLink
@@ -20,14 +20,14 @@ final class TransferOutbox {
     private let writer: FrameWriter
     private let channel: UInt16
     private(set) var window = SendAllowance()
-    /// Open while a message may begin. Consuming links wait on this gate, and other links in `waiting`.
+    /// Open while a message may begin. Consuming links wait on this gate, and other links in `waitingLinks`.
     let gate = DeliveryGate()
     /// The part of a message that the window had no room for.
-    private var rest: PartialMessage? {
-        didSet { noteInterrupted((rest?.message.bytes.count ?? 0) - (oldValue?.message.bytes.count ?? 0)) }
+    private var partialMessage: PartialMessage? {
+        didSet { adjustPartialBytes((partialMessage?.message.bytes.count ?? 0) - (oldValue?.message.bytes.count ?? 0)) }
     }
     /// The links that have stopped because the window was closed, in the order in which they continue.
-    private var waiting = Ring<OutgoingLink>()
+    private var waitingLinks = Ring<OutgoingLink>()
 
     init(_ connection: AMQP10Connection, channel: UInt16, window: UInt32) {
         self.connection = connection
@@ -36,10 +36,10 @@ final class TransferOutbox {
         grant(window, after: nil)
     }
 
-    private var isOverLimit: Bool { writer.output.interruptedBytes >= TransferOutbox.interruptedLimit }
-    private var mayBegin: Bool { window.remaining > 0 && rest == nil && !isOverLimit }
+    private var isOverLimit: Bool { writer.output.interruptedBytes >= TransferOutbox.partialBytesLimit }
+    private var mayBeginMessage: Bool { window.remaining > 0 && partialMessage == nil && !isOverLimit }
 
-    private func noteInterrupted(_ change: Int) {
+    private func adjustPartialBytes(_ change: Int) {
         guard change != 0 else { return }
         let connection = connection
         let wasOverLimit = isOverLimit
@@ -55,18 +55,18 @@ final class TransferOutbox {
     /// Takes the client's window from a `flow`. `resume` must follow.
     func grant(_ frames: UInt32, after count: UInt32?) {
         window.grant(frames, after: count)
-        if !mayBegin { gate.close() }
+        if !mayBeginMessage { gate.close() }
     }
 
     /// Returns whether a link may begin a message. If not, its `resume` is called once it may.
     func isOpen(for link: OutgoingLink) -> Bool {
-        if mayBegin { return true }
-        if !link.waitsForWindow { waiting.append(link) }
+        if mayBeginMessage { return true }
+        if !link.waitsForWindow { waitingLinks.append(link) }
         link.waitsForWindow = true
         return false
     }
 
-    func isSending(for link: OutgoingLink) -> Bool { rest?.link === link }
+    func isSending(for link: OutgoingLink) -> Bool { partialMessage?.link === link }
 
     /// Sends a message, after `isOpen` or the gate has allowed it.
     ///
@@ -85,7 +85,7 @@ final class TransferOutbox {
         if offset < message.count {
             offset = sendFurtherFrames(&body, from: offset, on: link)
             if offset < message.count {
-                rest = PartialMessage(
+                partialMessage = PartialMessage(
                     link: link, message: body.share(in: connection.gatewayConnection.gateway.clientBudget),
                     offset: offset)
             }
@@ -97,10 +97,11 @@ final class TransferOutbox {
     @inline(__always)
     private func write(_ transfer: Transfer, _ body: inout OutgoingBody, from offset: Int) -> Int {
         let output = writer.output
-        let left = body.bytes.count - offset
+        let remainingBytes = body.bytes.count - offset
         let end =
             offset
-            + output.bytes.writeHead(of: transfer, payloadSize: left, channel: channel, maximumSize: writer.frameLimit)
+            + output.bytes.writeHead(
+                of: transfer, payloadSize: remainingBytes, channel: channel, maximumSize: writer.frameLimit)
         if body.bytes.count < OutgoingBody.minSize {
             output.bytes.write(UnsafeRawBufferPointer(rebasing: body.bytes[offset..<end]))
         } else {
@@ -121,33 +122,36 @@ final class TransferOutbox {
 
     /// Continues after a `flow`, which may have opened the window.
     func resume() {
-        if let old = rest {
-            precondition(old.offset < old.message.bytes.count, "an interrupted message has no bytes left")
-            var body = OutgoingBody(old.message)
-            let offset = sendFurtherFrames(&body, from: old.offset, on: old.link)
+        if let pending = partialMessage {
+            precondition(pending.offset < pending.message.bytes.count, "an interrupted message has no bytes left")
+            var body = OutgoingBody(pending.message)
+            let offset = sendFurtherFrames(&body, from: pending.offset, on: pending.link)
             let isComplete = offset == body.bytes.count
-            rest = isComplete ? nil : PartialMessage(link: old.link, message: old.message, offset: offset)
-            if rest == nil { old.link.messageWasSent() }
+            partialMessage =
+                isComplete ? nil : PartialMessage(link: pending.link, message: pending.message, offset: offset)
+            if partialMessage == nil { pending.link.messageWasSent() }
         }
         updateGate()
     }
 
     func updateGate() {
-        while mayBegin, let link = waiting.popFirst() {
+        while mayBeginMessage, let link = waitingLinks.popFirst() {
             link.waitsForWindow = false
             if !link.hasEnded { link.resume() }
         }
-        if mayBegin { gate.open() } else { gate.close() }
+        if mayBeginMessage { gate.open() } else { gate.close() }
     }
 
     func remove(_ link: OutgoingLink) {
-        if isSending(for: link) { rest = nil }
+        if isSending(for: link) { partialMessage = nil }
         guard link.waitsForWindow else { return }
-        for _ in 0..<waiting.count { if let other = waiting.popFirst(), other !== link { waiting.append(other) } }
+        for _ in 0..<waitingLinks.count {
+            if let other = waitingLinks.popFirst(), other !== link { waitingLinks.append(other) }
+        }
     }
 
     func end() {
-        rest = nil
-        waiting.removeAll()
+        partialMessage = nil
+        waitingLinks.removeAll()
     }
 }

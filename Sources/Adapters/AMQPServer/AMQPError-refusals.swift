@@ -19,6 +19,6 @@ extension AMQPError {
 
 /// Calls the gateway on behalf of a method.
 @inline(__always)
-func asking<Value>(for method: MethodID, _ call: () throws(Refusal) -> Value) throws(AMQPError) -> Value {
+func mappingRefusal<Value>(for method: MethodID, _ call: () throws(Refusal) -> Value) throws(AMQPError) -> Value {
     do { return try call() } catch { throw AMQPError(error, method: method) }
 }

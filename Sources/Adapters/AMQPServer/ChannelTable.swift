@@ -3,32 +3,32 @@
 struct ChannelTable {
     private static let arrayLimit = 2_048
 
-    private var low: [ClientChannel?] = []
-    private var high: [UInt16: ClientChannel] = [:]
+    private var lowChannels: [ClientChannel?] = []
+    private var highChannels: [UInt16: ClientChannel] = [:]
     private(set) var count = 0
 
     subscript(number: UInt16) -> ClientChannel? {
         @inline(__always) get {
-            if Int(number) < low.count { return low[Int(number)] }
-            return high.isEmpty ? nil : high[number]
+            if Int(number) < lowChannels.count { return lowChannels[Int(number)] }
+            return highChannels.isEmpty ? nil : highChannels[number]
         }
         set {
             count += (newValue == nil ? 0 : 1) - (self[number] == nil ? 0 : 1)
             guard number < ChannelTable.arrayLimit else {
-                high[number] = newValue
+                highChannels[number] = newValue
                 return
             }
-            while low.count <= Int(number) { low.append(nil) }
-            low[Int(number)] = newValue
+            while lowChannels.count <= Int(number) { lowChannels.append(nil) }
+            lowChannels[Int(number)] = newValue
         }
     }
 
     func forEach(_ body: (ClientChannel) -> Void) {
-        for channel in low { if let channel { body(channel) } }
-        for (_, channel) in high.sorted(by: { $0.key < $1.key }) { body(channel) }
+        for channel in lowChannels { if let channel { body(channel) } }
+        for (_, channel) in highChannels.sorted(by: { $0.key < $1.key }) { body(channel) }
     }
 
-    var all: [ClientChannel] { low.compactMap(\.self) + high.sorted { $0.key < $1.key }.map(\.value) }
+    var all: [ClientChannel] { lowChannels.compactMap(\.self) + highChannels.sorted { $0.key < $1.key }.map(\.value) }
 
     mutating func removeAll() { self = ChannelTable() }
 }

@@ -18,10 +18,10 @@ extension ClientChannel: Subscriber {
     }
 
     func basicConsume(_ consume: BasicConsume) throws(AMQPError) {
-        if gatewayChannel.access.plain(queue: consume.queue) == ReplyAddress.queue {
+        if gatewayChannel.access.normalizedName(queue: consume.queue) == ReplyAddress.queue {
             return try consumeReplies(consume)
         }
-        let name = try expand(consume.queue, method: BasicConsume.id)
+        let name = try resolveQueueName(consume.queue, method: BasicConsume.id)
         var options = SubscriptionOptions(
             tag: consume.consumerTag, acknowledgement: consume.noAck ? .automatic : .individual)
         options.prefetch = prefetch
@@ -33,11 +33,11 @@ extension ClientChannel: Subscriber {
             // Hide the link's token from listings, because anyone who knows it can replace the consumer.
             options.arguments[LinkFrame.consumerArgument] = nil
         }
-        if connection.capabilities.links, let known = consume.arguments[LinkFrame.streamArgument]?.integer {
-            options.knownStream = UInt64(bitPattern: known)
+        if connection.capabilities.links, let knownStreamID = consume.arguments[LinkFrame.streamArgument]?.integer {
+            options.knownStream = UInt64(bitPattern: knownStreamID)
             options.arguments[LinkFrame.streamArgument] = nil
         }
-        ask(BasicConsume.id) {
+        runOperation(BasicConsume.id) {
             $0.subscribe(to: name, options, for: self, $1)
         } reply: { [self] subscription in
             if let start = subscription.streamStart {
@@ -93,7 +93,7 @@ extension ClientChannel: Subscriber {
 
     @inline(__always)
     func acknowledge(tag: UInt64, multiple: Bool, _ settlement: Settlement, method: MethodID) throws(AMQPError) {
-        try asking(for: method) { () throws(Refusal) in
+        try mappingRefusal(for: method) { () throws(Refusal) in
             try subscriptions.settle(tag: tag, multiple: multiple, settlement)
         }
     }

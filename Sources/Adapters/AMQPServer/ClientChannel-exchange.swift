@@ -7,7 +7,7 @@ extension ClientChannel {
         let request = ExchangeRequest(
             declare.exchange, type: declare.type, durable: declare.durable, autoDelete: declare.autoDelete,
             isInternal: declare.internal, arguments: declare.arguments)
-        ask(ExchangeDeclare.id) {
+        runOperation(ExchangeDeclare.id) {
             declare.passive ? $0.findExchange(declare.exchange, $1) : $0.declare(request, $1)
         } reply: { [self] in
             if !declare.noWait { send(.exchangeDeclareOk(ExchangeDeclareOk())) }
@@ -15,7 +15,7 @@ extension ClientChannel {
     }
 
     func exchangeDelete(_ delete: ExchangeDelete) {
-        ask(ExchangeDelete.id) {
+        runOperation(ExchangeDelete.id) {
             $0.deleteExchange(delete.exchange, ifUnused: delete.ifUnused, $1)
         } reply: { [self] in
             if !delete.noWait { send(.exchangeDeleteOk(ExchangeDeleteOk())) }
@@ -24,7 +24,7 @@ extension ClientChannel {
 
     func exchangeBind(_ bind: ExchangeBind) {
         let binding = binding(bind.source, to: .exchange(bind.destination), bind.routingKey, bind.arguments)
-        ask(ExchangeBind.id) {
+        runOperation(ExchangeBind.id) {
             $0.bind(binding, $1)
         } reply: { [self] in
             if !bind.noWait { send(.exchangeBindOk(ExchangeBindOk())) }
@@ -33,7 +33,7 @@ extension ClientChannel {
 
     func exchangeUnbind(_ unbind: ExchangeUnbind) {
         let binding = binding(unbind.source, to: .exchange(unbind.destination), unbind.routingKey, unbind.arguments)
-        ask(ExchangeUnbind.id) {
+        runOperation(ExchangeUnbind.id) {
             $0.unbind(binding, $1)
         } reply: { [self] in
             if !unbind.noWait { send(.exchangeUnbindOk(ExchangeUnbindOk())) }

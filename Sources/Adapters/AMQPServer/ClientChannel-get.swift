@@ -6,8 +6,8 @@ import Topology
 
 extension ClientChannel {
     func basicGet(_ get: BasicGet) throws(AMQPError) {
-        let name = try expand(get.queue, method: BasicGet.id)
-        ask(BasicGet.id) {
+        let name = try resolveQueueName(get.queue, method: BasicGet.id)
+        runOperation(BasicGet.id) {
             $0.get(from: name, autoAck: get.noAck, $1)
         } reply: { [self] fetched in
             if let fetched { write(fetched, noAck: get.noAck) } else { send(.basicGetEmpty(BasicGetEmpty())) }

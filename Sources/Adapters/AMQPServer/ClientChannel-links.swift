@@ -5,10 +5,12 @@ import Gateway
 extension ClientChannel {
     func perform(_ frame: LinkFrame) throws(AMQPError) {
         switch frame {
-        case .round(let round): try asking(for: frame.id) { () throws(Refusal) in try publisher.begin(round) }
+        case .round(let round): try mappingRefusal(for: frame.id) { () throws(Refusal) in try publisher.begin(round) }
         case .mark(let fingerprint, let mayRepeat): linkMark = (fingerprint, mayRepeat)
         case .origin(let exchange, let key):
-            try asking(for: frame.id) { () throws(Refusal) in try publisher.setOrigin(exchange: exchange, key: key) }
+            try mappingRefusal(for: frame.id) { () throws(Refusal) in
+                try publisher.setOrigin(exchange: exchange, key: key)
+            }
         case .forget:
             LinkFrame.forgotten.encode(channel: number, into: &output.bytes)
             output.didWrite()

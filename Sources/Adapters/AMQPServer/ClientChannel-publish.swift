@@ -19,7 +19,7 @@ extension ClientChannel {
     func beginPublish(_ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         let arguments = try PublishArguments(payload: payload)
         if arguments.immediate { throw AMQPError(.notImplemented, "immediate=true", method: BasicPublish.id) }
-        try asking(for: BasicPublish.id) { () throws(Refusal) in
+        try mappingRefusal(for: BasicPublish.id) { () throws(Refusal) in
             try publisher.begin(
                 exchange: arguments.exchange, routingKey: arguments.routingKey, mandatory: arguments.mandatory)
         }
@@ -35,10 +35,10 @@ extension ClientChannel {
     func contentHeader(_ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         try content.expectHeader()
         let header = try ContentHeader(payload: payload)
-        try asking(for: BasicPublish.id) { () throws(Refusal) in try publisher.checkSize(header.bodySize) }
+        try mappingRefusal(for: BasicPublish.id) { () throws(Refusal) in try publisher.checkSize(header.bodySize) }
         let isComplete = try content.header(bodySize: header.bodySize)
         let scan = try PropertyScan(header.properties)
-        try asking(for: BasicPublish.id) { () throws(Refusal) in
+        try mappingRefusal(for: BasicPublish.id) { () throws(Refusal) in
             try publisher.describe(scan, header.properties, bodySize: Int(header.bodySize), hasBody: false)
             guard let mark = linkMark else { return }
             linkMark = nil
@@ -56,13 +56,13 @@ extension ClientChannel {
             publisher.reserve(received: body.count, of: publisher.bodySize)
         }
         guard isComplete else { return }
-        let whole = body.take()
-        try whole.withUnsafeBytes { bytes throws(AMQPError) in try finishPublish(bytes) }
+        let completeBody = body.take()
+        try completeBody.withUnsafeBytes { bytes throws(AMQPError) in try finishPublish(bytes) }
     }
 
     @inline(__always)
     private func finishPublish(_ body: UnsafeRawBufferPointer) throws(AMQPError) {
-        let isRouted = try asking(for: BasicPublish.id) { () throws(Refusal) in
+        let isRouted = try mappingRefusal(for: BasicPublish.id) { () throws(Refusal) in
             try publisher.finish(body, age: replayedAge)
         }
         if !isRouted {

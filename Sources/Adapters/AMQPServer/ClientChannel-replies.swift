@@ -9,7 +9,7 @@ import Topology
 /// Direct reply-to: see `ReplyAddress`.
 extension ClientChannel {
     /// The most bytes of replies that may wait for a client that does not read. Further replies are dropped.
-    private static let replyBacklog = 64 << 20
+    private static let maxReplyBacklogBytes = 64 << 20
 
     func consumeReplies(_ consume: BasicConsume) throws(AMQPError) {
         func refuse(_ text: String) -> AMQPError { AMQPError(.preconditionFailed, text, method: BasicConsume.id) }
@@ -28,12 +28,12 @@ extension ClientChannel {
     func receiveReply(_ reply: MessageView) { reply.withAMQP091(writeReply) }
 
     private func writeReply(_ reply: MessageView) {
-        guard let replyTag, output.waitingBytes < ClientChannel.replyBacklog else { return }
+        guard let replyTag, output.waitingBytes < ClientChannel.maxReplyBacklogBytes else { return }
         guard let properties = reply.properties(DeliveryRecord(), maxSize: gatewayChannel.connection.propertiesLimit)
         else {
             return logLostReply(reply)
         }
-        gatewayChannel.otherTraffic[.classic].toAutoAckConsumers &+= 1
+        gatewayChannel.unattributedTraffic[.classic].toAutoAckConsumers &+= 1
         let deliveryTag = subscriptions.skipTag()
         replyTag.withUnsafeBytes { consumerTag in
             properties.withUnsafeBytes { properties in
@@ -61,10 +61,10 @@ extension ClientChannel {
     func declareReplies(_ declare: QueueDeclare) {
         let name = declare.queue
         let token = begin(QueueDeclare.id)
-        let answer = { [self] (isThere: Bool) in
+        let answer = { [self] (exists: Bool) in
             finish(token) { () throws(AMQPError) in
-                guard isThere else { throw AMQPError(.missing(.queue(name, vhost: vhost)), method: QueueDeclare.id) }
-                self.recentQueue = name
+                guard exists else { throw AMQPError(.missing(.queue(name, vhost: vhost)), method: QueueDeclare.id) }
+                self.lastDeclaredQueue = name
                 guard !declare.noWait else { return }
                 self.send(.queueDeclareOk(QueueDeclareOk(queue: name, messageCount: 0, consumerCount: 1)))
             }

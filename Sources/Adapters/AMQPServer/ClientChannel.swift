@@ -12,7 +12,7 @@ final class ClientChannel {
     private struct DeferredFrame {
         var type: FrameType
         var payload: Bytes
-        var age: MetadataAge
+        var age: RequestArrival
     }
 
     let number: UInt16
@@ -34,7 +34,7 @@ final class ClientChannel {
     var linkMark: (fingerprint: UInt64, mayRepeat: Bool)?
 
     /// The queue that an empty name stands for.
-    var recentQueue = ""
+    var lastDeclaredQueue = ""
 
     /// The tag of the consumer that takes the channel's direct replies.
     var replyTag: Bytes?
@@ -42,15 +42,15 @@ final class ClientChannel {
     var prefetch: UInt32 = 0
 
     /// The token of the pending operation; 0 for none.
-    private var operation: UInt64 = 0
-    private var lastOperation: UInt64 = 0
+    private var pendingToken: UInt64 = 0
+    private var lastToken: UInt64 = 0
     private var operationSince = Instant.zero
     private var operationMethod = MethodID(rawValue: 0)
-    private var deferred = Ring<DeferredFrame>()
+    private var deferredFrames = Ring<DeferredFrame>()
     private var deferredBytes = 0 { didSet { gatewayChannel.connection.heldInput.add(deferredBytes - oldValue) } }
     private var isReplaying = false
     /// When the frame that is being replayed arrived.
-    private(set) var replayedAge: MetadataAge?
+    private(set) var replayedAge: RequestArrival?
     /// Tags of consumers that ended during this channel's own `queue.delete`; nil at other times. They are announced
     /// after `delete-ok`, because py-amqp fails a call that is answered with `basic.cancel`.
     var deferredCancels: [String]?
@@ -72,7 +72,7 @@ final class ClientChannel {
 
     @inline(__always)
     func receive(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
-        if operation == 0 && !isClosing && deferred.isEmpty {
+        if pendingToken == 0 && !isClosing && deferredFrames.isEmpty {
             try perform(type, payload)
         } else {
             try deferFrame(type, payload)
@@ -84,8 +84,8 @@ final class ClientChannel {
             try receiveWhileClosing(type, payload)
             return
         }
-        deferred.append(
-            DeferredFrame(type: type, payload: Bytes(copying: payload), age: gateway.metadataAge))
+        deferredFrames.append(
+            DeferredFrame(type: type, payload: Bytes(copying: payload), age: gateway.currentArrival))
         deferredBytes += payload.count + FrameFormat.overhead
         if type == .method && MethodID.peek(payload) == ChannelClose.id { publisher.noteLeaving() }
     }
@@ -179,26 +179,26 @@ final class ClientChannel {
 
     /// Starts an operation. Later frames are deferred until `finish` is called with the returned token.
     func begin(_ method: MethodID) -> UInt64 {
-        precondition(operation == 0)
-        lastOperation += 1
-        operation = lastOperation
+        precondition(pendingToken == 0)
+        lastToken += 1
+        pendingToken = lastToken
         operationSince = gateway.now
         operationMethod = method
-        return operation
+        return pendingToken
     }
 
     /// Whether an operation or a deferred frame is pending.
-    var isBusy: Bool { (operation != 0 || !deferred.isEmpty) && !isClosing && !hasEnded }
+    var isBusy: Bool { (pendingToken != 0 || !deferredFrames.isEmpty) && !isClosing && !hasEnded }
 
     /// Whether nothing is pending but a commit, which completes without the client, and possibly a close.
-    var onlyCommits: Bool { gatewayChannel.isCommitting && deferred.count == (isClosedByClient ? 1 : 0) }
+    var isOnlyAwaitingCommit: Bool { gatewayChannel.isCommitting && deferredFrames.count == (isClosedByClient ? 1 : 0) }
 
-    func isCurrent(_ token: UInt64) -> Bool { operation == token && !hasEnded }
+    func isCurrent(_ token: UInt64) -> Bool { pendingToken == token && !hasEnded }
 
     /// Ends the operation and calls `answer` to write the reply. Does nothing if the operation has already ended.
     func finish(_ token: UInt64, _ answer: () throws(AMQPError) -> Void) {
         guard isCurrent(token) else { return }
-        operation = 0
+        pendingToken = 0
         do throws(AMQPError) {
             try answer()
         } catch {
@@ -211,8 +211,8 @@ final class ClientChannel {
     func replay() {
         guard !isReplaying else { return }
         isReplaying = true
-        while operation == 0, !isClosing, !hasEnded, !output.isBehindOnReplies,
-            let frame = deferred.popFirst()
+        while pendingToken == 0, !isClosing, !hasEnded, !output.isBehindOnReplies,
+            let frame = deferredFrames.popFirst()
         {
             deferredBytes -= frame.payload.count + FrameFormat.overhead
             replayedAge = frame.age
@@ -225,25 +225,25 @@ final class ClientChannel {
         isReplaying = false
         replayedAge = nil
         if isClosing || hasEnded { dropDeferred() }
-        guard connection.leavingSince != nil && !isBusy && connection.stage == .open else { return }
+        guard connection.clientClosedAt != nil && !isBusy && connection.stage == .open else { return }
         writeConfirms()
-        connection.leave()
+        connection.handleClientClose()
     }
 
     private func dropDeferred() {
-        deferred.removeAll()
+        deferredFrames.removeAll()
         deferredBytes = 0
     }
 
     /// Runs a method as a gateway operation, which ends with `reply` or with a refusal.
-    func ask<Value>(
+    func runOperation<Value>(
         _ method: MethodID, _ start: (Operations, @escaping Operations.Answer<Value>) -> Void,
         reply: @escaping (Value) -> Void
     ) {
         let token = begin(method)
         start(Operations(on: gatewayChannel, age: replayedAge) { [self] in isCurrent(token) }) { [self] result in
             finish(token) { () throws(AMQPError) in
-                reply(try asking(for: method) { () throws(Refusal) in try result.get() })
+                reply(try mappingRefusal(for: method) { () throws(Refusal) in try result.get() })
             }
         }
     }
@@ -272,9 +272,9 @@ final class ClientChannel {
 
     /// Whether the client's `channel.close` is among the deferred frames.
     private var isClosedByClient: Bool {
-        (0..<deferred.count).contains { index in
-            deferred[index].type == .method
-                && deferred[index].payload.withUnsafeBytes { MethodID.peek($0) == ChannelClose.id }
+        (0..<deferredFrames.count).contains { index in
+            deferredFrames[index].type == .method
+                && deferredFrames[index].payload.withUnsafeBytes { MethodID.peek($0) == ChannelClose.id }
         }
     }
 
@@ -282,7 +282,7 @@ final class ClientChannel {
     func end(isOrderly: Bool = false) {
         guard !hasEnded else { return }
         hasEnded = true
-        operation = 0
+        pendingToken = 0
         content.reset()
         body = ByteWriter()
         dropDeferred()
@@ -293,7 +293,7 @@ final class ClientChannel {
     ///
     /// - Returns: whether an operation is still pending.
     func tick(now: Instant) -> Bool {
-        if operation != 0, let refusal = gatewayChannel.timeoutRefusal(since: operationSince, now: now) {
+        if pendingToken != 0, let refusal = gatewayChannel.timeoutRefusal(since: operationSince, now: now) {
             fail(AMQPError(refusal, method: operationMethod))
         }
         return isBusy

@@ -14,27 +14,27 @@ extension ClientConnection {
                 "connection": "\(endpoints.name)", "code": "\(error.code.rawValue)",
                 "user": "\(gatewayConnection.user)",
             ])
-        guard stage == .open || (stage == .handshake && handshake.mayExplain) else { return finish() }
+        guard stage == .open || (stage == .handshake && handshake.maySendClose) else { return finish() }
         sendFinal(.connectionClose(error.connectionClose), isOrderly: isOrderly)
     }
 
     /// Handles the client's close of the connection or its socket. Its earlier frames are executed first. Once it gets
     /// `connection.close-ok`, its deliveries are requeued and it may declare its exclusive queues again.
-    func leave() {
-        if openChannels.contains(where: { $0.isBusy && !($0.onlyCommits && output.hasLostSocket) }) {
+    func handleClientClose() {
+        if openChannels.contains(where: { $0.isBusy && !($0.isOnlyAwaitingCommit && output.hasLostSocket) }) {
             for channel in openChannels { channel.publisher.noteLeaving() }
             gatewayConnection.deadlines.heartbeatAfter = nil
             gatewayConnection.deadlines.silenceLimit = nil
-            guard let leavingSince else {
-                leavingSince = gateway.now
+            guard let clientClosedAt else {
+                clientClosedAt = gateway.now
                 return
             }
             // Blocked publishes get more time while the client is connected, or while they make progress.
             if hasWaitingPublisher && !output.hasLostSocket {
-                self.leavingSince = gateway.now
+                self.clientClosedAt = gateway.now
                 return
             }
-            let since = openChannels.reduce(leavingSince) { max($0, $1.publisher.lastProgress) }
+            let since = openChannels.reduce(clientClosedAt) { max($0, $1.publisher.lastProgress) }
             guard gateway.now - since > gateway.configuration.closeTimeout else { return }
         }
         guard !output.hasLostSocket else { return release() }
@@ -63,7 +63,7 @@ extension ClientConnection {
         if stage == .open { gatewayConnection.log("client unexpectedly closed its socket", level: .warning) }
         // Drain the pending work first, or commits and messages that were already read would be dropped.
         let mayCommit = openChannels.contains { $0.isBusy && $0.gatewayChannel.transaction != nil }
-        if stage == .open && (hasWaitingPublisher || mayCommit) { leave() } else { release() }
+        if stage == .open && (hasWaitingPublisher || mayCommit) { handleClientClose() } else { release() }
     }
 
     private var hasWaitingPublisher: Bool { openChannels.contains { $0.publisher.isWaiting } }

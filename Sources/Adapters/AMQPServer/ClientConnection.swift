@@ -34,7 +34,7 @@ package final class ClientConnection: ProtocolAdapter {
     private var hasLostFraming = false
     var closingSince = Instant.zero
     /// When the client closed the connection or its socket while channels had pending work.
-    var leavingSince: Instant?
+    var clientClosedAt: Instant?
 
     var tuning: ConnectionTuning { didSet { gatewayConnection.propertiesLimit = tuning.propertiesLimit } }
     var capabilities: ClientCapabilities { handshake.capabilities }
@@ -165,7 +165,7 @@ package final class ClientConnection: ProtocolAdapter {
 
     private func handleWhileOpen(_ method: Method) throws(AMQPError) {
         switch method {
-        case .connectionClose: leave()
+        case .connectionClose: handleClientClose()
         case .connectionUpdateSecret(let update): updateSecret(update)
         case .connectionBlocked, .connectionUnblocked, .connectionCloseOk: break
         default:
@@ -182,7 +182,7 @@ package final class ClientConnection: ProtocolAdapter {
                 "number of channels opened (\(channels.count)) has reached the negotiated channel_max "
                     + "(\(tuning.channelMax))", method: ChannelOpen.id)
         }
-        let opened = try asking(for: ChannelOpen.id) { () throws(Refusal) in
+        let opened = try mappingRefusal(for: ChannelOpen.id) { () throws(Refusal) in
             try gatewayConnection.openChannel(number: number)
         }
         channels[number] = ClientChannel(opened, connection: self)
@@ -280,8 +280,8 @@ package final class ClientConnection: ProtocolAdapter {
         case .open:
             var isBusy = false
             channels.forEach { if $0.tick(now: now) { isBusy = true } }
-            guard stage == .open, leavingSince != nil else { return isBusy }
-            leave()
+            guard stage == .open, clientClosedAt != nil else { return isBusy }
+            handleClientClose()
         }
         return true
     }

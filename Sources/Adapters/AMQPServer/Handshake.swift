@@ -66,7 +66,7 @@ package struct Handshake: Sendable {
     }
 
     /// Whether a failure may be reported with `connection.close`. A failed login needs the client's capability.
-    package var mayExplain: Bool {
+    package var maySendClose: Bool {
         switch state {
         case .startOk: false
         case .credentials: capabilities.authenticationFailureClose

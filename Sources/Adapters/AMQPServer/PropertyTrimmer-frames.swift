@@ -10,9 +10,9 @@ extension PropertyTrimmer {
         let maxSize = maxSize + FrameFormat.overhead
         if properties.count <= maxSize { return Bytes(copying: properties) }
         if let shorter = shorten(properties, to: maxSize) { return shorter }
-        var bare = (try? BasicProperties(decoding: properties)) ?? BasicProperties()
-        bare.headers = nil
-        return bare.encoded()
+        var withoutHeaders = (try? BasicProperties(decoding: properties)) ?? BasicProperties()
+        withoutHeaders.headers = nil
+        return withoutHeaders.encoded()
     }
 }
 

@@ -19,10 +19,11 @@ enum Destination {
         guard let header = frame["destination"] else {
             throw STOMPFailure("Missing destination", "'\(frame.command.name)' must include a 'destination' header")
         }
-        let shown = String(decoding: header.prefix(300), as: UTF8.self)
+        let headerExcerpt = String(decoding: header.prefix(300), as: UTF8.self)
         let invalid = STOMPFailure(
             "Invalid destination",
-            "'\(shown)' is not a valid destination for \(frame.command.name). Write a slash within a name as %2F.")
+            "'\(headerExcerpt)' is not a valid destination for \(frame.command.name). Write a slash within a name as %2F."
+        )
         let parts = header.split(separator: 47, omittingEmptySubsequences: false).map {
             String(validating: $0, as: UTF8.self)?.replacing("%2F", with: "/")
         }
@@ -49,7 +50,7 @@ enum Destination {
         default:
             throw STOMPFailure(
                 "Unknown destination",
-                "'\(shown)' is not a valid destination. Valid destination types are: /temp-queue, /exchange, /topic, "
+                "'\(headerExcerpt)' is not a valid destination. Valid destination types are: /temp-queue, /exchange, /topic, "
                     + "/queue, /amq/queue, /reply-queue/.")
         }
     }
@@ -75,7 +76,7 @@ enum Destination {
                 autoDelete: autoDelete ?? false, arguments: arguments)
         }
         let isDurable = try frame.isDurable
-        let name = try ownQueueName(frame, isDurable: isDurable)
+        let name = try subscriptionQueueName(frame, isDurable: isDurable)
         return QueueRequest(
             name ?? gateway.uniqueName("stomp-subscription-"), durable: isDurable,
             exclusive: exclusive ?? (name == nil),
@@ -83,7 +84,7 @@ enum Destination {
     }
 
     /// Returns the name under which a subscription to an exchange finds its queue again, if it has one.
-    func ownQueueName(_ frame: STOMPFrame, isDurable: Bool) throws(STOMPFailure) -> String? {
+    func subscriptionQueueName(_ frame: STOMPFrame, isDurable: Bool) throws(STOMPFailure) -> String? {
         if let name = frame.string("x-queue-name"), !name.isEmpty {
             guard name.utf8.count <= 255 else { throw .invalid("x-queue-name", "at most 255 bytes long") }
             return name
@@ -92,14 +93,14 @@ enum Destination {
         guard let id = frame["id"] else { throw .missing("id", in: frame) }
         // RabbitMQ hashes Erlang's external form of the tuple {KEY, ID}. The name must be the same here, or a migrated
         // client would lose its backlog.
-        var term: [UInt8] = [0x83, 0x68, 0x02]
+        var erlangTerm: [UInt8] = [0x83, 0x68, 0x02]
         for text in [Array(address.key.utf8), Array(id)] {
-            term +=
+            erlangTerm +=
                 text.isEmpty
                 ? [0x6A] : [0x6B, UInt8(truncatingIfNeeded: text.count >> 8), UInt8(text.count & 255)] + text
         }
         var digest = [UInt8](repeating: 0, count: 16)
-        guard EVP_Digest(term, term.count, &digest, nil, EVP_md5(), nil) == 1 else {
+        guard EVP_Digest(erlangTerm, erlangTerm.count, &digest, nil, EVP_md5(), nil) == 1 else {
             throw STOMPFailure(.unsupported("this system's libcrypto has no MD5; name the queue with x-queue-name"))
         }
         let encoded = Base64.encode(digest).replacing("+", with: "-").replacing("/", with: "_")
@@ -107,27 +108,27 @@ enum Destination {
     }
 
     private static func queueArguments(_ frame: STOMPFrame) throws(STOMPFailure) -> FieldTable {
-        var texts: [StaticString] = [
+        var textArguments: [StaticString] = [
             "x-queue-type", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-overflow", "x-group-by",
             "x-deliver-ahead",
             // In a SEND frame, `x-deduplication-header` and `x-cache-ttl` belong to the message.
             "x-message-deduplication", "x-deduplication-action", "x-cache-size",
         ]
-        var numbers: [StaticString] = [
+        var numericArguments: [StaticString] = [
             "x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-priority",
             "x-group-concurrency", "x-group-max-length", "x-group-delivery-rate", "x-delivery-rate",
             "x-delivery-rate-interval", "x-delivery-burst", "x-max-unacknowledged",
         ]
         if frame.string("x-queue-type") == QueueType.stream.rawValue {
-            texts.append("x-max-age")
-            numbers += [
+            textArguments.append("x-max-age")
+            numericArguments += [
                 "x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes", "x-initial-cluster-size",
                 "x-stream-initial-offset",
             ]
         }
         var arguments = FieldTable()
-        for name in texts { arguments["\(name)"] = frame.string(name).map { .string($0) } }
-        for name in numbers { arguments["\(name)"] = try frame.number(name).map { .int64($0) } }
+        for name in textArguments { arguments["\(name)"] = frame.string(name).map { .string($0) } }
+        for name in numericArguments { arguments["\(name)"] = try frame.number(name).map { .int64($0) } }
         return arguments
     }
 }

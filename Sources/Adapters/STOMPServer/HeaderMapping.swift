@@ -13,7 +13,7 @@ enum HeaderMapping {
     ]
     /// The headers that the broker sets on MESSAGE. A message's own headers of these names are left out, and so is
     /// the binary header that a conversion from AMQP 1.0 adds.
-    private static let reserved: [StaticString] = [
+    private static let reservedHeaders: [StaticString] = [
         "destination", "message-id", "subscription", "ack", "redelivered", "content-length", "x-opt-amqp-sections",
     ]
     private static let destinationPrefixes = ["/queue/", "/topic/", "/exchange/", "/amq/queue/", "/reply-queue/"]
@@ -108,7 +108,7 @@ enum HeaderMapping {
         }
         try? scan.forEachHeader(in: encoded) { name, value in
             // Clients that keep the last of repeated headers must not see a second value for a property.
-            guard !reserved.contains(where: name.equals),
+            guard !reservedHeaders.contains(where: name.equals),
                 !properties.contains(where: { scan.flags.contains($0.flag) && name.equals($0.header) })
             else { return }
             if let text = value.stringBytes {

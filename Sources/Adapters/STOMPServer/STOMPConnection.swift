@@ -36,13 +36,13 @@ package final class STOMPConnection: ProtocolAdapter {
         parser.limits.headLength = options.maxFrameSizeBeforeLogin
         parser.limits.bodyLength = options.maxFrameSizeBeforeLogin
         // The first frame may then be a SEND of any size.
-        if options.connectsImplicitly { parser.limits = openLimits }
+        if options.connectsImplicitly { parser.limits = limitsAfterLogin }
     }
 
     var version: STOMPVersion { parser.version }
     package var protocolName: String { "STOMP \(version.rawValue)" }
 
-    private var openLimits: STOMPLimits {
+    private var limitsAfterLogin: STOMPLimits {
         var limits = STOMPLimits()
         limits.bodyLength = min(options.maxFrameSize, gatewayConnection.gateway.configuration.maxMessageSize)
         return limits
@@ -63,11 +63,11 @@ package final class STOMPConnection: ProtocolAdapter {
 
     package func resume() {
         input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
-        if output.hasLostSocket && (input.isDrained || onlyCommits) { close() }
+        if output.hasLostSocket && (input.isDrained || isOnlyAwaitingCommit) { close() }
     }
 
     /// Whether nothing is pending but a commit, which completes without the client, and possibly a DISCONNECT.
-    private var onlyCommits: Bool {
+    private var isOnlyAwaitingCommit: Bool {
         guard case .open(let session) = state, session.channel.isCommitting else { return false }
         return input.withWaitingBytes { bytes in
             let next = bytes.drop { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
@@ -151,12 +151,12 @@ package final class STOMPConnection: ProtocolAdapter {
     /// Ends the pending operation, and continues with the next frame.
     ///
     /// - Parameter sendsReceipt: false if the frame's receipt depends on something else.
-    func finish(_ refusal: Refusal? = nil, sendsReceipt: Bool = true, then more: () -> Void = {}) {
+    func finish(_ refusal: Refusal? = nil, sendsReceipt: Bool = true, then beforeResuming: () -> Void = {}) {
         guard input.isPaused else { return }
         if let refusal { return fail(STOMPFailure(refusal)) }
         if sendsReceipt { pendingReceipt?.withUnsafeBytes(writeReceipt) }
         pendingReceipt = nil
-        more()
+        beforeResuming()
         input.unpause()
         resume()
     }
@@ -168,21 +168,26 @@ package final class STOMPConnection: ProtocolAdapter {
             throw STOMPFailure("Version mismatch", "Supported versions are 1.0,1.1,1.2")
         }
         parser.version = version
-        let beats = (frame.string("heart-beat") ?? "0,0").split(separator: ",").map { UInt32($0.filter { $0 != " " }) }
-        guard beats.count == 2, let canSend = beats[0].map(UInt64.init), let wants = beats[1].map(UInt64.init) else {
+        let heartbeatFields = (frame.string("heart-beat") ?? "0,0").split(separator: ",").map {
+            UInt32($0.filter { $0 != " " })
+        }
+        guard heartbeatFields.count == 2, let clientSendInterval = heartbeatFields[0].map(UInt64.init),
+            let clientReceiveInterval = heartbeatFields[1].map(UInt64.init)
+        else {
             throw .invalid("heart-beat", "two numbers of milliseconds, such as 10000,10000")
         }
         // As in RabbitMQ, intervals are whole seconds and at least one.
-        let sends = wants == 0 ? 0 : max(1, wants / 1_000) * 1_000
-        let expects = canSend == 0 ? 0 : max(1, canSend / 1_000) * 1_000
+        let sendInterval = clientReceiveInterval == 0 ? 0 : max(1, clientReceiveInterval / 1_000) * 1_000
+        let receiveInterval = clientSendInterval == 0 ? 0 : max(1, clientSendInterval / 1_000) * 1_000
         let sendsReceiptsBeforeCommit = try frame.flag("receipts-before-commit") ?? false
         let (user, password) = (frame.string("login"), frame["passcode"].map { Array($0) })
         logIn(frame, user: user, password: password, vhost: frame.string("host") ?? options.defaultVirtualHost) {
             [self] in
-            heartbeat = expects
+            heartbeat = receiveInterval
             // Ticks are half a second apart, and the heart-beat must be out before the interval ends.
-            gatewayConnection.deadlines.heartbeatAfter = sends == 0 ? nil : .milliseconds(sends / 2 - 250)
-            gatewayConnection.deadlines.silenceLimit = expects == 0 ? nil : .milliseconds(2 * max(expects, canSend))
+            gatewayConnection.deadlines.heartbeatAfter = sendInterval == 0 ? nil : .milliseconds(sendInterval / 2 - 250)
+            gatewayConnection.deadlines.silenceLimit =
+                receiveInterval == 0 ? nil : .milliseconds(2 * max(receiveInterval, clientSendInterval))
             $0.sendsReceiptsBeforeCommit = sendsReceiptsBeforeCommit
             let session = $0.id
             write(.connected) {
@@ -190,7 +195,7 @@ package final class STOMPConnection: ProtocolAdapter {
                     $0.writeSTOMPHeader("server", gatewayConnection.gateway.configuration.serverName, .v1_0)
                 }
                 $0.writeSTOMPHeader("session", session, .v1_0)
-                $0.writeSTOMPHeader("heart-beat", "\(sends),\(expects)", .v1_0)
+                $0.writeSTOMPHeader("heart-beat", "\(sendInterval),\(receiveInterval)", .v1_0)
                 $0.writeSTOMPHeader("version", version.rawValue, .v1_0)
                 $0.writeSTOMPBody()
             }
@@ -201,9 +206,9 @@ package final class STOMPConnection: ProtocolAdapter {
         _ frame: STOMPFrame, user: String?, password: [UInt8]?, vhost: String, opened: @escaping (STOMPSession) -> Void
     ) {
         let name = user ?? options.defaultUser
-        let fallback = name == options.defaultUser ? Array(options.defaultPassword.utf8) : []
-        let http = user == nil && options.usesHTTPAuthorization ? gatewayConnection.httpCredentials : nil
-        let credentials = http ?? .password(user: name, password ?? fallback)
+        let defaultSecret = name == options.defaultUser ? Array(options.defaultPassword.utf8) : []
+        let httpLogin = user == nil && options.usesHTTPAuthorization ? gatewayConnection.httpCredentials : nil
+        let credentials = httpLogin ?? .password(user: name, password ?? defaultSecret)
         let usesCertificate = user == nil && options.logsInByCertificate && gatewayConnection.certificateSubject != nil
         let namesHost = frame["host"] != nil && vhost != "/"
         let open = { [self] in
@@ -212,7 +217,7 @@ package final class STOMPConnection: ProtocolAdapter {
                 let session = STOMPSession(try gatewayConnection.openChannel(), connection: self)
                 state = .open(session)
                 input.channel = session.channel
-                parser.limits = openLimits
+                parser.limits = limitsAfterLogin
                 opened(session)
                 finish(sendsReceipt: false)
             } catch {
@@ -224,8 +229,8 @@ package final class STOMPConnection: ProtocolAdapter {
         let done = { [self] (refusal: Refusal?) in
             guard let refusal else { return gatewayConnection.prepareToOpen(vhost, open) }
             if refusal.isUnavailable { return close(with: STOMPFailure(refusal)) }
-            let who = usesCertificate ? "the certificate's user" : "user '\(credentials.user)'"
-            close(with: STOMPFailure("Bad CONNECT", "Access refused for \(who)"))
+            let userDescription = usesCertificate ? "the certificate's user" : "user '\(credentials.user)'"
+            close(with: STOMPFailure("Bad CONNECT", "Access refused for \(userDescription)"))
         }
         gatewayConnection.mechanism = usesCertificate ? "EXTERNAL" : "PLAIN"
         gatewayConnection.clientProperties = ["product": "STOMP client"]

@@ -48,7 +48,7 @@ struct STOMPFailure: Error {
 
 /// Calls the gateway, and converts its refusal.
 @inline(__always)
-func asking<Value>(_ call: () throws(Refusal) -> Value) throws(STOMPFailure) -> Value {
+func mappingRefusal<Value>(_ call: () throws(Refusal) -> Value) throws(STOMPFailure) -> Value {
     do { return try call() } catch { throw STOMPFailure(error) }
 }
 

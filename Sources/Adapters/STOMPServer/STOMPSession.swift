@@ -9,7 +9,7 @@ import Topology
 /// Every SEND is published with a confirm, with or without a receipt, so that no refusal goes unreported.
 final class STOMPSession: AdapterChannel {
     /// The most queue names that are remembered as declared. Forgetting one only costs another declaration.
-    private static let declaredLimit = 1_024
+    private static let maxDeclaredQueues = 1_024
 
     let id: String
     let channel: GatewayChannel
@@ -88,7 +88,7 @@ final class STOMPSession: AdapterChannel {
         }
         if let receipt = frame["receipt"] { receipts.append(receipt, tag: publisher.nextNumber) }
         publisher.expectConfirm(frame["receipt"] != nil)
-        let continuation = try asking { () throws(Refusal) in
+        let continuation = try mappingRefusal { () throws(Refusal) in
             try properties.withUnsafeBytes { encoded throws(Refusal) in
                 try publisher.publishInPlace(frame.body, to: target.exchange, key: target.key, properties: encoded)
             }
@@ -133,7 +133,7 @@ final class STOMPSession: AdapterChannel {
     }
 
     func noteDeclared(_ queue: String, as name: String) {
-        if declaredQueues.count >= STOMPSession.declaredLimit { declaredQueues = [:] }
+        if declaredQueues.count >= STOMPSession.maxDeclaredQueues { declaredQueues = [:] }
         declaredQueues[Bytes(name)] = queue
     }
 
@@ -183,7 +183,9 @@ final class STOMPSession: AdapterChannel {
     /// Adds a frame's effect to a transaction. Its receipt follows the commit's, unless `sendsReceiptsBeforeCommit`.
     func record(_ step: NamedTransactions.Step, _ frame: STOMPFrame, _ transaction: Bytes) throws(STOMPFailure) {
         let receipt = sendsReceiptsBeforeCommit ? nil : frame["receipt"].map { Bytes(copying: $0) }
-        try asking { () throws(Refusal) in try channel.namedTransactions.add(step, receipt: receipt, to: transaction) }
+        try mappingRefusal { () throws(Refusal) in
+            try channel.namedTransactions.add(step, receipt: receipt, to: transaction)
+        }
         if sendsReceiptsBeforeCommit { frame["receipt"].map(connection.writeReceipt) }
     }
 
@@ -196,7 +198,7 @@ final class STOMPSession: AdapterChannel {
             guard !transactions.isOpen(name) else {
                 throw STOMPFailure("Bad transaction", "The transaction '\(String(decoding: name))' is already open")
             }
-            try asking { () throws(Refusal) in try transactions.begin(name) }
+            try mappingRefusal { () throws(Refusal) in try transactions.begin(name) }
         } else {
             _ = try openTransaction(of: frame)
         }

@@ -15,13 +15,13 @@ final class STOMPSubscriptions {
     /// The queues behind `/temp-queue/…` addresses.
     private var replyQueues: [String: String] = [:]
     /// The text between the consumer tag and the delivery tag in a message ID.
-    private let sessionMark: [UInt8]
+    private let sessionInfix: [UInt8]
 
     init(_ session: STOMPSession) {
         self.session = session
         connection = session.connection
         table = session.channel.subscriptions
-        sessionMark = Array("@@\(session.id)@@".utf8)
+        sessionInfix = Array("@@\(session.id)@@".utf8)
     }
 
     func end() {
@@ -103,7 +103,7 @@ final class STOMPSubscriptions {
             let number = parts.count == 2 ? Int64(parts[1]) : nil
             var value = FieldValue.string(offset)
             if let number, parts[0] == "offset" { value = .int64(number) }
-            if let plain = Int64(offset) { value = .int64(plain) }
+            if let bareOffset = Int64(offset) { value = .int64(bareOffset) }
             if let number, parts[0] == "timestamp" { value = .timestamp(UInt64(clamping: number)) }
             arguments["x-stream-offset"] = value
         }
@@ -116,12 +116,12 @@ final class STOMPSubscriptions {
     }
 
     private func messageWriter(_ options: SubscriptionOptions, id: String?) -> MessageWriter {
-        MessageWriter(connection, options, id: id, sessionMark: sessionMark)
+        MessageWriter(connection, options, id: id, sessionInfix: sessionInfix)
     }
 
     /// Returns the queue behind a `/temp-queue/…` address, or nil if it is being created and subscribed to first.
     func replyQueue(_ address: String, for frame: STOMPFrame) -> String? {
-        if let known = replyQueues[address] { return known }
+        if let existingQueue = replyQueues[address] { return existingQueue }
         let operations = session.operations
         let options = SubscriptionOptions(tag: address, acknowledgement: .automatic)
         connection.begin(frame)
@@ -166,9 +166,9 @@ final class STOMPSubscriptions {
         let name: StaticString = connection.version == .v1_2 ? "id" : "message-id"
         // Some clients send the header of another version than the negotiated one.
         guard let id = frame[name] ?? frame["id"] ?? frame["message-id"] else { throw .missing(name, in: frame) }
-        let digits = (id.lastIndex(of: UInt8(ascii: "@")) ?? -1) + 1
-        guard let tag = UnsafeRawBufferPointer(rebasing: id[digits...]).decimal,
-            id[..<digits].suffix(sessionMark.count).elementsEqual(sessionMark)
+        let tagStart = (id.lastIndex(of: UInt8(ascii: "@")) ?? -1) + 1
+        guard let tag = UnsafeRawBufferPointer(rebasing: id[tagStart...]).decimal,
+            id[..<tagStart].suffix(sessionInfix.count).elementsEqual(sessionInfix)
         else { throw .invalid(name, "the ID of a message that was delivered on this connection") }
         var settlement = Settlement.settle
         if frame.command == .nack {
@@ -177,7 +177,7 @@ final class STOMPSubscriptions {
         if let transaction = try session.openTransaction(of: frame) {
             return try session.record(.settle(tag: tag, settlement), frame, transaction)
         }
-        let subscription = try asking { () throws(Refusal) in try table.settle(delivery: tag, settlement) }
+        let subscription = try mappingRefusal { () throws(Refusal) in try table.settle(delivery: tag, settlement) }
         guard let receipt = frame["receipt"].map({ Bytes(copying: $0) }) else { return }
         let write = { [connection] in receipt.withUnsafeBytes(connection.writeReceipt) }
         if let subscription { subscription.whenSettled(write) } else { write() }
@@ -194,7 +194,7 @@ private final class MessageWriter: Subscriber {
     private let idPrefix: Bytes
     private let hasAckHeader: Bool
 
-    init(_ connection: STOMPConnection, _ options: SubscriptionOptions, id: String?, sessionMark: [UInt8]) {
+    init(_ connection: STOMPConnection, _ options: SubscriptionOptions, id: String?, sessionInfix: [UInt8]) {
         self.connection = connection
         self.id = id
         hasAckHeader = connection.version == .v1_2 && options.acknowledgement != .automatic
@@ -202,19 +202,19 @@ private final class MessageWriter: Subscriber {
         writer.writeSTOMP(.message)
         if let id { writer.writeSTOMPHeader("subscription", id, connection.version) }
         head = writer.take()
-        (Array(options.tag.utf8) + sessionMark).withUnsafeBytes { writer.writeSTOMPText($0, connection.version) }
+        (Array(options.tag.utf8) + sessionInfix).withUnsafeBytes { writer.writeSTOMPText($0, connection.version) }
         idPrefix = writer.take()
     }
 
     func deliver(_ run: inout DeliveryRun) {
         let output = connection.output
         let version = connection.version
-        let topics = connection.options.topicExchange
+        let exchangeForTopics = connection.options.topicExchange
         let redelivered = UnsafeRawBufferPointer(run.isRedelivered ? "redelivered:true\n" : "redelivered:false\n")
         while let delivery = run.next() {
             output.bytes.write(head)
             HeaderMapping.writeDestination(
-                exchange: delivery.exchange, key: delivery.routingKey, topicExchange: topics, version,
+                exchange: delivery.exchange, key: delivery.routingKey, topicExchange: exchangeForTopics, version,
                 into: &output.bytes)
             writeID("message-id:", delivery.tag, into: &output.bytes)
             if hasAckHeader { writeID("ack:", delivery.tag, into: &output.bytes) }

@@ -13,16 +13,16 @@ final class FrameOrder {
     }
 
     /// One frame's exclusive use of its subjects.
-    final class Turn {
+    final class Ticket {
         let subjects: [Subject]
         fileprivate(set) var start = Instant.zero
-        fileprivate(set) var isOver = false
+        fileprivate(set) var isFinished = false
         /// Set if the frame is still pending when its action returns. Calling it answers the frame with a refusal.
-        var giveUp: ((Refusal) -> Void)?
+        var refuse: ((Refusal) -> Void)?
         fileprivate let size: Int
-        fileprivate var action: ((Turn) -> Void)?
+        fileprivate var action: ((Ticket) -> Void)?
 
-        fileprivate init(_ subjects: [Subject], size: Int, _ action: @escaping (Turn) -> Void) {
+        fileprivate init(_ subjects: [Subject], size: Int, _ action: @escaping (Ticket) -> Void) {
             self.subjects = subjects
             self.size = size
             self.action = action
@@ -37,9 +37,9 @@ final class FrameOrder {
     private static let frameLimit = 1_024
 
     /// The frames that run or wait, in the order of their arrival.
-    private var turns: [Turn] = []
-    /// The number of turns for each subject.
-    private var uses: [Subject: Int] = [:]
+    private var tickets: [Ticket] = []
+    /// The number of tickets for each subject.
+    private var ticketCounts: [Subject: Int] = [:]
     private var bytes = 0
     private var isAdvancing = false
     private let byteLimit: Int
@@ -50,33 +50,34 @@ final class FrameOrder {
         self.now = now
     }
 
-    var isIdle: Bool { turns.isEmpty }
+    var isIdle: Bool { tickets.isEmpty }
     /// Whether the connection must not be read.
-    var isFull: Bool { turns.count >= FrameOrder.frameLimit || bytes > byteLimit }
-    var running: [Turn] { turns.filter { $0.action == nil } }
+    var isFull: Bool { tickets.count >= FrameOrder.frameLimit || bytes > byteLimit }
+    var running: [Ticket] { tickets.filter { $0.action == nil } }
 
-    func isBusy(_ subjects: [Subject]) -> Bool { subjects.contains { uses[$0] != nil } }
+    func isBusy(_ subjects: [Subject]) -> Bool { subjects.contains { ticketCounts[$0] != nil } }
 
     /// The subjects of a frame for a publisher or subscription: its ID and its stream. An unfinished frame may be
     /// about to give the ID to another stream.
     func subjects(of id: Subject, stream: String?) -> [Subject] {
-        let pending = uses[id] == nil ? nil : turns.last { $0.subjects.contains(id) && $0.stream != nil }?.stream
+        let pending =
+            ticketCounts[id] == nil ? nil : tickets.last { $0.subjects.contains(id) && $0.stream != nil }?.stream
         return [id] + Set([stream, pending].compactMap { $0 }).sorted().map { .stream($0) }
     }
 
     /// Runs `action` when all earlier frames with one of the subjects are finished, which may be at once.
-    func add(_ subjects: [Subject], size: Int, _ action: @escaping (Turn) -> Void) {
-        let turn = Turn(subjects, size: size, action)
+    func add(_ subjects: [Subject], size: Int, _ action: @escaping (Ticket) -> Void) {
+        let ticket = Ticket(subjects, size: size, action)
         let mustWait = isBusy(subjects)
-        turns.append(turn)
+        tickets.append(ticket)
         bytes += size
-        for subject in subjects { uses[subject, default: 0] += 1 }
-        if !mustWait { run(turn) }
+        for subject in subjects { ticketCounts[subject, default: 0] += 1 }
+        if !mustWait { run(ticket) }
     }
 
-    /// Ends the turn of a frame that has set `giveUp`.
-    func finish(_ turn: Turn) {
-        remove(turn)
+    /// Releases the ticket of a frame that has set `refuse`.
+    func finish(_ ticket: Ticket) {
+        remove(ticket)
         guard !isAdvancing else { return }
         isAdvancing = true
         while let next = firstRunnable() { run(next) }
@@ -84,37 +85,39 @@ final class FrameOrder {
     }
 
     func close() {
-        for turn in turns {
-            turn.isOver = true
-            turn.action = nil
-            turn.giveUp = nil
+        for ticket in tickets {
+            ticket.isFinished = true
+            ticket.action = nil
+            ticket.refuse = nil
         }
-        turns = []
-        uses = [:]
+        tickets = []
+        ticketCounts = [:]
         bytes = 0
     }
 
-    private func run(_ turn: Turn) {
-        turn.start = now()
-        turn.action.take()?(turn)
-        if turn.giveUp == nil { remove(turn) }
+    private func run(_ ticket: Ticket) {
+        ticket.start = now()
+        ticket.action.take()?(ticket)
+        if ticket.refuse == nil { remove(ticket) }
     }
 
-    private func firstRunnable() -> Turn? {
-        var taken: Set<Subject> = []
-        return turns.first { turn in
-            if turn.action != nil && taken.isDisjoint(with: turn.subjects) { return true }
-            taken.formUnion(turn.subjects)
+    private func firstRunnable() -> Ticket? {
+        var lockedSubjects: Set<Subject> = []
+        return tickets.first { ticket in
+            if ticket.action != nil && lockedSubjects.isDisjoint(with: ticket.subjects) { return true }
+            lockedSubjects.formUnion(ticket.subjects)
             return false
         }
     }
 
-    private func remove(_ turn: Turn) {
-        guard !turn.isOver, let index = turns.firstIndex(where: { $0 === turn }) else { return }
-        turn.isOver = true
-        turn.giveUp = nil
-        turns.remove(at: index)
-        bytes -= turn.size
-        for subject in turn.subjects { uses[subject] = uses[subject].flatMap { $0 > 1 ? $0 - 1 : nil } }
+    private func remove(_ ticket: Ticket) {
+        guard !ticket.isFinished, let index = tickets.firstIndex(where: { $0 === ticket }) else { return }
+        ticket.isFinished = true
+        ticket.refuse = nil
+        tickets.remove(at: index)
+        bytes -= ticket.size
+        for subject in ticket.subjects {
+            ticketCounts[subject] = ticketCounts[subject].flatMap { $0 > 1 ? $0 - 1 : nil }
+        }
     }
 }

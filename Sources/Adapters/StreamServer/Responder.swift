@@ -6,18 +6,18 @@ import StreamProtocol
 struct Responder {
     let key: StreamKey
     let correlation: UInt32
-    let turn: FrameOrder.Turn
+    let ticket: FrameOrder.Ticket
     let session: StreamClientSession
 
     func send(_ code: StreamCode, _ content: StreamResponse.Content? = nil) {
         session.connection.send(.response(StreamResponse(key, correlation: correlation, code: code, content: content)))
     }
 
-    /// Keeps the request's turn, and returns the callback that responds and ends it.
-    func later<Value>(
+    /// Holds the request's `FrameOrder` ticket, and returns the callback that responds and releases it.
+    func deferredReply<Value>(
         _ response: @escaping (Value) -> (StreamCode, StreamResponse.Content?)
     ) -> Operations.Answer<Value> {
-        session.keep(turn) { result in
+        session.holdTicket(ticket) { result in
             switch result.map(response) {
             case .success(let (code, content)): send(code, content)
             case .failure(let refusal):
@@ -30,7 +30,9 @@ struct Responder {
         }
     }
 
-    func later() -> Operations.Answer<Void> { later { (_: Void) in (.ok, nil) } }
+    func deferredReply() -> Operations.Answer<Void> { deferredReply { (_: Void) in (.ok, nil) } }
 
-    func laterCreated() -> Operations.Answer<Bool> { later { $0 ? (.ok, nil) : (.streamAlreadyExists, nil) } }
+    func deferredCreateReply() -> Operations.Answer<Bool> {
+        deferredReply { $0 ? (.ok, nil) : (.streamAlreadyExists, nil) }
+    }
 }

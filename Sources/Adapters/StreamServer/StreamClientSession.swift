@@ -21,7 +21,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
     let order: FrameOrder
     private var usesDeliverVersion2 = false
     /// The correlation ID of the unanswered ConsumerUpdate of each subscription.
-    private var updates: [UInt8: UInt32] = [:]
+    private var pendingConsumerUpdates: [UInt8: UInt32] = [:]
     private var lastCorrelation: UInt32 = 0
 
     init(_ channel: GatewayChannel, connection: StreamConnection) {
@@ -109,16 +109,17 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         }
     }
 
-    /// Keeps a frame's turn, and returns the callback that passes its result to `answer` and ends the turn.
-    func keep<Value>(_ turn: FrameOrder.Turn, _ answer: @escaping Operations.Answer<Value>) -> Operations.Answer<Value>
+    /// Holds a frame's ticket, and returns the callback that passes its result to `answer` and releases the ticket.
+    func holdTicket<Value>(_ ticket: FrameOrder.Ticket, _ answer: @escaping Operations.Answer<Value>)
+        -> Operations.Answer<Value>
     {
         let finish: Operations.Answer<Value> = { [self] result in
-            guard !turn.isOver else { return }
+            guard !ticket.isFinished else { return }
             answer(result)
-            order.finish(turn)
-            connection.turnEnded()
+            order.finish(ticket)
+            connection.ticketFinished()
         }
-        turn.giveUp = { finish(.failure($0)) }
+        ticket.refuse = { finish(.failure($0)) }
         connection.gatewayConnection.markDirty()
         return finish
     }
@@ -127,10 +128,12 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
     ///
     /// - Returns: whether the next tick is needed.
     func tick(now: Instant) -> Bool {
-        for turn in order.running where !turn.isOver {
+        for ticket in order.running where !ticket.isFinished {
             // A change of the metadata does not need the stream's leader.
-            let stream = turn.subjects.contains(.metadata) ? nil : turn.stream
-            if let refusal = streams.reasonToGiveUp(onRequestTo: stream, since: turn.start) { turn.giveUp?(refusal) }
+            let stream = ticket.subjects.contains(.metadata) ? nil : ticket.stream
+            if let refusal = streams.reasonToGiveUp(onRequestTo: stream, since: ticket.start) {
+                ticket.refuse?(refusal)
+            }
         }
         return streams.tick(now: now) || !order.isIdle
     }
@@ -142,9 +145,9 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         switch frame {
         case .request(let correlation, let request):
             guard let subjects = subjects(of: request) else { return false }
-            order.add(subjects, size: size) { [self] turn in
+            order.add(subjects, size: size) { [self] ticket in
                 streams.sendBatches()
-                execute(request, Responder(key: request.key, correlation: correlation, turn: turn, session: self))
+                execute(request, Responder(key: request.key, correlation: correlation, ticket: ticket, session: self))
             }
         case .credit(let id, let chunks):
             if order.isIdle {
@@ -153,16 +156,17 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
                 order.add([.subscription(id)], size: size) { [self] _ in addCredit(chunks, to: id) }
             }
         case .storeOffset(let reference, let stream, let offset):
-            order.add([.stream(stream)], size: size) { [self] turn in
-                let answer: Operations.Answer<Void> = keep(turn) { [connection] result in
+            order.add([.stream(stream)], size: size) { [self] ticket in
+                let answer: Operations.Answer<Void> = holdTicket(ticket) { [connection] result in
                     guard case .failure(let refusal) = result else { return }
                     connection.gatewayConnection.log("offset not stored: \(refusal.text)", level: .debug)
                 }
-                streams.storeOffset(offset, of: reference, in: stream, streams.operations { !turn.isOver }, answer)
+                streams.storeOffset(
+                    offset, of: reference, in: stream, streams.operations { !ticket.isFinished }, answer)
             }
         case .consumerUpdated(let correlation, _, let start):
-            guard let id = updates.first(where: { $0.value == correlation })?.key else { break }
-            updates[id] = nil
+            guard let id = pendingConsumerUpdates.first(where: { $0.value == correlation })?.key else { break }
+            pendingConsumerUpdates[id] = nil
             // Order the answer after the client's earlier StoreOffset frames for the stream.
             order.add(subjects(ofSubscription: id), size: size) { [subscription = streams.subscriptions[id]] _ in
                 subscription?.activityAcknowledged(from: start.map(StreamPosition.init))
@@ -178,20 +182,20 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
     }
 
     private func execute(_ request: StreamClientRequest, _ responder: Responder) {
-        let operations = streams.operations { [turn = responder.turn] in !turn.isOver }
+        let operations = streams.operations { [ticket = responder.ticket] in !ticket.isFinished }
         switch request {
         case .exchangeCommandVersions(let versions):
             usesDeliverVersion2 = versions.contains { $0.key == StreamKey.deliver.rawValue && $0.max >= 2 }
             responder.send(.ok, .versions(StreamClientSession.commandVersions))
         case .declarePublisher(let id, let reference, let stream):
-            streams.declarePublisher(id, reference: reference, stream: stream, operations, responder.later())
+            streams.declarePublisher(id, reference: reference, stream: stream, operations, responder.deferredReply())
         case .deletePublisher(let id):
             guard let publisher = streams.publishers[id] else {
                 responder.send(.publisherDoesNotExist)
                 break
             }
             // The publisher is removed even if its stream cannot confirm the last messages.
-            let answer: Operations.Answer<Void> = keep(responder.turn) { [self] _ in
+            let answer: Operations.Answer<Void> = holdTicket(responder.ticket) { [self] _ in
                 streams.remove(publisher)
                 responder.send(.ok)
             }
@@ -199,32 +203,32 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         case .subscribe(let id, _, _, _, _) where streams.subscriptions[id] != nil:
             responder.send(.subscriptionAlreadyExists)
         case .subscribe(let id, let stream, let start, let credit, let properties):
-            updates[id] = nil
+            pendingConsumerUpdates[id] = nil
             var request = ChunkSubscription.Request(
                 id: id, stream: stream, position: StreamPosition(start), credit: Int(credit))
             request.apply(properties)
-            streams.subscribe(request, operations, responder.later())
+            streams.subscribe(request, operations, responder.deferredReply())
         case .unsubscribe(let id):
             let subscription = streams.subscriptions[id]
             if let subscription { streams.unsubscribe(subscription) }
             responder.send(subscription == nil ? .subscriptionDoesNotExist : .ok)
         case .create(let stream, let arguments):
-            operations.declareStream(stream, arguments: queueArguments(arguments), responder.laterCreated())
-        case .delete(let stream): operations.deleteStream(stream, responder.later())
+            operations.declareStream(stream, arguments: queueArguments(arguments), responder.deferredCreateReply())
+        case .delete(let stream): operations.deleteStream(stream, responder.deferredReply())
         case .metadata(let names): describe(names, operations, responder)
         case .createSuperStream(let name, let partitions, let keys, let arguments):
             operations.declareSuperStream(
                 name, partitions: partitions, bindingKeys: keys, arguments: queueArguments(arguments),
-                responder.laterCreated())
-        case .deleteSuperStream(let name): operations.deleteSuperStream(name, responder.later())
-        case .route(let key, let name): operations.route(key, in: name, responder.later { (.ok, .names($0)) })
-        case .partitions(let name): operations.partitions(of: name, responder.later { (.ok, .names($0)) })
+                responder.deferredCreateReply())
+        case .deleteSuperStream(let name): operations.deleteSuperStream(name, responder.deferredReply())
+        case .route(let key, let name): operations.route(key, in: name, responder.deferredReply { (.ok, .names($0)) })
+        case .partitions(let name): operations.partitions(of: name, responder.deferredReply { (.ok, .names($0)) })
         default: query(request, operations, responder)
         }
     }
 
     private func query(_ request: StreamClientRequest, _ operations: Operations, _ responder: Responder) {
-        func ask<Value>(
+        func runRead<Value>(
             _ stream: String, _ answer: @escaping Operations.Answer<Value>,
             _ operation: @escaping (@escaping Operations.Answer<Value>) -> Void
         ) {
@@ -235,19 +239,21 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         }
         switch request {
         case .queryPublisherSequence(let reference, let stream):
-            ask(stream, responder.later { (sequence: UInt64?) in (.ok, .number(sequence ?? 0)) }) {
+            runRead(stream, responder.deferredReply { (sequence: UInt64?) in (.ok, .number(sequence ?? 0)) }) {
                 operations.publisherSequence(of: reference, in: stream, $0)
             }
         case .queryOffset(let reference, let stream):
-            ask(
-                stream, responder.later { (offset: UInt64?) in (offset == nil ? .noOffset : .ok, .number(offset ?? 0)) }
+            runRead(
+                stream,
+                responder.deferredReply { (offset: UInt64?) in (offset == nil ? .noOffset : .ok, .number(offset ?? 0)) }
             ) { operations.storedOffset(of: reference, in: stream, $0) }
         case .resolveOffsetSpec(let stream, let start, _):
-            ask(stream, responder.later { (offset: UInt64) in (.ok, .number(offset)) }) { answer in
+            runRead(stream, responder.deferredReply { (offset: UInt64) in (.ok, .number(offset)) }) { answer in
                 operations.resolve(StreamPosition(start), in: stream) { answer($0.map(\.offset)) }
             }
         case .streamStats(let stream):
-            ask(stream, responder.later { (status: StreamStatus) in (.ok, .statistics(status.statistics)) }) {
+            runRead(stream, responder.deferredReply { (status: StreamStatus) in (.ok, .statistics(status.statistics)) })
+            {
                 operations.streamStatus(stream, $0)
             }
         default: break
@@ -256,7 +262,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
 
     /// Any node serves any stream, so this node names itself as the leader and as the replica of each.
     private func describe(_ names: [String], _ operations: Operations, _ responder: Responder) {
-        let answer: Operations.Answer<[Refusal?]> = keep(responder.turn) { [connection] result in
+        let answer: Operations.Answer<[Refusal?]> = holdTicket(responder.ticket) { [connection] result in
             let refusals = (try? result.get()) ?? names.map { _ in Refusal.noMetadata }
             let streams = zip(names, refusals).map { name, refusal in
                 StreamMetadata.Stream(
@@ -282,7 +288,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
 
     func activityChanged(of subscription: UInt8, isActive: Bool) {
         lastCorrelation &+= 1
-        updates[subscription] = lastCorrelation
+        pendingConsumerUpdates[subscription] = lastCorrelation
         connection.send(.consumerUpdate(correlation: lastCorrelation, subscription: subscription, isActive: isActive))
     }
 

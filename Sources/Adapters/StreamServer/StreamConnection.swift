@@ -19,8 +19,8 @@ package final class StreamConnection: ProtocolAdapter {
     /// The bytes that the incomplete frame in `input` lacks, if that is known.
     private var missingBytes = 0
     private var hasSeenFrame = false
-    /// Whether the input is paused because too many frames wait for their turn.
-    private var waitsForTurns = false
+    /// Whether the input is paused because too many frames wait in `FrameOrder`.
+    private var waitsForPendingFrames = false
     /// The client's Close, which is answered after its earlier frames.
     private var pendingClose: UInt32?
 
@@ -38,11 +38,11 @@ package final class StreamConnection: ProtocolAdapter {
     /// The address under which this node serves the client's streams.
     var advertised: (host: String, port: Int) {
         let options = gatewayConnection.gateway.configuration.stream
-        let ends = gatewayConnection.endpoints
-        let address = ends.isEncrypted ? options.advertisedTLS : options.advertised
+        let socketEndpoints = gatewayConnection.endpoints
+        let address = socketEndpoints.isEncrypted ? options.advertisedTLS : options.advertised
         // Local clients dial this name, and certificates contain it.
-        let dialled = ends.host == "127.0.0.1" ? "localhost" : ends.host
-        return (address.host ?? options.advertised.host ?? dialled, address.port ?? ends.port)
+        let localHostName = socketEndpoints.host == "127.0.0.1" ? "localhost" : socketEndpoints.host
+        return (address.host ?? options.advertised.host ?? localHostName, address.port ?? socketEndpoints.port)
     }
 
     func opened(_ channel: GatewayChannel, frameLimit: Int) {
@@ -90,7 +90,7 @@ package final class StreamConnection: ProtocolAdapter {
                     break
                 }
                 try execute(frame, bytes: UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + size]))
-                if session?.order.isFull == true && !input.isPaused { waitForTurns() }
+                if session?.order.isFull == true && !input.isPaused { waitForPendingFrames() }
                 hasSeenFrame = true
                 offset += size
             } catch {
@@ -137,7 +137,7 @@ package final class StreamConnection: ProtocolAdapter {
         case .request(let correlation, .close):
             guard session?.order.isIdle == false else { return answerClose(correlation) }
             pendingClose = correlation
-            waitForTurns()
+            waitForPendingFrames()
         case let decoded:
             guard handshake?.execute(decoded) == true || session?.execute(decoded, size: bytes.count) == true else {
                 throw .invalid("command at this point")
@@ -172,18 +172,18 @@ package final class StreamConnection: ProtocolAdapter {
         resume()
     }
 
-    private func waitForTurns() {
-        waitsForTurns = true
+    private func waitForPendingFrames() {
+        waitsForPendingFrames = true
         begin()
     }
 
     /// Resumes a Close or the input that was waiting for the session's frames.
-    func turnEnded() {
+    func ticketFinished() {
         guard let order = session?.order else { return }
         if let correlation = pendingClose {
             if order.isIdle { answerClose(correlation) }
-        } else if waitsForTurns && !order.isFull {
-            waitsForTurns = false
+        } else if waitsForPendingFrames && !order.isFull {
+            waitsForPendingFrames = false
             finish()
         } else if output.hasLostSocket {
             resume()

@@ -86,7 +86,8 @@ final class StreamHandshake {
     }
 
     private func logIn(_ correlation: UInt32, mechanism: String, _ data: Bytes) {
-        guard let known = AuthenticationMechanism(rawValue: mechanism), mechanisms.contains(known) else {
+        guard let knownMechanism = AuthenticationMechanism(rawValue: mechanism), mechanisms.contains(knownMechanism)
+        else {
             return refuse(.saslAuthenticate, correlation, .mechanismNotSupported, "unsupported SASL mechanism")
         }
         gatewayConnection.mechanism = mechanism
@@ -101,7 +102,7 @@ final class StreamHandshake {
                 .tune(frameMax: configuration.stream.frameMax, heartbeat: configuration.stream.heartbeatSeconds))
         }
         connection.begin()
-        guard known != .external else { return gatewayConnection.logInByCertificate(done) }
+        guard knownMechanism != .external else { return gatewayConnection.logInByCertificate(done) }
         guard let credentials = credentials(mechanism, data) else {
             return refuse(.saslAuthenticate, correlation, .saslError, "invalid \(mechanism) response")
         }

@@ -56,30 +56,33 @@ extension StreamStatus {
 
 extension ChunkSubscription.Request {
     /// Reads the filter and the consumer group from the properties of a Subscribe frame.
-    mutating func apply(_ given: [StreamProperty]) {
-        properties = given.map { ($0.key, $0.value) }
-        let values = given.filter { $0.key.hasPrefix("filter.") }.map { Bytes($0.value) }
+    mutating func apply(_ streamProperties: [StreamProperty]) {
+        properties = streamProperties.map { ($0.key, $0.value) }
+        let values = streamProperties.filter { $0.key.hasPrefix("filter.") }.map { Bytes($0.value) }
         if !values.isEmpty {
-            filter = StreamFilter(values: values, matchesUnfiltered: given["match-unfiltered"]?.lowercased() == "true")
+            filter = StreamFilter(
+                values: values, matchesUnfiltered: streamProperties["match-unfiltered"]?.lowercased() == "true")
         }
-        guard given["single-active-consumer"]?.lowercased() == "true" else { return }
-        group = given["name"] ?? ""
-        superStream = given["super-stream"]
+        guard streamProperties["single-active-consumer"]?.lowercased() == "true" else { return }
+        group = streamProperties["name"] ?? ""
+        superStream = streamProperties["super-stream"]
     }
 }
 
 /// Converts the arguments of Create to queue arguments. As in RabbitMQ, unknown keys are ignored.
-func queueArguments(_ given: [StreamProperty]) -> FieldTable {
+func queueArguments(_ streamProperties: [StreamProperty]) -> FieldTable {
     var arguments = FieldTable()
     for key in ["max-age", "queue-leader-locator"] {
-        if let text = given[key] { arguments["x-" + key] = .string(text) }
+        if let text = streamProperties[key] { arguments["x-" + key] = .string(text) }
     }
     for key in [
         "max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes", "initial-cluster-size",
         "stream-initial-offset",
     ] {
         // Text that is not a number is passed on, for the gateway to refuse.
-        if let text = given[key] { arguments["x-" + key] = Int64(text).map(FieldValue.int64) ?? .string(text) }
+        if let text = streamProperties[key] {
+            arguments["x-" + key] = Int64(text).map(FieldValue.int64) ?? .string(text)
+        }
     }
     return arguments
 }

@@ -104,6 +104,6 @@ extension String {
 extension Bytes {
     /// Lexicographic order.
     package func precedes(_ other: Bytes) -> Bool {
-        withUnsafeBytes { own in other.withUnsafeBytes { own.lexicographicallyPrecedes($0) } }
+        withUnsafeBytes { ownBytes in other.withUnsafeBytes { ownBytes.lexicographicallyPrecedes($0) } }
     }
 }

@@ -46,23 +46,23 @@ public enum LZ4Frame {
                 throw .outOfMemory
             }
             defer { LZ4F_freeDecompressionContext(context) }
-            var head = source.count
-            let size = try contentSize(context, base, &head)
+            var headerLength = source.count
+            let size = try contentSize(context, base, &headerLength)
             guard size <= UInt64(max(0, limit)) else { throw .tooLarge(byteCount: size) }
             // One byte of LZ4 expands to at most 255 bytes.
             guard size / 255 <= UInt64(source.count) else { throw .invalid("content size") }
-            return try content(context, UnsafeRawBufferPointer(rebasing: source[head...]), size: Int(size))
+            return try content(context, UnsafeRawBufferPointer(rebasing: source[headerLength...]), size: Int(size))
         }
     }
 
-    /// Reads the frame's header. `head` is the available length on entry, and the header's length on return.
+    /// Reads the frame's header. `headerLength` is the available length on entry, and the header's length on return.
     private static func contentSize(
-        _ context: OpaquePointer, _ base: UnsafeRawPointer, _ head: inout Int
+        _ context: OpaquePointer, _ base: UnsafeRawPointer, _ headerLength: inout Int
     ) throws(LZ4Failure) -> UInt64 {
         // The shortest header, the end mark and the checksum.
-        guard head >= LZ4F_HEADER_SIZE_MIN + 8 else { throw .truncated }
+        guard headerLength >= LZ4F_HEADER_SIZE_MIN + 8 else { throw .truncated }
         var info = LZ4F_frameInfo_t()
-        try check(LZ4F_getFrameInfo(context, &info, base, &head))
+        try check(LZ4F_getFrameInfo(context, &info, base, &headerLength))
         guard info.frameType == LZ4F_frame else { throw .invalid("frame type") }
         guard info.dictID == 0 else { throw .invalid("dictionary") }
         guard info.blockSizeID.rawValue <= LZ4F_max256KB.rawValue else { throw .invalid("block size") }

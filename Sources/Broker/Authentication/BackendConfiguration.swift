@@ -34,7 +34,7 @@ package struct BackendConfiguration: Sendable {
     private var chain: [UInt: Entry] = [:]
     /// The chain of the HTTP API, if it has its own.
     private var httpChain: [UInt: Entry] = [:]
-    private var cached = Entry()
+    private var cachedEntry = Entry()
     private var cacheLifetime = Interval.seconds(15)
     private var cachesRefusals = false
     private var options: [String: any BackendOptions] = [:]
@@ -47,9 +47,11 @@ package struct BackendConfiguration: Sendable {
 
     /// The outcome that a setting would have if its backend were in use.
     package static func outcome(of key: String, _ value: String) -> KeyOutcome {
-        var trial = BackendConfiguration()
-        for (position, name) in knownNames.enumerated() { trial.chain[UInt(position)] = Entry(authentication: name) }
-        return trial.apply(key, value)
+        var scratchConfiguration = BackendConfiguration()
+        for (position, name) in knownNames.enumerated() {
+            scratchConfiguration.chain[UInt(position)] = Entry(authentication: name)
+        }
+        return scratchConfiguration.apply(key, value)
     }
 
     /// The order in which keys must be applied. Keys of a lower rank decide whether those of a higher rank are in use.
@@ -65,8 +67,8 @@ package struct BackendConfiguration: Sendable {
     }
 
     private var namesInUse: Set<String> {
-        let listed = Set((Array(chain.values) + httpChain.values).flatMap(\.names))
-        return listed.contains(BackendConfiguration.cacheName) ? listed.union(cached.names) : listed
+        let chainNames = Set((Array(chain.values) + httpChain.values).flatMap(\.names))
+        return chainNames.contains(BackendConfiguration.cacheName) ? chainNames.union(cachedEntry.names) : chainNames
     }
 
     /// The settings of a backend that is in use.
@@ -77,7 +79,7 @@ package struct BackendConfiguration: Sendable {
     // MARK: Settings
 
     package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
-        let unused = "auth_backends does not list this backend"
+        let unusedReason = "auth_backends does not list this backend"
         for (prefix, path) in [(Self.chainPrefix, \Self.chain), (Self.httpChainPrefix, \Self.httpChain)]
         where key.hasPrefix(prefix) {
             let parts = key.dropFirst(prefix.count).split(separator: ".", maxSplits: 1)
@@ -90,13 +92,13 @@ package struct BackendConfiguration: Sendable {
             return self[keyPath: path][position, default: Entry()].set(role: role, to: value)
         }
         if key.hasPrefix(BackendConfiguration.cachePrefix) {
-            guard namesInUse.contains(BackendConfiguration.cacheName) else { return .ignored(reason: unused) }
+            guard namesInUse.contains(BackendConfiguration.cacheName) else { return .ignored(reason: unusedReason) }
             return applyCacheKey(key.dropFirst(BackendConfiguration.cachePrefix.count), value)
         }
         guard let kind = BackendConfiguration.kinds.first(where: { key.hasPrefix($0.keyPrefix) }) else {
             return .unknown
         }
-        guard namesInUse.contains(kind.names[0]) else { return .ignored(reason: unused) }
+        guard namesInUse.contains(kind.names[0]) else { return .ignored(reason: unusedReason) }
         return options[kind.names[0], default: kind.init()].apply(String(key.dropFirst(kind.keyPrefix.count)), value)
     }
 
@@ -106,7 +108,7 @@ package struct BackendConfiguration: Sendable {
             guard BackendConfiguration.backendName(value) != BackendConfiguration.cacheName else {
                 return .invalid(expected: "another backend than the cache")
             }
-            return cached.set(role: key.split(separator: ".").dropFirst().first, to: value)
+            return cachedEntry.set(role: key.split(separator: ".").dropFirst().first, to: value)
         case "cache_ttl": return .milliseconds(value, from: 0, &cacheLifetime)
         case "cache_refusals": return .flag(value, &cachesRefusals)
         case "cache_module": return .ignored(reason: "Warren has one kind of cache")
@@ -118,19 +120,19 @@ package struct BackendConfiguration: Sendable {
     package var problems: [String] {
         var entries =
             chain.map { ("\(Self.chainPrefix)\($0)", $1) } + httpChain.map { ("\(Self.httpChainPrefix)\($0)", $1) }
-        entries.append(("auth_cache.cached_backend", cached))
-        let incomplete = entries.filter {
+        entries.append(("auth_cache.cached_backend", cachedEntry))
+        let entriesWithoutAuthn = entries.filter {
             $1.authentication == nil
                 && ($1.authorization ?? BackendConfiguration.internalName) != BackendConfiguration.internalName
         }
-        return incomplete.map { "\($0.0).authz needs \($0.0).authn" }.sorted()
+        return entriesWithoutAuthn.map { "\($0.0).authz needs \($0.0).authn" }.sorted()
             + BackendConfiguration.kinds.filter { namesInUse.contains($0.names[0]) }
             .flatMap { (options[$0.names[0]] ?? $0.init()).problems }
     }
 
     /// Warnings about settings that are valid but probably unintended.
     package var warnings: [String] {
-        let entries = Array(chain.values) + httpChain.values + [cached]
+        let entries = Array(chain.values) + httpChain.values + [cachedEntry]
         let isAuthorizer = entries.contains { $0.authorization ?? $0.authentication == LDAPOptions.names[0] }
         guard isAuthorizer, options(LDAPOptions.self)?.rules.decidesAccess == false else { return [] }
         return [
@@ -153,7 +155,7 @@ package struct BackendConfiguration: Sendable {
             return SplitBackend(authentication: first, authorization: second)
         }
         backends[BackendConfiguration.cacheName] = CacheBackend(
-            backend(for: cached), lifetime: cacheLifetime, cachesRefusals: cachesRefusals)
+            backend(for: cachedEntry), lifetime: cacheLifetime, cachesRefusals: cachesRefusals)
         if options(OAuth2Options.self) != nil { logins.frameSize = UInt32(WebToken.sizeLimit) + 8_192 }
         if !chain.isEmpty { logins.backends = chain.sorted { $0.key < $1.key }.map { backend(for: $0.value) } }
         if !httpChain.isEmpty {

@@ -33,16 +33,16 @@ package protocol BackendOptions: Sendable {
 extension KeyOutcome {
     /// Assigns `true` or `false`, in any letter case.
     package static func flag(_ value: String, _ target: inout Bool) -> KeyOutcome {
-        let known: [String: Bool] = ["true": true, "on": true, "false": false, "off": false]
-        guard let flag = known[value.lowercased()] else { return .invalid(expected: "true or false") }
+        let spellings: [String: Bool] = ["true": true, "on": true, "false": false, "off": false]
+        guard let flag = spellings[value.lowercased()] else { return .invalid(expected: "true or false") }
         target = flag
         return .applied
     }
 
     /// Assigns a number of milliseconds, of at most a day.
-    static func milliseconds(_ value: String, from least: UInt64 = 1, _ target: inout Interval) -> KeyOutcome {
-        guard let number = UInt64(value), (least...86_400_000).contains(number) else {
-            return .invalid(expected: "milliseconds, from \(least) to 86400000")
+    static func milliseconds(_ value: String, from minimum: UInt64 = 1, _ target: inout Interval) -> KeyOutcome {
+        guard let number = UInt64(value), (minimum...86_400_000).contains(number) else {
+            return .invalid(expected: "milliseconds, from \(minimum) to 86400000")
         }
         target = .milliseconds(number)
         return .applied

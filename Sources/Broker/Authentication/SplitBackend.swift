@@ -9,14 +9,14 @@ struct SplitBackend: Authenticator {
 
     func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         authentication.authenticate(request, on: gateway) { result in
-            guard case .success(let proven) = result else { return answer(result) }
-            authorization.authorize(proven.name, request, on: gateway) { result in
+            guard case .success(let authenticated) = result else { return answer(result) }
+            authorization.authorize(authenticated.name, request, on: gateway) { result in
                 switch result {
                 case .success(var principal):
                     // As in RabbitMQ, the user has the tags of both backends.
-                    principal.name = proven.name
-                    principal.tags = proven.tags + principal.tags.filter { !proven.tags.contains($0) }
-                    principal.expiry = [proven.expiry, principal.expiry].compactMap(\.self).min()
+                    principal.name = authenticated.name
+                    principal.tags = authenticated.tags + principal.tags.filter { !authenticated.tags.contains($0) }
+                    principal.expiry = [authenticated.expiry, principal.expiry].compactMap(\.self).min()
                     answer(.success(principal))
                 case .failure(.unavailable(let reason)):
                     answer(.failure(.unavailable("\(authorization.name): \(reason)")))

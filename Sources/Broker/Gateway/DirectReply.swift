@@ -66,8 +66,8 @@ package enum DirectReplyMessage: Sendable {
             writer.writeVarint(request)
             writer.writeVarint(channel)
             writer.writeLengthPrefixed(name)
-        case .found(let request, let isThere):
-            writer.write(UInt8(isThere ? 4 : 3))
+        case .found(let request, let exists):
+            writer.write(UInt8(exists ? 4 : 3))
             writer.writeVarint(request)
         }
     }
@@ -139,15 +139,15 @@ package final class DirectReplies {
             gateway.messaging.post(
                 .directReply(.found(request: request, hasRequester(channel, name))),
                 to: GatewayID(of: request, on: sender))
-        case .found(let request, let isThere):
+        case .found(let request, let exists):
             guard queries[request]?.node == sender else { return }
-            queries.removeValue(forKey: request)?.answer(isThere)
+            queries.removeValue(forKey: request)?.answer(exists)
         }
     }
 
     /// Answers the pending queries to a node with false, after the peer link to it was lost.
-    func peerLinkReset(_ lost: NodeID) {
-        for (request, query) in queries.sorted(by: { $0.key < $1.key }) where query.node == lost {
+    func peerLinkReset(_ lostNode: NodeID) {
+        for (request, query) in queries.sorted(by: { $0.key < $1.key }) where query.node == lostNode {
             queries[request] = nil
             query.answer(false)
         }

@@ -16,7 +16,7 @@ struct FlushState {
     var waitingForPeerLink: [GatewayConnection] = []
     let spools = SpoolRounds()
     /// The work that publishers may still cause before the next flush.
-    var turn = TurnBudget()
+    var workBudget = PublishWorkBudget()
     /// The bytes of large bodies that may still be copied to sockets before the next flush ends.
     var sliceAllowance = FlushState.sliceLimit
     /// When cached routes will be dropped, because answers of a login backend expire.
@@ -34,9 +34,9 @@ struct FlushState {
 
 extension GatewayLoop {
     func peerLinkDrained() {
-        var held: [QueueHandle] = []
-        swap(&held, &flushing.deferredQueues)
-        for handle in held {
+        var deferredHandles: [QueueHandle] = []
+        swap(&deferredHandles, &flushing.deferredQueues)
+        for handle in deferredHandles {
             handle.isFlushDeferred = false
             handle.markDirty()
         }
@@ -46,9 +46,9 @@ extension GatewayLoop {
     /// Resumes reading from senders of direct replies. Another reply over a congested peer link pauses them again.
     func resumeReading() {
         guard !flushing.waitingForPeerLink.isEmpty else { return }
-        let waiting = flushing.waitingForPeerLink
+        let pausedConnections = flushing.waitingForPeerLink
         flushing.waitingForPeerLink = []
-        for connection in waiting { connection.peerLinkDrained() }
+        for connection in pausedConnections { connection.peerLinkDrained() }
     }
 
     /// Sends all buffered output at the end of an event loop iteration.
@@ -75,12 +75,12 @@ extension GatewayLoop {
             invariant(handle.isDirty, "a queue is listed once for a flush")
             handle.isDirty = false
             if hasLease || handle.isTransient { flush(handle, &messages) } else { flushing.deferFlush(handle) }
-            handle.noteUnanswered()
+            handle.updateUnansweredBytes()
             // The queue client has dropped the commands that a new leader reports as applied, so publishers may resume.
             handle.unblockPublishers()
-            handle.closes?.review()
+            handle.closes?.completeFinishedCloses()
         }
-        pausedPublishers.endTurn()
+        pausedPublishers.renewBudgetAndResume()
         admitBodies()
         swap(&messages, &flushing.spareMessages)
         if !connections.isEmpty { connections.removeAll(keepingCapacity: true) }
@@ -104,19 +104,19 @@ extension GatewayLoop {
         if budget != nil { handle.markDirty() } else { flushing.deferFlush(handle) }
     }
 
-    func enlist(_ connection: GatewayConnection) {
+    func scheduleFlush(_ connection: GatewayConnection) {
         connection.isDirty = true
         flushing.dirtyConnections.append(connection)
-        askForFlush()
+        requestFlush()
     }
 
-    func enlist(_ handle: QueueHandle) {
+    func scheduleFlush(_ handle: QueueHandle) {
         handle.isDirty = true
         flushing.dirtyQueues.append(handle)
-        askForFlush()
+        requestFlush()
     }
 
-    package func askForFlush() {
+    package func requestFlush() {
         guard !flushing.hasAskedForFlush else { return }
         flushing.hasAskedForFlush = true
         node.setNeedsFlush()

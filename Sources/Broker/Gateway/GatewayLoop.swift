@@ -102,7 +102,7 @@ package final class GatewayLoop {
         case .leaderMessage(.stream(let answer), _, let sender, _): streams.receive(answer, from: sender)
         case .leaderMessage(let message, let group, let sender, _): queues.receive(message, group: group, from: sender)
         case .topologyApplied(let applied):
-            for one in applied where !one.changes.isEmpty { topologyChanged(one.changes) }
+            for appliedEntry in applied where !appliedEntry.changes.isEmpty { topologyChanged(appliedEntry.changes) }
         case .gatewayMessage(let payload, let sender, _): messaging.receive(payload, from: sender)
         case .deadLettersWait(let group): deadLetters.serve(group)
         case .moveOverdue(let move, let source): deadLetters.moves.finish(move, from: source, on: self)
@@ -130,7 +130,7 @@ package final class GatewayLoop {
         messaging.discardMessages(for: node)
         replies.peerLinkReset(node)
         messaging.requests.fail(sentTo: node)
-        if isMainLoop { usage.learn(nil, of: node) }
+        if isMainLoop { usage.setPeerUsage(nil, of: node) }
         alarms.forgetResources(of: node)
     }
 
@@ -159,7 +159,7 @@ package final class GatewayLoop {
         internalPublisher.tick(now: now)
         streams.tick(now: now)
         guard isHalfSecond else { return }
-        tracing.follow(node.topology)
+        tracing.reloadParameters(node.topology)
         for id in schedule.takeDue(now: now) {
             if let connection = connections[id] { reschedule(connection, at: connection.tick(now: now)) }
         }

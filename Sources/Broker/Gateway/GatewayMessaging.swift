@@ -27,8 +27,8 @@ package final class GatewayMessaging {
     /// Sends a message by the next flush. The message can be lost if the peer link is reset.
     func post(_ message: GatewayMessage, to gatewayID: GatewayID) {
         let outbox: Outbox
-        if let known = outboxes[gatewayID] {
-            outbox = known
+        if let existing = outboxes[gatewayID] {
+            outbox = existing
         } else {
             outbox = Outbox()
             outboxes[gatewayID] = outbox
@@ -38,7 +38,7 @@ package final class GatewayMessaging {
         if outbox.writer.count >= GatewayMessaging.outboxLimit {
             node.sendToGateway(gatewayID, outbox.writer.take())
         } else {
-            gateway.askForFlush()
+            gateway.requestFlush()
         }
     }
 
@@ -74,7 +74,7 @@ package final class GatewayMessaging {
         case .resources where !node.isLinked(sender), .usage where !node.isLinked(sender): break
         case .resources(let resources): gateway.alarms.receive(resources, of: sender)
         case .directReply(let message): gateway.replies.receive(message, from: sender)
-        case .usage(let counts): gateway.usage.learn(counts, of: sender)
+        case .usage(let counts): gateway.usage.setPeerUsage(counts, of: sender)
         case .rpc(let rpc): requests.receive(rpc, from: sender)
         case .trace(let trace, let group): node.trace(trace, in: group)
         case .keyCeiling(let count): node.forgetKeys(above: count, for: sender, logger: gateway.logger)
@@ -82,8 +82,8 @@ package final class GatewayMessaging {
     }
 
     /// Discards the unsent messages for a node whose peer link was reset.
-    func discardMessages(for lost: NodeID) {
-        guard lost != node.nodeID else { return }
-        outboxes = outboxes.filter { $0.key.node != lost }
+    func discardMessages(for lostNode: NodeID) {
+        guard lostNode != node.nodeID else { return }
+        outboxes = outboxes.filter { $0.key.node != lostNode }
     }
 }

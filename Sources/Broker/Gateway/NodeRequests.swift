@@ -38,10 +38,10 @@ package final class NodeRequests {
 
     func receive(_ rpc: NodeRPC, from sender: NodeID) {
         switch rpc {
-        case .request(let number, let text):
+        case .request(let number, let payload):
             // While this node is starting, an empty answer fails the request without making the sender wait.
             let handler = handler ?? { _, answer in answer(Bytes()) }
-            handler(text) { [weak gateway] answer in
+            handler(payload) { [weak gateway] answer in
                 guard answer.count <= NodeRPC.limit else { return }
                 gateway?.messaging.post(.rpc(.answer(number, answer)), to: GatewayID(node: sender, loop: 0))
             }
@@ -51,11 +51,11 @@ package final class NodeRequests {
         }
     }
 
-    /// Fails the requests that have timed out or were sent to the node `lost`.
-    func fail(sentTo lost: NodeID? = nil) {
+    /// Fails the requests that have timed out or were sent to `lostNode`.
+    func fail(sentTo lostNode: NodeID? = nil) {
         guard !pending.isEmpty else { return }
         for (number, request) in pending.sorted(by: { $0.key < $1.key })
-        where request.node == lost || request.deadline <= gateway.now {
+        where request.node == lostNode || request.deadline <= gateway.now {
             pending[number] = nil
             request.answer(nil)
         }

@@ -28,7 +28,7 @@ package enum Refusal: Error, Hashable, Sendable {
     package static func missing(_ resource: TopologyResource) -> Refusal { .notFound("no \(resource)") }
 
     /// A login backend could not decide on an access. The cause is logged, and not sent to the client.
-    static func unchecked(_ access: String) -> Refusal {
+    static func backendUnavailable(_ access: String) -> Refusal {
         .unavailable("the login backend is unavailable, so \(access) cannot be checked")
     }
 

@@ -19,29 +19,30 @@
         private static let sabotagedDelivery = 300
 
         private let kind: SabotageKind
-        private var seen = 0
-        private var held: (consumer: UInt32, number: UInt64, body: Bytes)?
+        private var deliveryCount = 0
+        private var delayedDelivery: (consumer: UInt32, number: UInt64, body: Bytes)?
 
         init(_ kind: SabotageKind) { self.kind = kind }
 
         /// Delivers a message to a consumer, unless this is the delivery to sabotage.
         func deliver(
-            _ body: Bytes, _ number: UInt64, _ history: DeliveryRecord, to source: any QueueConsumer,
+            _ body: Bytes, _ number: UInt64, _ deliveryRecord: DeliveryRecord, to source: any QueueConsumer,
             _ consumer: UInt32,
             at session: QueueSession
         ) {
-            func deliver() { source.deliver(firstNumber: number, history, MessageBodies(body)) }
-            seen += 1
-            if let held, held.consumer == consumer {
-                self.held = nil
+            func deliver() { source.deliver(firstNumber: number, deliveryRecord, MessageBodies(body)) }
+            deliveryCount += 1
+            if let delayedDelivery, delayedDelivery.consumer == consumer {
+                self.delayedDelivery = nil
                 deliver()
-                return source.deliver(firstNumber: held.number, DeliveryRecord(), MessageBodies(held.body))
+                return source.deliver(
+                    firstNumber: delayedDelivery.number, DeliveryRecord(), MessageBodies(delayedDelivery.body))
             }
-            guard seen == Sabotage.sabotagedDelivery else { return deliver() }
+            guard deliveryCount == Sabotage.sabotagedDelivery else { return deliver() }
             switch kind {
             case .drop: session.settle(consumer, number...number)
             case .duplicate: for _ in 0..<2 { deliver() }
-            case .swap: held = (consumer, number, body)
+            case .swap: delayedDelivery = (consumer, number, body)
             }
         }
     }

@@ -24,7 +24,7 @@ final class LeaseKeeper {
     private let gateways: GatewayLoops
     private var lease: MetadataLease
     private var status = LeaseStatus(expiry: .zero, fencedThrough: .zero)
-    private var hasWork = true
+    private var needsAdvance = true
     /// Whether a replicated queue may have been deleted since the last tick ended.
     private var hasDeletion = false
     /// Whether a `NewRoute` has been applied since the last tick ended.
@@ -84,13 +84,13 @@ final class LeaseKeeper {
             }
         default: return
         }
-        hasWork = true
+        needsAdvance = true
     }
 
     func receive(_ payload: Bytes, from sender: NodeID) {
         do {
             lease.receive(try LeaseMessage(decoding: payload), from: sender, now: node.instant)
-            hasWork = true
+            needsAdvance = true
         } catch {
             gateways.main.logger.error("cannot decode a lease message: \(error)", metadata: ["node": "\(sender)"])
         }
@@ -128,14 +128,14 @@ final class LeaseKeeper {
 
     /// Ends a tick. Only at this point have the gateways been notified of everything that the shard has applied.
     func flushed() {
-        if hasWork { advance() }
+        if needsAdvance { advance() }
         if !routeWaiters.isEmpty { answerRouteWaiters() }
     }
 
     private func advance() {
         let now = node.instant
-        if shard.topologyApplied != lease.applied { followMetadata(now: now) }
-        hasWork = false
+        if shard.topologyApplied != lease.applied { applyMetadataProgress(now: now) }
+        needsAdvance = false
         lease.setChangePending(mayLoseQuorumOverlap && shard.hasUnappliedVoterChange)
         for (peer, grant) in lease.advance(now: now, isServing: { shard.states[$0] == .serving }) {
             send(grant, to: peer)
@@ -165,7 +165,7 @@ final class LeaseKeeper {
         isTimerSet = true
         node.schedule(after: due - now) { [weak self] in
             self?.isTimerSet = false
-            self?.hasWork = true
+            self?.needsAdvance = true
             self?.node.setNeedsFlush()
         }
     }
@@ -173,7 +173,7 @@ final class LeaseKeeper {
     /// Whether there are enough nodes for a majority of future voters not to overlap a majority of the current ones.
     private var mayLoseQuorumOverlap: Bool { shard.peerNodes.count > 2 }
 
-    private func followMetadata(now: Instant) {
+    private func applyMetadataProgress(now: Instant) {
         lease.addHolders(shard.peerNodes)
         if mayLoseQuorumOverlap && !lease.grantors.isEmpty && lease.grantors != shard.metadataVoters {
             lease.inheritGrants(now: now)
@@ -191,16 +191,16 @@ final class LeaseKeeper {
         hasNewRoute = false
         gateways.whenAllApplied { [weak self] in
             self?.lease.appliedByAllLoops = index
-            self?.hasWork = true
+            self?.needsAdvance = true
         }
     }
 
     /// A node that suspects this one does not count, because its queues deliver nothing to this node's consumers.
     private var reachesMajority: Bool {
-        let reached = lease.grantors.count {
+        let reachableGrantors = lease.grantors.count {
             $0 == shard.node || shard.isUp($0) && shard.isLinked($0) && !lease.isSuspected(by: $0)
         }
-        return reached > lease.grantors.count / 2
+        return reachableGrantors > lease.grantors.count / 2
     }
 
     private func renewIfDue(now: Instant) {
@@ -211,8 +211,8 @@ final class LeaseKeeper {
         reportedApplied = lease.appliedByAllLoops
         reportedCleared = lease.cleared
         // A learner asks only the voters, because the grants of other learners do not count.
-        let tellsAll = shard.chosenVoters == nil || lease.grantors.contains(shard.node)
-        for peer in tellsAll ? shard.peerNodes : lease.grantors {
+        let asksAllPeers = shard.chosenVoters == nil || lease.grantors.contains(shard.node)
+        for peer in asksAllPeers ? shard.peerNodes : lease.grantors {
             let request = lease.request(suspectsReceiver: !shard.isUp(peer), now: now)
             send(request, to: peer)
         }

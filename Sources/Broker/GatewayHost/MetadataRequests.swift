@@ -42,17 +42,17 @@ package final class MetadataRequests {
     ) {
         let proposal = Proposal(command: command, completion: completion)
         guard shard.topology.isEnabled(.metadataQueries), shard.topology.outcome(ofRepeating: command) != nil else {
-            return append(proposal)
+            return submit(proposal)
         }
         // A repeated declaration needs no log entry, but this replica may lack a deletion that was acknowledged.
-        let conclude = { [self] (isCurrent: Bool) in
-            guard isCurrent, let outcome = shard.topology.outcome(ofRepeating: command) else { return append(proposal) }
+        let answerOrPropose = { [self] (isCurrent: Bool) in
+            guard isCurrent, let outcome = shard.topology.outcome(ofRepeating: command) else { return submit(proposal) }
             answer([(proposal, outcome)])
         }
-        if planted(.repeatsUnconfirmed) { conclude(true) } else { confirm(conclude) }
+        if planted(.repeatsUnconfirmed) { answerOrPropose(true) } else { confirm(answerOrPropose) }
     }
 
-    private func append(_ proposal: Proposal) {
+    private func submit(_ proposal: Proposal) {
         proposals[shard.propose(proposal.command, now: node.instant).counter] = proposal
         node.setNeedsFlush()
     }
@@ -66,10 +66,10 @@ package final class MetadataRequests {
     /// Starts one metadata check for all waiting callers. Call it after the gateways have flushed.
     package func flush() {
         guard !pendingChecks.isEmpty else { return }
-        let waiting = pendingChecks
+        let checkCallbacks = pendingChecks
         pendingChecks = []
         queries[shard.metadataQueries.confirmMetadata(now: node.instant)] = { [whenAllApplied] isCurrent in
-            whenAllApplied { for completion in waiting { completion(isCurrent) } }
+            whenAllApplied { for completion in checkCallbacks { completion(isCurrent) } }
         }
     }
 
@@ -77,9 +77,13 @@ package final class MetadataRequests {
     package func handle(_ event: GatewayEvent) {
         switch event {
         case .topologyApplied(let applied):
-            let own = applied.filter { $0.request.node == shard.node && $0.request.incarnation == shard.incarnation }
+            let localEntries = applied.filter {
+                $0.request.node == shard.node && $0.request.incarnation == shard.incarnation
+            }
             answer(
-                own.compactMap { one in proposals.removeValue(forKey: one.request.counter).map { ($0, one.outcome) } })
+                localEntries.compactMap { entry in
+                    proposals.removeValue(forKey: entry.request.counter).map { ($0, entry.outcome) }
+                })
         case .topologyExpired(let counter): proposals.removeValue(forKey: counter)?.completion(.failure(.unavailable))
         case .metadataAnswer(let checkID, let isConfirmed): queries.removeValue(forKey: checkID)?(isConfirmed)
         case .metadataSyncRequest(let request): answer(request)
@@ -97,9 +101,9 @@ package final class MetadataRequests {
     }
 
     /// A repeated declaration waits for the fence too, because the original may not have been answered yet.
-    private func answer(_ concluded: [(Proposal, TopologyOutcome)]) {
+    private func answer(_ completedProposals: [(Proposal, TopologyOutcome)]) {
         var answers: [() -> Void] = []
-        for (proposal, outcome) in concluded {
+        for (proposal, outcome) in completedProposals {
             guard let route = NewRoute(requestedBy: proposal.command, in: shard.topology), !planted(.bindsUnfenced),
                 !planted(.answersAlone)
             else {

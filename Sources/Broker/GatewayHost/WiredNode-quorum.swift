@@ -20,10 +20,10 @@ extension WiredNode {
 
     /// The confirmed leader, never a guess. Nil without a quorum, because an idle leader may not have noticed its loss.
     package func knownLeader(of queue: QueueRecord) -> NodeID? {
-        let known = leader(of: queue.group)
+        let reportedLeader = leader(of: queue.group)
         // An idle replica may not have been told yet that its leader has failed.
-        guard let node = known.node, isServing(node) else { return nil }
-        return queue.isTransient || known.term > .zero && hasQuorum(queue) ? node : nil
+        guard let node = reportedLeader.node, isServing(node) else { return nil }
+        return queue.isTransient || reportedLeader.term > .zero && hasQuorum(queue) ? node : nil
     }
 
     package func knownLeader(of group: GroupID) -> NodeID? { topology.queue(group: group).flatMap(knownLeader(of:)) }

@@ -33,18 +33,18 @@ extension AMQPChannel {
         from queue: String, options: ConsumeOptions = ConsumeOptions()
     ) async throws(ClientError) -> Messages {
         try check(queue: queue, options.consumerTag)
-        let (stream, feed) = AsyncStream.makeStream(of: Result<Message, ClientError>.self)
+        let (stream, continuation) = AsyncStream.makeStream(of: Result<Message, ClientError>.self)
         let unread = UnreadMessages()
         let tag: String = try await perform { done in
             self.subscribe(queue, options, completion: done) {
                 if !options.noAck { unread.add($0.deliveryTag) }
-                feed.yield(.success(Message($0)))
+                continuation.yield(.success(Message($0)))
             } ended: { error in
-                if error != .closed { feed.yield(.failure(error)) }
-                feed.finish()
+                if error != .closed { continuation.yield(.failure(error)) }
+                continuation.finish()
             }
         }
-        feed.onTermination = { termination in
+        continuation.onTermination = { termination in
             guard case .cancelled = termination else { return }
             self.eventLoop.execute {
                 // Deliveries may arrive until the cancellation is answered.
@@ -88,19 +88,19 @@ extension AMQPChannel {
         _ queue: String, _ options: ConsumeOptions, completion: @escaping Completion<String>,
         deliver: @escaping (Delivery) -> Void, ended: @escaping (ClientError) -> Void
     ) {
-        consumersMade += 1
-        let tag = options.consumerTag.isEmpty ? "ctag\(number).\(consumersMade)" : options.consumerTag
+        consumerTagCounter += 1
+        let tag = options.consumerTag.isEmpty ? "ctag\(number).\(consumerTagCounter)" : options.consumerTag
         // The server would answer a duplicate tag by closing the whole connection.
         guard consumer(tag) == nil else { return completion(.failure(.invalid("the consumer tag is already in use"))) }
         let request = BasicConsume(
             queue: queue, consumerTag: tag, noAck: options.noAck, exclusive: options.exclusive,
             arguments: options.arguments)
         // Register the consumer first, because deliveries may follow the reply in the same read.
-        let added = Consumer(request, deliver: deliver, ended: ended)
-        consumers.append(added)
+        let newConsumer = Consumer(request, deliver: deliver, ended: ended)
+        consumers.append(newConsumer)
         call(.basicConsume(request), expecting: BasicConsumeOk.id) { result in
-            added.prefetch = self.prefetch
-            if case .failure = result { self.consumers.removeAll { $0 === added } }
+            newConsumer.prefetch = self.prefetch
+            if case .failure = result { self.consumers.removeAll { $0 === newConsumer } }
             completion(result.map { tag })
         }
     }
@@ -123,8 +123,8 @@ extension AMQPChannel {
     }
 
     func consumer(_ tag: String) -> Consumer? {
-        let wanted = Bytes(tag)
-        return consumers.first { $0.tag == wanted }
+        let tagBytes = Bytes(tag)
+        return consumers.first { $0.tag == tagBytes }
     }
 
     func remove(_ consumer: Consumer, _ reason: ClientError) {

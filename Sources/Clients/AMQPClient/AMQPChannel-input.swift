@@ -11,9 +11,11 @@ extension AMQPChannel {
         case .heartbeat: break
         case .method: try handleMethod(payload, in: bytes, offset: &offset)
         case .header:
-            if try assembly.header(payload, maximumBodySize: connection.settings.maximumBodySize) { try assembled() }
+            if try assembly.header(payload, maximumBodySize: connection.settings.maximumBodySize) {
+                try handleAssembledMessage()
+            }
         case .body:
-            if try assembly.body(payload) { try assembled() }
+            if try assembly.body(payload) { try handleAssembledMessage() }
         }
     }
 
@@ -32,7 +34,7 @@ extension AMQPChannel {
         case BasicNack.id:
             let nack = try BasicNack(payload: payload)
             try settle(nack.deliveryTag, multiple: nack.multiple, positive: false)
-        default: try handleOther(try Method(payload: payload))
+        default: try handleControlMethod(try Method(payload: payload))
         }
     }
 
@@ -40,20 +42,20 @@ extension AMQPChannel {
     private func deliverInPlace(
         _ payload: UnsafeRawBufferPointer, in bytes: UnsafeRawBufferPointer, offset: inout Int
     ) throws(AMQPError) -> Bool {
-        var ahead = offset
-        guard let headerFrame = try connection.parser.next(bytes, at: &ahead),
+        var lookaheadOffset = offset
+        guard let headerFrame = try connection.parser.next(bytes, at: &lookaheadOffset),
             headerFrame.type == .header, headerFrame.channel == number
         else { return false }
         let header = try ContentHeader(payload: UnsafeRawBufferPointer(rebasing: bytes[headerFrame.payload]))
         var body = UnsafeRawBufferPointer(start: nil, count: 0)
         if header.bodySize > 0 {
             guard header.bodySize <= connection.settings.maximumBodySize,
-                let bodyFrame = try connection.parser.next(bytes, at: &ahead),
+                let bodyFrame = try connection.parser.next(bytes, at: &lookaheadOffset),
                 bodyFrame.type == .body, bodyFrame.channel == number, UInt64(bodyFrame.payload.count) == header.bodySize
             else { return false }
             body = UnsafeRawBufferPointer(rebasing: bytes[bodyFrame.payload])
         }
-        offset = ahead
+        offset = lookaheadOffset
         try deliver(method: payload, properties: header.properties, body: body)
         return true
     }
@@ -69,25 +71,25 @@ extension AMQPChannel {
         else { return }
         consumer.deliver(
             Delivery(
-                deliveryTag: noteDelivery(arguments.deliveryTag), redelivered: arguments.redelivered,
+                deliveryTag: recordDeliveryTag(arguments.deliveryTag), redelivered: arguments.redelivered,
                 exchange: arguments.exchange,
                 routingKey: arguments.routingKey, properties: properties, body: body))
     }
 
-    private func assembled() throws(AMQPError) {
+    private func handleAssembledMessage() throws(AMQPError) {
         let method = assembly.method
         let properties = assembly.properties
         let body = Bytes(assembly.takeBody())
         try method.withUnsafeBytes { method throws(AMQPError) in
             try properties.withUnsafeBytes { properties throws(AMQPError) in
                 try body.withUnsafeBytes { body throws(AMQPError) in
-                    try finish(method: method, properties: properties, body: body)
+                    try dispatchMessage(method: method, properties: properties, body: body)
                 }
             }
         }
     }
 
-    private func finish(
+    private func dispatchMessage(
         method: UnsafeRawBufferPointer, properties: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer
     ) throws(AMQPError) {
         func message(_ tag: UInt64, redelivered: Bool) throws(AMQPError) -> Message {
@@ -103,19 +105,20 @@ extension AMQPChannel {
             let returned = try BasicReturn(payload: method)
             onReturn?(returned, try message(0, redelivered: false))
         default:
-            let got = try BasicGetOk(payload: method)
-            try answer(.basicGetOk(got), try message(noteDelivery(got.deliveryTag), redelivered: got.redelivered))
+            let getOk = try BasicGetOk(payload: method)
+            try completeOldestCall(
+                .basicGetOk(getOk), try message(recordDeliveryTag(getOk.deliveryTag), redelivered: getOk.redelivered))
         }
     }
 
-    private func handleOther(_ method: Method) throws(AMQPError) {
+    private func handleControlMethod(_ method: Method) throws(AMQPError) {
         switch method {
         case .channelClose(let close):
             connection.send(.channelCloseOk(ChannelCloseOk()), channel: number)
             // If both sides close at once, keep the channel number reserved until our `channel.close-ok` arrives.
             if isClosing { end(.channelClosed(CloseReason(close))) } else { detach(.channelClosed(CloseReason(close))) }
         case .channelCloseOk:
-            if ended == nil { try answer(method, nil) }
+            if ended == nil { try completeOldestCall(method, nil) }
             detach(.closed)
         case .channelFlow(let flow):
             connection.send(.channelFlowOk(ChannelFlowOk(active: flow.active)), channel: number)
@@ -124,11 +127,11 @@ extension AMQPChannel {
                 connection.send(.basicCancelOk(BasicCancelOk(consumerTag: cancel.consumerTag)), channel: number)
             }
             if let consumer = consumer(cancel.consumerTag) { remove(consumer, .consumerCancelled) }
-        default: try answer(method, nil)
+        default: try completeOldestCall(method, nil)
         }
     }
 
-    private func answer(_ method: Method, _ message: Message?) throws(AMQPError) {
+    private func completeOldestCall(_ method: Method, _ message: Message?) throws(AMQPError) {
         guard let call = calls.first, call.expected == method.id || call.alternative == method.id else {
             throw AMQPError(
                 .commandInvalid, "unexpected \(method.name): no request is waiting for it", method: method.id,

@@ -22,28 +22,28 @@ extension AMQPChannel {
 
     /// Reopens the channel on a new connection, and calls `done` once that has succeeded or failed.
     func reopen(on next: AMQPConnection, then done: @escaping () -> Void) {
-        guard let free = next.freeNumber() else {
+        guard let freeChannelNumber = next.freeNumber() else {
             end(.invalid("no free channel number"))
             return done()
         }
         connection = next
-        number = free
-        next.channels[Int(free)] = self
+        number = freeChannelNumber
+        next.channels[Int(freeChannelNumber)] = self
         restore(.channelOpen(ChannelOpen())) { result in
-            if case .success = result { self.resume() }
+            if case .success = result { self.restoreChannelState() }
             done()
         }
     }
 
     /// Restores confirm mode, prefetch and consumers ahead of any new request. A refusal closes the channel.
-    private func resume() {
+    private func restoreChannelState() {
         isInterrupted = false
         if confirms != nil { restore(.confirmSelect(ConfirmSelect())) }
         if sharedPrefetch > 0 { restore(.basicQos(BasicQos(prefetchCount: sharedPrefetch, global: true))) }
-        var lastSent: UInt16 = 0
+        var lastSentPrefetch: UInt16 = 0
         func sendPrefetch(_ prefetch: UInt16) {
-            if prefetch != lastSent { restore(.basicQos(BasicQos(prefetchCount: prefetch))) }
-            lastSent = prefetch
+            if prefetch != lastSentPrefetch { restore(.basicQos(BasicQos(prefetchCount: prefetch))) }
+            lastSentPrefetch = prefetch
         }
         for consumer in consumers {
             sendPrefetch(consumer.prefetch)
@@ -58,7 +58,7 @@ extension AMQPChannel {
     }
 
     /// Converts the server's delivery tag to the application's.
-    func noteDelivery(_ tag: UInt64) -> UInt64 {
+    func recordDeliveryTag(_ tag: UInt64) -> UInt64 {
         lastDeliveryTag = tag &+ deliveryOffset
         return lastDeliveryTag
     }

@@ -13,12 +13,12 @@ extension AMQPChannel {
         // A recovering channel generates the name itself, because a server-generated name cannot be declared again.
         let generatesName = name.isEmpty && !passive && owner != nil
         let name = generatesName ? "client.gen-\(String(UInt128.random(in: 0 ... .max), radix: 36))" : name
-        let answer = try await call(
+        let reply = try await call(
             .queueDeclare(
                 QueueDeclare(
                     queue: name, passive: passive, durable: durable, exclusive: exclusive, autoDelete: autoDelete,
                     arguments: arguments)), expecting: QueueDeclareOk.id)
-        guard case .queueDeclareOk(let declared) = answer else { throw .unexpected(answer) }
+        guard case .queueDeclareOk(let declared) = reply else { throw .unexpected(reply) }
         return declared
     }
 
@@ -30,9 +30,9 @@ extension AMQPChannel {
         _ name: String, ifUnused: Bool = false, ifEmpty: Bool = false
     ) async throws(ClientError) -> UInt32 {
         try check(queue: name)
-        let answer = try await call(
+        let reply = try await call(
             .queueDelete(QueueDelete(queue: name, ifUnused: ifUnused, ifEmpty: ifEmpty)), expecting: QueueDeleteOk.id)
-        guard case .queueDeleteOk(let deleted) = answer else { throw .unexpected(answer) }
+        guard case .queueDeleteOk(let deleted) = reply else { throw .unexpected(reply) }
         return deleted.messageCount
     }
 
@@ -42,8 +42,8 @@ extension AMQPChannel {
     @discardableResult
     public func purgeQueue(_ name: String) async throws(ClientError) -> UInt32 {
         try check(queue: name)
-        let answer = try await call(.queuePurge(QueuePurge(queue: name)), expecting: QueuePurgeOk.id)
-        guard case .queuePurgeOk(let purged) = answer else { throw .unexpected(answer) }
+        let reply = try await call(.queuePurge(QueuePurge(queue: name)), expecting: QueuePurgeOk.id)
+        guard case .queuePurgeOk(let purged) = reply else { throw .unexpected(reply) }
         return purged.messageCount
     }
 

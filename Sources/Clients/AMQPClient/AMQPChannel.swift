@@ -40,7 +40,7 @@ public final class AMQPChannel: @unchecked Sendable {
     let owner: RecoveringConnection?
     var calls = Ring<PendingCall>()
     var consumers: [Consumer] = []
-    var consumersMade = 0
+    var consumerTagCounter = 0
     var assembly = ContentAssembly()
     /// Nil until `confirmSelect`.
     var confirms: ConfirmWindow?

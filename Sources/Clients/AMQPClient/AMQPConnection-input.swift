@@ -34,8 +34,8 @@ extension AMQPConnection {
         guard settings.replyTimeoutMilliseconds > 0 else { return }
         let now = eventLoop.now
         for channel in channels {
-            if let late = channel?.overdue(at: now) {
-                end(.timedOut(late))
+            if let overdueRequest = channel?.overdue(at: now) {
+                end(.timedOut(overdueRequest))
                 return
             }
         }
@@ -149,20 +149,20 @@ extension AMQPConnection {
             send(.connectionCloseOk(ConnectionCloseOk()), channel: 0)
             throw .refused(CloseReason(close))
         }
-        let answers: [Method]
+        let replies: [Method]
         do {
-            answers = try handshake.receive(method)
+            replies = try handshake.receive(method)
         } catch .noCommonMechanism {
             throw .refused(CloseReason(code: 403, text: "the server does not offer PLAIN", method: method.id))
         } catch {
             throw .protocolViolation(
                 AMQPError(.commandInvalid, "\(method.name) during the handshake", method: method.id))
         }
-        for answer in answers {
+        for answer in replies {
             send(answer, channel: 0)
-            if case .connectionTuneOk(let tuned) = answer {
-                parser.maximumFrameSize = tuned.frameMax
-                heartbeats = HeartbeatMonitor(heartbeatSeconds: tuned.heartbeat)
+            if case .connectionTuneOk(let tuneOk) = answer {
+                parser.maximumFrameSize = tuneOk.frameMax
+                heartbeats = HeartbeatMonitor(heartbeatSeconds: tuneOk.heartbeat)
             }
         }
         guard handshake.isDone else { return }

@@ -70,13 +70,13 @@ public final class AMQPConnection: @unchecked Sendable {
         guard output.readableBytes > 0, let channel else { return }
         heartbeats.sent = true
         // Swap the buffer out first, because the write may call `onWritabilityChanged`, which may publish.
-        var written = output
+        var outgoingBuffer = output
         output = ByteBuffer()
-        channel.writeAndFlush(written, promise: nil)
+        channel.writeAndFlush(outgoingBuffer, promise: nil)
         guard output.capacity == 0 else { return }
         // Reuse the buffer's memory if the socket took all of it at once.
-        written.clear(minimumCapacity: 4096)
-        output = written
+        outgoingBuffer.clear(minimumCapacity: 4096)
+        output = outgoingBuffer
     }
 
     /// Schedules a flush, unless the current read cycle will end with one.
@@ -108,10 +108,10 @@ public final class AMQPConnection: @unchecked Sendable {
             completion(.failure(.invalid("no free channel number")))
             return
         }
-        let opened = AMQPChannel(connection: self, number: number, owner: owner)
-        channels[Int(number)] = opened
-        opened.call(.channelOpen(ChannelOpen()), expecting: ChannelOpenOk.id) { result, _ in
-            completion(result.map { _ in opened })
+        let newChannel = AMQPChannel(connection: self, number: number, owner: owner)
+        channels[Int(number)] = newChannel
+        newChannel.call(.channelOpen(ChannelOpen()), expecting: ChannelOpenOk.id) { result, _ in
+            completion(result.map { _ in newChannel })
         }
     }
 
@@ -161,15 +161,15 @@ public final class AMQPConnection: @unchecked Sendable {
         state = .closed(error)
         housekeeping?.cancel()
         timeout?.cancel()
-        let ended = channels
+        let openChannels = channels
         channels = [nil]
-        for channel in ended { channel?.connectionEnded(error) }
+        for channel in openChannels { channel?.connectionEnded(error) }
         channel?.close(promise: nil)
         openCompletion.take()?(.failure(error))
         if wasOpen { onClose?(error) }
-        let waiting = closeCompletions
+        let pendingCompletions = closeCompletions
         closeCompletions = []
-        for completion in waiting { completion() }
+        for completion in pendingCompletions { completion() }
         // Break reference cycles through the callbacks.
         onClose = nil
         onBlocked = nil

@@ -7,8 +7,7 @@ package struct ConfirmWindow: Sendable {
     /// All numbers up to here are settled.
     package private(set) var settledThrough: UInt64 = 0
     /// Settled flags of the numbers after `settledThrough`; the first is always false.
-    private var settled = Ring<Bool>()
-    /// The number of unconfirmed publishes.
+    private var settledFlags = Ring<Bool>()
     package private(set) var outstanding = 0
     /// The number of duplicate confirms, which are a bug of the server.
     package private(set) var repeated: UInt64 = 0
@@ -19,7 +18,7 @@ package struct ConfirmWindow: Sendable {
     package mutating func next() -> UInt64 {
         lastSequence += 1
         outstanding += 1
-        settled.append(false)
+        settledFlags.append(false)
         return lastSequence
     }
 
@@ -37,16 +36,16 @@ package struct ConfirmWindow: Sendable {
             settleAll(through: last, into: &runs)
         } else {
             guard tag > 0 && tag <= lastSequence else { return false }
-            guard tag > settledThrough, !settled[Int(tag - settledThrough) - 1] else {
+            guard tag > settledThrough, !settledFlags[Int(tag - settledThrough) - 1] else {
                 repeated += 1
                 return true
             }
-            settled[Int(tag - settledThrough) - 1] = true
+            settledFlags[Int(tag - settledThrough) - 1] = true
             outstanding -= 1
             runs.append(tag...tag)
         }
-        while settled.first == true {
-            settled.popFirst()
+        while settledFlags.first == true {
+            settledFlags.popFirst()
             settledThrough += 1
         }
         return true
@@ -55,9 +54,9 @@ package struct ConfirmWindow: Sendable {
     private mutating func settleAll(through last: UInt64, into runs: inout [ClosedRange<UInt64>]) {
         var start: UInt64?
         while settledThrough < last {
-            let done = settled.popFirst() == true
+            let wasSettled = settledFlags.popFirst() == true
             settledThrough += 1
-            if !done {
+            if !wasSettled {
                 outstanding -= 1
                 if start == nil { start = settledThrough }
             } else if let first = start {

@@ -28,13 +28,13 @@ package struct Declarations {
             queueBindings.remove(
                 QueueBind(
                     queue: old.queue, exchange: old.exchange, routingKey: old.routingKey, arguments: old.arguments))
-            unbound(from: old.exchange)
+            forgetIfAutoDeleted(from: old.exchange)
         case .exchangeUnbind(let old):
             exchangeBindings.remove(
                 ExchangeBind(
                     destination: old.destination, source: old.source, routingKey: old.routingKey,
                     arguments: old.arguments))
-            unbound(from: old.source)
+            forgetIfAutoDeleted(from: old.source)
         default: break
         }
     }
@@ -46,20 +46,20 @@ package struct Declarations {
 
     private mutating func forget(queue: String) {
         queues[queue] = nil
-        let gone = queueBindings.filter { $0.queue == queue }
-        queueBindings.subtract(gone)
-        for binding in gone { unbound(from: binding.exchange) }
+        let removedBindings = queueBindings.filter { $0.queue == queue }
+        queueBindings.subtract(removedBindings)
+        for binding in removedBindings { forgetIfAutoDeleted(from: binding.exchange) }
     }
 
     private mutating func forget(exchange: String) {
         exchanges[exchange] = nil
         queueBindings = queueBindings.filter { $0.exchange != exchange }
-        let gone = exchangeBindings.filter { $0.source == exchange || $0.destination == exchange }
-        exchangeBindings.subtract(gone)
-        for binding in gone { unbound(from: binding.source) }
+        let removedBindings = exchangeBindings.filter { $0.source == exchange || $0.destination == exchange }
+        exchangeBindings.subtract(removedBindings)
+        for binding in removedBindings { forgetIfAutoDeleted(from: binding.source) }
     }
 
-    private mutating func unbound(from exchange: String) {
+    private mutating func forgetIfAutoDeleted(from exchange: String) {
         guard exchanges[exchange]?.autoDelete == true, !queueBindings.contains(where: { $0.exchange == exchange }),
             !exchangeBindings.contains(where: { $0.source == exchange })
         else { return }

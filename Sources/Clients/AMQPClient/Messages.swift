@@ -20,7 +20,7 @@ public struct Messages: AsyncSequence, Sendable {
         ///
         /// - Throws: `consumerCancelled`, or the error that ended the channel.
         public mutating func next() async throws(ClientError) -> Message? {
-            guard let message = try await base.next()?.get(), unread.handOut() else { return nil }
+            guard let message = try await base.next()?.get(), unread.markOldestRead() else { return nil }
             return message
         }
     }
@@ -36,7 +36,7 @@ final class UnreadMessages: Sendable {
     func add(_ tag: UInt64) { state.withLock { $0.tags.append(tag) } }
 
     /// Notes that the oldest message is read. Returns false if it has been requeued instead.
-    func handOut() -> Bool {
+    func markOldestRead() -> Bool {
         state.withLock { state in
             state.tags.popFirst()
             return !state.isAbandoned

@@ -26,7 +26,7 @@ public final class RecoveringConnection: @unchecked Sendable {
     }
 
     /// How long a server may take to notice that the last connection is dead, and to free its exclusive queues.
-    private static let lockTimeout = TimeAmount.seconds(30)
+    private static let exclusiveQueueTimeout = TimeAmount.seconds(30)
 
     /// The event loop on which the connection and its channels run.
     public let eventLoop: any EventLoop
@@ -37,25 +37,25 @@ public final class RecoveringConnection: @unchecked Sendable {
     var declarations = Declarations()
 
     private let addresses: [ClientSettings]
-    private let delays: ClosedRange<Int64>
+    private let retryDelayRange: ClosedRange<Int64>
     private var address = 0
-    private var delay: Int64
+    private var retryDelay: Int64
     /// The number of failures since the connection was last ready.
-    private var failures = 0
-    private var lockedSince: NIODeadline?
-    private var retry: Scheduled<Void>?
+    private var failureCount = 0
+    private var queueLockedSince: NIODeadline?
+    private var retryTimer: Scheduled<Void>?
     private var isReady = false
     private var channels: [AMQPChannel] = []
     private var waiters = Ring<Waiter>()
     /// The completion of `connect`, which fails once every address has failed.
-    private var started: Completion<Void>?
+    private var connectCompletion: Completion<Void>?
 
     /// - Parameter addresses: at least one.
     package init(addresses: [ClientSettings], retryMilliseconds: ClosedRange<Int64>, eventLoop: any EventLoop) {
         self.addresses = addresses
         self.eventLoop = eventLoop
-        delays = retryMilliseconds
-        delay = retryMilliseconds.lowerBound
+        retryDelayRange = retryMilliseconds
+        retryDelay = retryMilliseconds.lowerBound
     }
 
     /// Connects to the first address that accepts the connection.
@@ -77,7 +77,7 @@ public final class RecoveringConnection: @unchecked Sendable {
             eventLoop: eventLoop ?? MultiThreadedEventLoopGroup.singleton.next())
         connection.onEvent = onEvent
         let result: Result<Void, ClientError> = await connection.eventLoop.outcome { done in
-            connection.started = done
+            connection.connectCompletion = done
             connection.start()
         }
         try result.get()
@@ -104,9 +104,9 @@ public final class RecoveringConnection: @unchecked Sendable {
 
     package func close(_ completion: @escaping () -> Void) {
         isClosed = true
-        retry?.cancel()
+        retryTimer?.cancel()
         onEvent = { _ in }
-        releaseAll(.closed)
+        resumeAllWaiters(.closed)
         let finish = {
             for channel in self.channels { channel.end(.closed) }
             completion()
@@ -138,15 +138,17 @@ public final class RecoveringConnection: @unchecked Sendable {
         current = nil
         isReady = false
         address = (address + 1) % addresses.count
-        failures += 1
-        if failures > addresses.count && address == 0 {
-            delay = delay > delays.upperBound / 2 ? delays.upperBound : delay * 2
+        failureCount += 1
+        if failureCount > addresses.count && address == 0 {
+            retryDelay = retryDelay > retryDelayRange.upperBound / 2 ? retryDelayRange.upperBound : retryDelay * 2
         }
-        retry?.cancel()
-        retry = eventLoop.scheduleTask(in: .milliseconds(delay)) { self.start() }
+        retryTimer?.cancel()
+        retryTimer = eventLoop.scheduleTask(in: .milliseconds(retryDelay)) { self.start() }
         onEvent(.failed(error))
         old?.end(error)
-        if failures == addresses.count, let started = started.take() { close { started(.failure(error)) } }
+        if failureCount == addresses.count, let connectCompletion = connectCompletion.take() {
+            close { connectCompletion(.failure(error)) }
+        }
     }
 
     /// Repeats the declarations on a separate channel, because a refusal closes the channel.
@@ -168,9 +170,11 @@ public final class RecoveringConnection: @unchecked Sendable {
             case .success: self.declare(methods.dropFirst(), on: channel)
             case .failure(.channelClosed(let reason)):
                 if reason.code == ReplyCode.resourceLocked.rawValue {
-                    let since = self.lockedSince ?? self.eventLoop.now
-                    self.lockedSince = since
-                    if self.eventLoop.now < since + Self.lockTimeout { return self.drop(.channelClosed(reason)) }
+                    let since = self.queueLockedSince ?? self.eventLoop.now
+                    self.queueLockedSince = since
+                    if self.eventLoop.now < since + Self.exclusiveQueueTimeout {
+                        return self.drop(.channelClosed(reason))
+                    }
                 }
                 self.onEvent(.notRestored(reason))
                 self.declare(methods.dropFirst(), on: channel.connection)
@@ -181,10 +185,10 @@ public final class RecoveringConnection: @unchecked Sendable {
     }
 
     private func reopenChannels(on connection: AMQPConnection) {
-        var left = channels.count + 1
+        var remainingCount = channels.count + 1
         let done = {
-            left -= 1
-            if left == 0 && connection.isOpen { self.becomeReady(at: connection.settings) }
+            remainingCount -= 1
+            if remainingCount == 0 && connection.isOpen { self.becomeReady(at: connection.settings) }
         }
         for channel in channels { channel.reopen(on: connection, then: done) }
         done()
@@ -192,12 +196,12 @@ public final class RecoveringConnection: @unchecked Sendable {
 
     private func becomeReady(at address: ClientSettings) {
         isReady = true
-        failures = 0
-        lockedSince = nil
-        delay = delays.lowerBound
+        failureCount = 0
+        queueLockedSince = nil
+        retryDelay = retryDelayRange.lowerBound
         onEvent(.connected(address))
-        started.take()?(.success(()))
-        releaseAll(nil)
+        connectCompletion.take()?(.success(()))
+        resumeAllWaiters(nil)
     }
 
     // MARK: Calls from channels
@@ -223,26 +227,26 @@ public final class RecoveringConnection: @unchecked Sendable {
                 self.waiters.append(waiter)
                 guard let limit = self.addresses[self.address].replyTimeout else { return }
                 waiter.timeout = self.eventLoop.scheduleTask(in: limit) {
-                    self.release(waiter, .timedOut("a connection"))
+                    self.resumeWaiter(waiter, .timedOut("a connection"))
                 }
             }
         } onCancel: {
             eventLoop.execute {
                 waiter.isCancelled = true
-                self.release(waiter, .cancelled)
+                self.resumeWaiter(waiter, .cancelled)
             }
         }
         return try result.get()
     }
 
-    private func release(_ waiter: Waiter, _ error: ClientError?) {
+    private func resumeWaiter(_ waiter: Waiter, _ error: ClientError?) {
         waiter.timeout.take()?.cancel()
         let resume = waiter.resume.take()
         while let first = waiters.first, first.resume == nil { waiters.popFirst() }
         resume?(error)
     }
 
-    private func releaseAll(_ error: ClientError?) {
-        while let waiter = waiters.first { release(waiter, error) }
+    private func resumeAllWaiters(_ error: ClientError?) {
+        while let waiter = waiters.first { resumeWaiter(waiter, error) }
     }
 }

@@ -17,18 +17,20 @@ extension ComparisonReport {
             }
         }
         let rate = ComparisonRow.Metric.confirmed
-        let best = rows.filter { $0.median(rate, of: 0) ?? 0 > 0 }
+        let fastestRow = rows.filter { $0.median(rate, of: 0) ?? 0 > 0 }
             .max { $0.median(rate, of: 0) ?? 0 < $1.median(rate, of: 0) ?? 0 }
-        guard let best else { return "\(brokers.listed()) completed \(rows.count.counted("load")) without an error." }
-        let rates = brokers.indices.map { (best.median(rate, of: $0) ?? 0).grouped }
+        guard let fastestRow else {
+            return "\(brokers.listed()) completed \(rows.count.counted("load")) without an error."
+        }
+        let rates = brokers.indices.map { (fastestRow.median(rate, of: $0) ?? 0).withCommas }
         var sentence = "\(brokers[0]) confirmed \(rates[0]) messages per second"
-        if rows.count > 1 { sentence += " under its fastest load (\(best.scenario.name))" }
+        if rows.count > 1 { sentence += " under its fastest load (\(fastestRow.scenario.name))" }
         if brokers.count == 2 { sentence += " against \(rates[1]) for \(brokers[1])" }
         let isChecked = rows.allSatisfy { $0.reports[0][0].options.consumers > 0 }
         return sentence + (isChecked ? ", and no message was lost." : "; no consumer checked for losses.")
     }
 
-    private var basis: String {
+    private var methodDescription: String {
         (runs == 1 ? "Each load ran once per broker." : "Each figure is the median of \(runs) runs.")
             + (brokers.count == 2 ? " The ratio is the first broker's figure divided by the second's." : "")
     }
@@ -41,7 +43,7 @@ extension ComparisonReport {
             guard isSupported, medians.contains(where: { $0 != nil }) else { continue }
             var cells = [metric.title]
             for median in medians {
-                cells.append(median.map { metric.digits == 0 ? $0.grouped : $0.fixed(metric.digits) } ?? "–")
+                cells.append(median.map { metric.digits == 0 ? $0.withCommas : $0.fixed(metric.digits) } ?? "–")
             }
             if brokers.count == 2 { cells.append(row.ratio(metric).map { "× \($0.fixed($0 < 0.995 ? 3 : 1))" } ?? "–") }
             table.append(cells)
@@ -60,7 +62,7 @@ extension ComparisonReport {
                 TerminalText.wrap("\(row.scenario.name): \(row.scenario.title)") + "\n" + TerminalText.table(table(row))
             )
         }
-        parts.append(TerminalText.wrap("Measured \(servers.listed()). \(basis)"))
+        parts.append(TerminalText.wrap("Measured \(servers.listed()). \(methodDescription)"))
         parts += buildRemarks.map { TerminalText.wrap($0) }
         return parts.joined(separator: "\n\n")
     }
@@ -73,7 +75,7 @@ extension ComparisonReport {
                 bars.append(
                     Chart.Bar(
                         index == 0 ? row.scenario.name : "", [Chart.Segment(broker, index == 0 ? .blue : .grey, value)],
-                        note: metric.digits == 0 ? value.grouped : value.fixed(metric.digits)))
+                        note: metric.digits == 0 ? value.withCommas : value.fixed(metric.digits)))
             }
         }
         return bars.isEmpty ? [] : [.bars(caption, bars, unit: unit)]
@@ -87,7 +89,7 @@ extension ComparisonReport {
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
         page.charts(throughput)
-        for text in [basis] + buildRemarks { page.paragraph(text) }
+        for text in [methodDescription] + buildRemarks { page.paragraph(text) }
         page.section("Latency")
         page.charts(chart("Median confirm latency", .medianLatency, unit: "ms"))
         for row in rows {

@@ -67,10 +67,12 @@ package struct ComparisonRow: Sendable {
 
     /// The first broker's median divided by the second's.
     func ratio(_ metric: Metric) -> Double? {
-        guard reports.count == 2, let own = median(metric, of: 0), let other = median(metric, of: 1), other > 0 else {
+        guard reports.count == 2, let firstMedian = median(metric, of: 0), let secondMedian = median(metric, of: 1),
+            secondMedian > 0
+        else {
             return nil
         }
-        return own / other
+        return firstMedian / secondMedian
     }
 }
 

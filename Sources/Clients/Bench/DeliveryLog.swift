@@ -7,7 +7,6 @@ package struct DeliveryLog: Sendable {
 
     /// Messages delivered at least once.
     package private(set) var seen = BitSet()
-    /// Messages delivered at least once without the redelivered flag.
     private var seenUnflagged = BitSet()
     /// The number of unflagged duplicates, by sequence number; usually empty.
     package private(set) var repeatedUnflagged: [UInt64: UInt64] = [:]
@@ -17,19 +16,19 @@ package struct DeliveryLog: Sendable {
     /// Unflagged first deliveries that arrived after a later message on the same subscription.
     package private(set) var late: [UInt64] = []
     /// The number of such out-of-order deliveries that did not fit into `late`.
-    package private(set) var lateBeyond: UInt64 = 0
+    package private(set) var lateOverflowCount: UInt64 = 0
     /// Out-of-order first deliveries with the redelivered flag. Requeued messages may arrive in any order.
     package private(set) var lateFlagged: UInt64 = 0
     /// For each subscription, one more than the highest sequence number among its first deliveries.
-    private var ends: [UInt64] = []
-    private var end: UInt64 = 0
+    private var nextSequenceBySubscription: [UInt64] = []
+    private var nextSequence: UInt64 = 0
 
     package init() {}
 
     /// Records a delivery. Returns false if the sequence number is implausibly high.
     package mutating func deliver(_ sequence: UInt64, redelivered: Bool, subscription: Int = 0) -> Bool {
-        guard sequence < end + Self.maximumJump else { return false }
-        end = max(end, sequence + 1)
+        guard sequence < nextSequence + Self.maximumJump else { return false }
+        nextSequence = max(nextSequence, sequence + 1)
         count += 1
         if redelivered {
             flaggedCount += 1
@@ -37,17 +36,18 @@ package struct DeliveryLog: Sendable {
             repeatedUnflagged[sequence, default: 0] += 1
         }
         guard seen.insert(sequence) else { return true }
-        if subscription >= ends.count {
-            ends.append(contentsOf: repeatElement(0, count: subscription + 1 - ends.count))
+        if subscription >= nextSequenceBySubscription.count {
+            nextSequenceBySubscription.append(
+                contentsOf: repeatElement(0, count: subscription + 1 - nextSequenceBySubscription.count))
         }
-        if sequence >= ends[subscription] {
-            ends[subscription] = sequence + 1
+        if sequence >= nextSequenceBySubscription[subscription] {
+            nextSequenceBySubscription[subscription] = sequence + 1
         } else if redelivered {
             lateFlagged += 1
         } else if late.count < Self.maximumLate {
             late.append(sequence)
         } else {
-            lateBeyond += 1
+            lateOverflowCount += 1
         }
         return true
     }

@@ -13,7 +13,6 @@ package struct Integrity: Hashable, Sendable {
     package var lost: UInt64 = 0
     /// The sequence number of the first lost message.
     package var firstLost: UInt64?
-    /// Duplicates with the redelivered flag.
     package var duplicatesFlagged: UInt64 = 0
     /// Duplicates without the redelivered flag. The publisher's resends may explain some of them.
     package var duplicatesUnflagged: UInt64 = 0

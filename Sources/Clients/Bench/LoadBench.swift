@@ -52,13 +52,13 @@ private final class LoadRun: @unchecked Sendable {
     private let options: LoadOptions
     private let publisherLoop: any EventLoop
     private let consumerLoop: any EventLoop
-    private let publisherSide = PublisherSide()
-    private let consumerSide: ConsumerSide
+    private let publisherCounters = PublisherCounters()
+    private let consumerCounters: ConsumerCounters
     private let run: UInt32
     private let queues: [String]
     private var publishers: [LoadPublisher] = []
     private var consumers: [any LoadConsumer] = []
-    private var acknowledging: RepeatedTask?
+    private var ackTimer: RepeatedTask?
     private var report: LoadReport
 
     init(options: LoadOptions, publisherLoop: any EventLoop, consumerLoop: any EventLoop) {
@@ -69,18 +69,18 @@ private final class LoadRun: @unchecked Sendable {
         run = .random(in: 0...body.highestRun)
         let prefix = "bench-\(String(run, radix: 16))"
         queues = (0..<options.queues).map { "\(prefix)-\($0)" }
-        consumerSide = ConsumerSide(
+        consumerCounters = ConsumerCounters(
             run: run, body: body, publishers: options.publishers)
         report = LoadReport(options: options)
-        consumerSide.keys = options.keys
+        consumerCounters.keys = options.keys
     }
 
     func measure() async throws -> LoadReport {
-        let idle = ProcessUsage.total(options.processes)
-        guard options.processes.isEmpty || idle != nil else {
+        let idleUsage = ProcessUsage.total(options.processes)
+        guard options.processes.isEmpty || idleUsage != nil else {
             throw BenchError.setupFailed("at least one of the processes \(options.processes) does not exist")
         }
-        report.idleResidentBytes = idle?.residentBytes
+        report.idleResidentBytes = idleUsage?.residentBytes
         if options.declaresOnly {
             try await declare()
             return report
@@ -129,7 +129,7 @@ private final class LoadRun: @unchecked Sendable {
     private func prepareStreams() async throws {
         var checker = OffsetChecker(readers: options.consumers)
         checker.allowsTrackingRecords = report.server.isRabbitMQ
-        consumerSide.streams = queues.map { _ in checker }
+        consumerCounters.streams = queues.map { _ in checker }
         guard options.streamAddresses.isEmpty else { return }
         let addresses = options.consumerAddresses.isEmpty ? options.addresses : options.consumerAddresses
         try await queueSet.awaitReplicas(at: Array(addresses.prefix(options.consumers)), on: consumerLoop)
@@ -139,27 +139,27 @@ private final class LoadRun: @unchecked Sendable {
         let name = "\(queues[0])-consumer-\(number)"
         if let client = try await options.mqttClient(number, named: name, on: consumerLoop) {
             return MQTTLoadConsumer(
-                side: consumerSide, number: number, client: client, isShared: options.consumers > queues.count)
+                counters: consumerCounters, number: number, client: client, isShared: options.consumers > queues.count)
         }
         if let address = options.streamAddress(of: number) {
             let client = try await StreamClient.connect(address, on: consumerLoop)
-            return StreamLoadConsumer(side: consumerSide, number: number, client: client)
+            return StreamLoadConsumer(counters: consumerCounters, number: number, client: client)
         }
         if let address = options.stompAddress(of: number) {
             let client = try await STOMPClient.connect(address, on: consumerLoop)
-            return STOMPLoadConsumer(side: consumerSide, number: number, client: client, options: options)
+            return STOMPLoadConsumer(counters: consumerCounters, number: number, client: client, options: options)
         }
         let addresses = options.consumerAddresses.isEmpty ? options.addresses : options.consumerAddresses
         let address = addresses[number % addresses.count].named("bench consumer \(number)")
         if options.usesAMQP10 {
             let client = try await AMQP10LoadClient.connect(address, on: consumerLoop)
-            return AMQP10LoadConsumer(side: consumerSide, number: number, client: client, options: options)
+            return AMQP10LoadConsumer(counters: consumerCounters, number: number, client: client, options: options)
         }
         let connection = try await AMQPConnection.connect(address, on: consumerLoop)
         let channel = try await connection.openChannel()
         if !options.noAck { try await channel.qos(prefetchCount: options.prefetch) }
         return AMQPLoadConsumer(
-            side: consumerSide, number: number, connection: connection, channel: channel, options: options)
+            counters: consumerCounters, number: number, connection: connection, channel: channel, options: options)
     }
 
     private func connectConsumers() async throws {
@@ -170,7 +170,7 @@ private final class LoadRun: @unchecked Sendable {
         }
         guard options.acknowledgeEvery > 1, !options.noAck else { return }
         let all = consumers
-        acknowledging = consumerLoop.scheduleRepeatedTask(initialDelay: .milliseconds(50), delay: .milliseconds(50)) {
+        ackTimer = consumerLoop.scheduleRepeatedTask(initialDelay: .milliseconds(50), delay: .milliseconds(50)) {
             _ in
             for consumer in all { consumer.acknowledge() }
         }
@@ -182,7 +182,8 @@ private final class LoadRun: @unchecked Sendable {
             let connection = try await options.connectPublisher(number, queues: queues, keys: keys, on: publisherLoop)
             publishers.append(
                 LoadPublisher(
-                    side: publisherSide, run: run, number: number, connection: connection, routeCount: queues.count,
+                    counters: publisherCounters, run: run, number: number, connection: connection,
+                    routeCount: queues.count,
                     options: options))
         }
     }
@@ -190,22 +191,22 @@ private final class LoadRun: @unchecked Sendable {
     // MARK: Load
 
     private func runSteadyLoad() async throws {
-        try await publisherLoop.submit { [publisherSide, publishers] in
-            publisherSide.start = .now()
+        try await publisherLoop.submit { [publisherCounters, publishers] in
+            publisherCounters.start = .now()
             for publisher in publishers { publisher.begin() }
         }.get()
         guard try await keepRunning(options.warmup) else { return }
         let cpuBefore = ProcessUsage.total(options.processes)
         let ownCPUBefore = ProcessUsage.ownCPUSeconds
         let began = Instant.now()
-        try await publisherLoop.submit { self.publisherSide.isMeasuring = true }.get()
-        try await consumerLoop.submit { self.consumerSide.isMeasuring = true }.get()
+        try await publisherLoop.submit { self.publisherCounters.isMeasuring = true }.get()
+        try await consumerLoop.submit { self.consumerCounters.isMeasuring = true }.get()
         let first = try await counts()
         _ = try await keepRunning(options.seconds, sampling: first)
         let last = try await counts()
         report.measured = Instant.now() - began
         rates(from: first, to: last)
-        try await publisherLoop.submit { self.publisherSide.isStopped = true }.get()
+        try await publisherLoop.submit { self.publisherCounters.isStopped = true }.get()
         let end = try await drain()
         let cpuAfter = ProcessUsage.total(options.processes)
         report.clientCPUSeconds = ProcessUsage.ownCPUSeconds - ownCPUBefore
@@ -222,33 +223,34 @@ private final class LoadRun: @unchecked Sendable {
     private func fillAndDrain() async throws {
         let before = ProcessUsage.total(options.processes)
         let began = Instant.now()
-        try await publisherLoop.submit { [publisherSide, publishers] in
-            publisherSide.start = .now()
-            publisherSide.isMeasuring = true
+        try await publisherLoop.submit { [publisherCounters, publishers] in
+            publisherCounters.start = .now()
+            publisherCounters.isMeasuring = true
             for publisher in publishers { publisher.begin() }
         }.get()
         let options = options
-        let filled = try await progress(until: { $0.arePublishersDone }, of: { $0.accepted(options) })
+        let countsAfterFill = try await progress(until: { $0.arePublishersDone }, of: { $0.accepted(options) })
         report.measured = Instant.now() - began
-        rates(from: Counts(), to: filled)
+        rates(from: Counts(), to: countsAfterFill)
         let after = ProcessUsage.total(options.processes)
         report.serverResidentBytes = after?.residentBytes
-        if let before, let after, filled.published > 0 {
+        if let before, let after, countsAfterFill.published > 0 {
             report.serverCPUSeconds = after.cpuSeconds - before.cpuSeconds
-            report.serverCPUPerMillion = (after.cpuSeconds - before.cpuSeconds) * 1e6 / Double(filled.published)
+            report.serverCPUPerMillion =
+                (after.cpuSeconds - before.cpuSeconds) * 1e6 / Double(countsAfterFill.published)
         }
-        guard filled.failure == nil, options.consumers > 0 else { return }
-        try await consumerLoop.submit { self.consumerSide.isMeasuring = true }.get()
-        let drained = Instant.now()
+        guard countsAfterFill.failure == nil, options.consumers > 0 else { return }
+        try await consumerLoop.submit { self.consumerCounters.isMeasuring = true }.get()
+        let drainStart = Instant.now()
         do {
             try await connectConsumers()
         } catch let error as ClientError {
             throw BenchError.setupFailed("\(error)")
         }
         let end = try await progress(
-            until: { $0.distinct >= filled.accepted(options) && $0.areReadersCaughtUp }, of: { $0.delivered })
+            until: { $0.distinct >= countsAfterFill.accepted(options) && $0.areReadersCaughtUp }, of: { $0.delivered })
         let drainedCount = options.usesStreams ? end.delivered : end.distinct
-        report.drainRate = Double(drainedCount) / max((Instant.now() - drained).inSeconds, 1e-9)
+        report.drainRate = Double(drainedCount) / max((Instant.now() - drainStart).inSeconds, 1e-9)
     }
 
     /// Waits until `isDone` holds, a client fails, or progress stalls.
@@ -256,14 +258,14 @@ private final class LoadRun: @unchecked Sendable {
         until isDone: (Counts) -> Bool, of counter: (Counts) -> UInt64
     ) async throws -> Counts {
         var last: UInt64 = 0
-        var quietSince = Instant.now()
+        var lastProgressTime = Instant.now()
         while true {
             let now = try await counts()
             if now.failure != nil || isDone(now) { return now }
             if counter(now) != last {
                 last = counter(now)
-                quietSince = .now()
-            } else if Instant.now() - quietSince > Interval(inSeconds: options.drainTimeout) {
+                lastProgressTime = .now()
+            } else if Instant.now() - lastProgressTime > Interval(inSeconds: options.drainTimeout) {
                 return now
             }
             try await pause(seconds: 0.003)
@@ -276,8 +278,8 @@ private final class LoadRun: @unchecked Sendable {
         var previous = start
         var nextSample = Instant.now() + .seconds(1)
         while Instant.now() < end {
-            let wake = start == nil ? end : min(end, nextSample)
-            try await pause(seconds: min(0.1, (wake - .now()).inSeconds))
+            let wakeTime = start == nil ? end : min(end, nextSample)
+            try await pause(seconds: min(0.1, (wakeTime - .now()).inSeconds))
             let now = try await counts()
             if now.failure != nil { return false }
             guard let before = previous, Instant.now() >= nextSample else { continue }
@@ -308,15 +310,17 @@ private final class LoadRun: @unchecked Sendable {
     }
 
     private func counts() async throws -> Counts {
-        var counts = try await publisherLoop.submit { [publisherSide, publishers] in
+        var counts = try await publisherLoop.submit { [publisherCounters, publishers] in
             Counts(
-                published: publisherSide.published, confirmed: publisherSide.confirmed, nacked: publisherSide.nacked,
-                arePublishersDone: publishers.allSatisfy(\.isDone), failure: publisherSide.failure)
+                published: publisherCounters.published, confirmed: publisherCounters.confirmed,
+                nacked: publisherCounters.nacked,
+                arePublishersDone: publishers.allSatisfy(\.isDone), failure: publisherCounters.failure)
         }.get()
-        let consumed = try await consumerLoop.submit { [consumerSide] in
+        let consumed = try await consumerLoop.submit { [consumerCounters] in
             Counts(
-                delivered: consumerSide.delivered, distinct: consumerSide.distinct,
-                areReadersCaughtUp: consumerSide.streams.allSatisfy(\.isCaughtUp), failure: consumerSide.failure)
+                delivered: consumerCounters.delivered, distinct: consumerCounters.distinct,
+                areReadersCaughtUp: consumerCounters.streams.allSatisfy(\.isCaughtUp), failure: consumerCounters.failure
+            )
         }.get()
         counts.delivered = consumed.delivered
         counts.distinct = consumed.distinct
@@ -328,19 +332,19 @@ private final class LoadRun: @unchecked Sendable {
     // MARK: Results and cleanup
 
     private func collectResults() async {
-        try? await publisherLoop.submit { [publisherSide] in
-            self.report.confirmLatency = publisherSide.latencies.summary
-            self.report.longestConfirmGap = publisherSide.gaps.longest.length
-            self.report.worstLag = publisherSide.worstLag
-            self.report.nacked = publisherSide.nacked
-            self.report.blockedCount = publisherSide.blockedCount
+        try? await publisherLoop.submit { [publisherCounters] in
+            self.report.confirmLatency = publisherCounters.latencies.summary
+            self.report.longestConfirmGap = publisherCounters.gaps.longest.length
+            self.report.longestSendDelay = publisherCounters.longestSendDelay
+            self.report.nacked = publisherCounters.nacked
+            self.report.blockedCount = publisherCounters.blockedCount
         }.get()
         let sent = (try? await publisherLoop.submit { self.publishers.map(\.log) }.get()) ?? []
-        try? await consumerLoop.submit { [consumerSide] in
-            self.report.deliveryLatency = consumerSide.latencies.summary
-            self.report.longestDeliveryGap = consumerSide.gaps.longest.length
+        try? await consumerLoop.submit { [consumerCounters] in
+            self.report.deliveryLatency = consumerCounters.latencies.summary
+            self.report.longestDeliveryGap = consumerCounters.gaps.longest.length
         }.get()
-        let received = (try? await consumerLoop.submit { self.consumerSide.logs }.get()) ?? []
+        let received = (try? await consumerLoop.submit { self.consumerCounters.logs }.get()) ?? []
         let withoutConfirms = options.confirmWindow == 0
         for (publishes, deliveries) in zip(sent, received) {
             var counts = Reconciliation(publishes: publishes, deliveries: deliveries)
@@ -352,16 +356,17 @@ private final class LoadRun: @unchecked Sendable {
             report.integrity = report.integrity + counts
         }
         let (corrupt, foreign) =
-            (try? await consumerLoop.submit { (self.consumerSide.corrupt, self.consumerSide.foreign) }.get()) ?? (0, 0)
+            (try? await consumerLoop.submit { (self.consumerCounters.corrupt, self.consumerCounters.foreign) }.get())
+            ?? (0, 0)
         report.integrity.corrupt = corrupt
         report.integrity.foreign = foreign
-        let streams = (try? await consumerLoop.submit { self.consumerSide.streams }.get()) ?? []
+        let streams = (try? await consumerLoop.submit { self.consumerCounters.streams }.get()) ?? []
         report.integrity.offsets = OffsetFindings.sum(streams.map { $0.findings(now: .now()) })
         report.failure = (try? await counts())?.failure
     }
 
     func cleanUp() async {
-        acknowledging?.cancel()
+        ackTimer?.cancel()
         for publisher in publishers { await publisher.close() }
         for consumer in consumers { await consumer.close() }
         if !options.usesMQTT { await queueSet.delete(on: publisherLoop) }

@@ -3,7 +3,7 @@ import NIOCore
 import Primitives
 
 /// The counters that all consumers of a load share on their event loop.
-final class ConsumerSide: @unchecked Sendable {
+final class ConsumerCounters: @unchecked Sendable {
     let run: UInt32
     let body: MessageBody
     /// False during the warm-up.
@@ -77,7 +77,7 @@ final class ConsumerSide: @unchecked Sendable {
     }
 }
 
-/// The interface through which a run controls a consumer of any protocol. Deliveries go directly to `ConsumerSide`.
+/// The interface through which a run controls a consumer of any protocol. Deliveries go directly to `ConsumerCounters`.
 protocol LoadConsumer: Sendable {
     func consume(_ queues: [String]) async throws
     /// Acknowledges an incomplete batch, so that the last messages do not wait forever. Call it on the event loop.
@@ -87,7 +87,7 @@ protocol LoadConsumer: Sendable {
 
 /// One AMQP consumer with one or more subscriptions. It lives on its event loop.
 final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
-    private let side: ConsumerSide
+    private let counters: ConsumerCounters
     private let number: Int
     private let connection: AMQPConnection
     private let channel: AMQPChannel
@@ -99,9 +99,9 @@ final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
     private var unacknowledged = 0
 
     init(
-        side: ConsumerSide, number: Int, connection: AMQPConnection, channel: AMQPChannel, options: LoadOptions
+        counters: ConsumerCounters, number: Int, connection: AMQPConnection, channel: AMQPChannel, options: LoadOptions
     ) {
-        self.side = side
+        self.counters = counters
         self.number = number
         self.connection = connection
         self.channel = channel
@@ -118,8 +118,8 @@ final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
         }
         for (index, queue) in queues.enumerated() {
             let subscription = await connection.onLoop { _ in
-                defer { self.side.subscriptionCount += 1 }
-                return self.side.subscriptionCount
+                defer { self.counters.subscriptionCount += 1 }
+                return self.counters.subscriptionCount
             }
             if usesGet {
                 await connection.onLoop { _ in self.fetch(from: queue, subscription: subscription) }
@@ -132,14 +132,14 @@ final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
         }
     }
 
-    private func fail(_ why: String) { side.fail(consumer: number, why) }
+    private func fail(_ why: String) { counters.fail(consumer: number, why) }
 
     private func delivered(_ delivery: Delivery, queue: Int, subscription: Int) {
         if readsStreams {
             guard let offset = delivery.streamOffset else { return fail("a delivery has no x-stream-offset header") }
-            side.receive(delivery.body, offset: offset, stream: queue, reader: number)
+            counters.receive(delivery.body, offset: offset, stream: queue, reader: number)
         } else {
-            side.receive(delivery.body, redelivered: delivery.redelivered, subscription: subscription)
+            counters.receive(delivery.body, redelivered: delivery.redelivered, subscription: subscription)
         }
         processed(delivery.deliveryTag)
     }
@@ -150,7 +150,7 @@ final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
             if case .failure(let error) = result { return self.fail("\(error)") }
             guard case .success(let message?) = result else { return }
             message.body.withUnsafeBytes {
-                self.side.receive($0, redelivered: message.redelivered, subscription: subscription)
+                self.counters.receive($0, redelivered: message.redelivered, subscription: subscription)
             }
             self.processed(message.deliveryTag)
             self.fetch(from: queue, subscription: subscription)

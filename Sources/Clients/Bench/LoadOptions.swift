@@ -98,8 +98,8 @@ package struct LoadOptions: Hashable, Sendable {
         var parts = [
             queues.counted(usesMQTT ? "topic" : usesStreams ? "stream" : queue),
             publishers.counted("publisher"),
-            consumers.counted("consumer"), "\(bodySize.grouped)-byte messages",
-            confirmWindow == 0 ? "no confirms" : "confirm window \(confirmWindow.grouped)",
+            consumers.counted("consumer"), "\(bodySize.withCommas)-byte messages",
+            confirmWindow == 0 ? "no confirms" : "confirm window \(confirmWindow.withCommas)",
         ]
         if keys > 0 { parts.append(keys.counted("key")) }
         if usesAMQP10 { parts.append("over AMQP 1.0") }
@@ -108,8 +108,8 @@ package struct LoadOptions: Hashable, Sendable {
         if usesMQTT { parts.append("over MQTT with QoS \(qos.rawValue)") }
         if !isPersistent { parts.append(usesMQTT ? "clean sessions" : "transient") }
         if noAck { parts.append("automatic acknowledgements") }
-        if rate > 0 { parts.append("\(rate.grouped) messages per second") }
-        if backlog > 0 { parts.append("backlog \(backlog.grouped)") }
+        if rate > 0 { parts.append("\(rate.withCommas) messages per second") }
+        if backlog > 0 { parts.append("backlog \(backlog.withCommas)") }
         if usesGet { parts.append("drained with basic.get") }
         return parts.joined(separator: ", ")
     }

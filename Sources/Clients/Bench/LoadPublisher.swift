@@ -2,7 +2,7 @@ import NIOCore
 import Primitives
 
 /// The counters that all publishers of a load share on their event loop.
-final class PublisherSide: @unchecked Sendable {
+final class PublisherCounters: @unchecked Sendable {
     /// False during the warm-up.
     var isMeasuring = false
     var isStopped = false
@@ -14,7 +14,7 @@ final class PublisherSide: @unchecked Sendable {
     var latencies = Latencies()
     var gaps = GapMeter()
     /// The longest delay between a message's scheduled time and its write.
-    var worstLag = Interval.zero
+    var longestSendDelay = Interval.zero
     var blockedCount = 0
     /// Why a connection ended unexpectedly.
     var failure: String?
@@ -23,11 +23,11 @@ final class PublisherSide: @unchecked Sendable {
 /// One publisher, which sends as fast as its window allows or on a fixed schedule. It lives on its event loop.
 final class LoadPublisher: @unchecked Sendable {
     /// The number of buffered bytes that triggers a flush within an event loop turn.
-    private static let writeSize = 256 << 10
+    private static let flushThreshold = 256 << 10
     /// The maximum number of messages per turn, so that a publisher without confirms cannot starve the event loop.
-    private static let turnLimit = 1024
+    private static let burstLimit = 1024
 
-    private let side: PublisherSide
+    private let counters: PublisherCounters
     private let run: UInt32
     private let number: UInt32
     private let connection: any PublisherConnection
@@ -39,7 +39,7 @@ final class LoadPublisher: @unchecked Sendable {
     private let window: UInt64
     /// Nanoseconds between due times; 0 in closed loop.
     private let interval: Double
-    private let phase: Double
+    private let scheduleOffset: Double
     /// The total number of messages to publish.
     private let limit: UInt64
 
@@ -47,15 +47,15 @@ final class LoadPublisher: @unchecked Sendable {
     private var nextRoute = 0
     /// A ring indexed by confirm number: the time from which the latency counts, or 0 once the message is settled.
     private var sentAt: [UInt64]
-    private var oldest: UInt64 = 1
+    private var oldestConfirmNumber: UInt64 = 1
     private var outstanding: UInt64 = 0
     private var isScheduled = false
 
     init(
-        side: PublisherSide, run: UInt32, number: Int, connection: any PublisherConnection, routeCount: Int,
+        counters: PublisherCounters, run: UInt32, number: Int, connection: any PublisherConnection, routeCount: Int,
         options: LoadOptions
     ) {
-        self.side = side
+        self.counters = counters
         self.run = run
         self.number = UInt32(number)
         self.connection = connection
@@ -65,53 +65,53 @@ final class LoadPublisher: @unchecked Sendable {
         buffer = body.makeBuffer()
         window = UInt64(options.confirmWindow)
         interval = options.rate > 0 ? 1e9 * Double(options.publishers) / options.rate : 0
-        phase = interval * Double(number) / Double(options.publishers)
+        scheduleOffset = interval * Double(number) / Double(options.publishers)
         limit = options.backlog == 0 ? .max : options.backlog / UInt64(options.publishers)
-        var slots = 1024
-        while slots < 8 * options.confirmWindow { slots *= 2 }
-        sentAt = window > 0 ? [UInt64](repeating: 0, count: slots) : []
+        var ringSize = 1024
+        while ringSize < 8 * options.confirmWindow { ringSize *= 2 }
+        sentAt = window > 0 ? [UInt64](repeating: 0, count: ringSize) : []
     }
 
     deinit { buffer.deallocate() }
 
     /// Whether publishing has ended and no confirm is outstanding.
-    var isDone: Bool { (side.isStopped || log.count == limit) && outstanding == 0 }
+    var isDone: Bool { (counters.isStopped || log.count == limit) && outstanding == 0 }
 
     func begin() {
         connection.report(to: self)
         publish()
     }
 
-    func fail(_ reason: String) { side.failure = side.failure ?? "publisher \(number): \(reason)" }
+    func fail(_ reason: String) { counters.failure = counters.failure ?? "publisher \(number): \(reason)" }
 
-    func blocked() { side.blockedCount += 1 }
+    func blocked() { counters.blockedCount += 1 }
 
     func publish() {
         var now = Instant.now()
         var bufferedBytes = 0
-        var turn = 0
-        while !side.isStopped && log.count < limit && hasCapacity && connection.isWritable(route: nextRoute) {
+        var burstCount = 0
+        while !counters.isStopped && log.count < limit && hasCapacity && connection.isWritable(route: nextRoute) {
             var time = now
             if interval > 0 {
-                time = due(log.count)
+                time = dueTime(log.count)
                 if time > now { now = .now() }
                 if time > now {
                     schedule(at: time)
                     break
                 }
-                side.worstLag = max(side.worstLag, now - time)
-            } else if turn & 31 == 31 {
+                counters.longestSendDelay = max(counters.longestSendDelay, now - time)
+            } else if burstCount & 31 == 31 {
                 now = .now()
                 time = now
             }
-            if turn == Self.turnLimit {
+            if burstCount == Self.burstLimit {
                 schedule(at: now)
                 break
             }
-            turn += 1
+            burstCount += 1
             write(time)
             bufferedBytes += body.size
-            if bufferedBytes >= Self.writeSize {
+            if bufferedBytes >= Self.flushThreshold {
                 connection.flush()
                 bufferedBytes = 0
             }
@@ -119,11 +119,11 @@ final class LoadPublisher: @unchecked Sendable {
     }
 
     private var hasCapacity: Bool {
-        window == 0 || outstanding < window && log.count + 1 - oldest < UInt64(sentAt.count)
+        window == 0 || outstanding < window && log.count + 1 - oldestConfirmNumber < UInt64(sentAt.count)
     }
 
-    private func due(_ sequence: UInt64) -> Instant {
-        side.start + Interval(nanoseconds: UInt64(phase + interval * Double(sequence)))
+    private func dueTime(_ sequence: UInt64) -> Instant {
+        counters.start + Interval(nanoseconds: UInt64(scheduleOffset + interval * Double(sequence)))
     }
 
     private func schedule(at time: Instant) {
@@ -142,7 +142,7 @@ final class LoadPublisher: @unchecked Sendable {
         let route = keys == 0 ? nextRoute : LoadKeys.key(of: stamp, among: keys)
         connection.publish(UnsafeRawBufferPointer(buffer), route: route, confirm: window > 0 ? sequence + 1 : nil)
         nextRoute = nextRoute + 1 == routeCount ? 0 : nextRoute + 1
-        side.published += 1
+        counters.published += 1
         guard window > 0 else { return }
         // Confirms are numbered from 1.
         sentAt[Int(sequence + 1) & (sentAt.count - 1)] = max(1, time.nanoseconds)
@@ -152,7 +152,7 @@ final class LoadPublisher: @unchecked Sendable {
     func confirmed(_ run: ClosedRange<UInt64>, positive: Bool) {
         let now = Instant.now()
         for number in run {
-            guard number >= oldest, number <= log.count, outstanding > 0 else {
+            guard number >= oldestConfirmNumber, number <= log.count, outstanding > 0 else {
                 return fail("the server confirmed message \(number), which was not outstanding")
             }
             let slot = Int(number) & (sentAt.count - 1)
@@ -160,15 +160,17 @@ final class LoadPublisher: @unchecked Sendable {
             sentAt[slot] = 0
             outstanding -= 1
             guard positive else {
-                side.nacked += 1
+                counters.nacked += 1
                 continue
             }
             _ = log.confirm(number - 1)
-            side.confirmed += 1
-            if side.isMeasuring { side.latencies.record(now - Instant(nanoseconds: time)) }
+            counters.confirmed += 1
+            if counters.isMeasuring { counters.latencies.record(now - Instant(nanoseconds: time)) }
         }
-        if side.isMeasuring { side.gaps.event(at: now) }
-        while oldest <= log.count && sentAt[Int(oldest) & (sentAt.count - 1)] == 0 { oldest += 1 }
+        if counters.isMeasuring { counters.gaps.event(at: now) }
+        while oldestConfirmNumber <= log.count && sentAt[Int(oldestConfirmNumber) & (sentAt.count - 1)] == 0 {
+            oldestConfirmNumber += 1
+        }
         publish()
     }
 

@@ -4,16 +4,18 @@ extension LoadReport {
     /// The main result as a verb phrase: `confirmed 1,000 messages per second`.
     var mainResult: String {
         if let declareMilliseconds { return "declared a queue in \(declareMilliseconds.fixed(2)) ms" }
-        guard options.confirmWindow > 0 else { return "accepted \(publishRate.grouped) messages per second" }
-        return "confirmed \(confirmRate.grouped) messages per second"
+        guard options.confirmWindow > 0 else { return "accepted \(publishRate.withCommas) messages per second" }
+        return "confirmed \(confirmRate.withCommas) messages per second"
     }
 
     /// Everything that made the run fail, as noun phrases.
     var violations: [String] {
-        var found = integrity.violations
-        if integrity.unconfirmed > nacked { found.append((integrity.unconfirmed - nacked).counted("missing confirm")) }
-        if let failure { found.append("a client error (\(failure))") }
-        return found
+        var phrases = integrity.violations
+        if integrity.unconfirmed > nacked {
+            phrases.append((integrity.unconfirmed - nacked).counted("missing confirm"))
+        }
+        if let failure { phrases.append("a client error (\(failure))") }
+        return phrases
     }
 
     package var result: String {
@@ -48,18 +50,18 @@ extension LoadReport {
         add("memory per queue and process", residentBytesPerQueue.map { "\(($0 / 1_024).fixed(1)) KiB" })
         guard !options.declaresOnly else { return rows }
         add("measured time", "\(measured.inSeconds.fixed(1)) s")
-        add("published", "\(publishRate.grouped) messages/s")
-        if options.confirmWindow > 0 { add("confirmed", "\(confirmRate.grouped) messages/s") }
-        if options.backlog == 0 { add("delivered", "\(deliverRate.grouped) messages/s") }
+        add("published", "\(publishRate.withCommas) messages/s")
+        if options.confirmWindow > 0 { add("confirmed", "\(confirmRate.withCommas) messages/s") }
+        if options.backlog == 0 { add("delivered", "\(deliverRate.withCommas) messages/s") }
         add(
             options.usesStreams ? "backlog replayed at" : "backlog drained at",
-            drainRate.map { "\($0.grouped) messages/s" })
+            drainRate.map { "\($0.withCommas) messages/s" })
         if options.confirmWindow > 0 { add("longest gap between confirms", longestConfirmGap.phrase) }
         if options.consumers > 0 { add("longest gap between deliveries", longestDeliveryGap.phrase) }
-        if options.rate > 0 { add("worst lag of the load generator", worstLag.phrase) }
+        if options.rate > 0 { add("worst lag of the load generator", longestSendDelay.phrase) }
         add("server CPU time", serverCPUSeconds.map { "\($0.fixed(2)) s" })
         add("server CPU per million messages", serverCPUPerMillion.map { "\($0.fixed(2)) s" })
-        add("server resident memory", serverResidentBytes.map { "\(($0 >> 20).grouped) MiB" })
+        add("server resident memory", serverResidentBytes.map { "\(($0 >> 20).withCommas) MiB" })
         if serverCPUSeconds != nil { add("client CPU time", "\(clientCPUSeconds.fixed(2)) s") }
         if blockedCount > 0 { add("blocked by the server", blockedCount.counted("time")) }
         return rows
@@ -74,7 +76,7 @@ extension LoadReport {
         var rows = [["latency (ms)"] + names + ["mean", "samples"]]
         for (name, summary) in latencies {
             let cells: [String] = names.map { name in summary.supported.first { $0.name == name }?.value.text ?? "–" }
-            rows.append([name] + cells + [summary.mean.text, summary.count.grouped])
+            rows.append([name] + cells + [summary.mean.text, summary.count.withCommas])
         }
         return rows
     }
@@ -87,13 +89,13 @@ extension LoadReport {
     private var keyMetrics: [KeyMetric] {
         let hasConfirms = options.confirmWindow > 0
         let rate = KeyMetric(
-            "Messages per second", (hasConfirms ? confirmRate : publishRate).grouped,
+            "Messages per second", (hasConfirms ? confirmRate : publishRate).withCommas,
             note: hasConfirms ? "confirmed" : "published without confirms")
         let latency = latencies.prefix(1).map {
             KeyMetric("Median latency", $0.summary.p50.phrase, note: "\($0.name); at most \($0.summary.maximum.phrase)")
         }
         guard options.consumers > 0 else { return [rate] + latency }
-        return [rate] + latency + [.messagesLost(integrity.lost, note: "of \(integrity.sent.grouped) published")]
+        return [rate] + latency + [.messagesLost(integrity.lost, note: "of \(integrity.sent.withCommas) published")]
     }
 
     package func html(_ environment: RunEnvironment) -> String {

@@ -27,7 +27,7 @@ package struct LoadReport: Sendable {
     package var longestConfirmGap = Interval.zero
     package var longestDeliveryGap = Interval.zero
     /// The longest delay of this client in sending a due message. If it exceeds the latencies, the client caused them.
-    package var worstLag = Interval.zero
+    package var longestSendDelay = Interval.zero
     /// User and system time of the server processes, from the end of the warm-up until all messages were consumed; nil
     /// without processes.
     package var serverCPUSeconds: Double?
@@ -79,7 +79,7 @@ package struct LoadReport: Sendable {
             "per_second_delivered": .array(deliveredPerSecond.map { .count($0) }),
             "confirm_latency": confirmLatency.json, "end_to_end_latency": deliveryLatency.json,
             "longest_confirm_gap_ms": longestConfirmGap.json, "longest_delivery_gap_ms": longestDeliveryGap.json,
-            "worst_lag_ms": worstLag.json, "server_cpu_s": optional(serverCPUSeconds),
+            "worst_lag_ms": longestSendDelay.json, "server_cpu_s": optional(serverCPUSeconds),
             "server_cpu_s_per_million": optional(serverCPUPerMillion),
             "server_resident_bytes": serverResidentBytes.map { .count($0) } ?? .null,
             "client_cpu_s": .rounded(clientCPUSeconds), "integrity": integrity.json, "nacked": .count(nacked),

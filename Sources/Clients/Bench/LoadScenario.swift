@@ -3,12 +3,12 @@ package struct LoadScenario: Sendable {
     package let name: String
     /// The description in tables.
     package let title: String
-    private let change: @Sendable (inout LoadOptions) -> Void
+    private let configure: @Sendable (inout LoadOptions) -> Void
 
-    init(_ name: String, _ title: String, _ change: @escaping @Sendable (inout LoadOptions) -> Void) {
+    init(_ name: String, _ title: String, _ configure: @escaping @Sendable (inout LoadOptions) -> Void) {
         self.name = name
         self.title = title
-        self.change = change
+        self.configure = configure
     }
 
     /// A scenario that runs exactly these options, with the addresses and processes of each broker.
@@ -30,7 +30,7 @@ package struct LoadScenario: Sendable {
         options.streamAddresses = broker.streamAddresses
         options.mqttAddresses = broker.mqttAddresses
         options.processes = broker.processes
-        change(&options)
+        configure(&options)
         options.label = name
         return options
     }

@@ -32,8 +32,8 @@ package struct MessageBody: Sendable {
     package static let minimumSize = 16
     /// The size of the full stamp in bytes.
     package static let fullSize = 32
-    private static let checked = 24
-    private static let shortChecked = 12
+    private static let checksummedSize = 24
+    private static let shortChecksummedSize = 12
     private static let pool: [UInt64] = {
         var random = SeededRandom(seed: 0x5741_5252_454E)
         return (0..<1 << 19).map { _ in random.next() }
@@ -67,8 +67,8 @@ package struct MessageBody: Sendable {
         buffer.storeBytes(of: stamp.publisher.littleEndian, toByteOffset: 4, as: UInt32.self)
         buffer.storeBytes(of: stamp.sequence.littleEndian, toByteOffset: 8, as: UInt64.self)
         buffer.storeBytes(of: stamp.time.nanoseconds.littleEndian, toByteOffset: 16, as: UInt64.self)
-        let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: buffer[..<Self.checked]))
-        buffer.storeBytes(of: checksum.littleEndian, toByteOffset: Self.checked, as: UInt32.self)
+        let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: buffer[..<Self.checksummedSize]))
+        buffer.storeBytes(of: checksum.littleEndian, toByteOffset: Self.checksummedSize, as: UInt32.self)
         fill(buffer, from: fillerPosition(of: stamp))
     }
 
@@ -82,8 +82,8 @@ package struct MessageBody: Sendable {
         let time = UInt32(truncatingIfNeeded: stamp.time.nanoseconds / 1_000)
         buffer.storeBytes(of: head.littleEndian, toByteOffset: 0, as: UInt64.self)
         buffer.storeBytes(of: time.littleEndian, toByteOffset: 8, as: UInt32.self)
-        let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: buffer[..<Self.shortChecked]))
-        buffer.storeBytes(of: checksum.littleEndian, toByteOffset: Self.shortChecked, as: UInt32.self)
+        let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: buffer[..<Self.shortChecksummedSize]))
+        buffer.storeBytes(of: checksum.littleEndian, toByteOffset: Self.shortChecksummedSize, as: UInt32.self)
         fill(buffer, from: checksum)
     }
 
@@ -92,9 +92,10 @@ package struct MessageBody: Sendable {
     package func read(_ body: UnsafeRawBufferPointer, now: @autoclosure () -> Instant = .now()) -> MessageStamp? {
         guard body.count == size else { return nil }
         if isShort { return readShort(body, now: now()) }
-        let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: body[..<Self.checked]))
-        guard UInt32(littleEndian: body.loadUnaligned(fromByteOffset: Self.checked, as: UInt32.self)) == checksum,
-            body.loadUnaligned(fromByteOffset: Self.checked + 4, as: UInt32.self) == 0
+        let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: body[..<Self.checksummedSize]))
+        guard
+            UInt32(littleEndian: body.loadUnaligned(fromByteOffset: Self.checksummedSize, as: UInt32.self)) == checksum,
+            body.loadUnaligned(fromByteOffset: Self.checksummedSize + 4, as: UInt32.self) == 0
         else { return nil }
         let stamp = MessageStamp(
             run: UInt32(littleEndian: body.loadUnaligned(fromByteOffset: 0, as: UInt32.self)),
@@ -106,9 +107,10 @@ package struct MessageBody: Sendable {
     }
 
     private func readShort(_ body: UnsafeRawBufferPointer, now: Instant) -> MessageStamp? {
-        let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: body[..<Self.shortChecked]))
+        let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: body[..<Self.shortChecksummedSize]))
         guard
-            UInt32(littleEndian: body.loadUnaligned(fromByteOffset: Self.shortChecked, as: UInt32.self)) == checksum,
+            UInt32(littleEndian: body.loadUnaligned(fromByteOffset: Self.shortChecksummedSize, as: UInt32.self))
+                == checksum,
             hasFiller(body, from: checksum)
         else { return nil }
         let head = UInt64(littleEndian: body.loadUnaligned(fromByteOffset: 0, as: UInt64.self))

@@ -7,11 +7,11 @@ struct ProcessUsage: Hashable, Sendable {
     var residentBytes: UInt64
 
     init?(process: Int32) {
-        guard let stat = ReportFile.read("/proc/\(process)/stat"), let name = stat.lastIndex(of: ")") else {
+        guard let stat = ReportFile.read("/proc/\(process)/stat"), let nameEnd = stat.lastIndex(of: ")") else {
             return nil
         }
         // The fields after the name start with the state, field 3 in proc(5); utime and stime are 14 and 15.
-        let fields = stat[stat.index(after: name)...].split(separator: " ")
+        let fields = stat[stat.index(after: nameEnd)...].split(separator: " ")
         guard fields.count > 21, let user = Double(fields[11]), let system = Double(fields[12]),
             let pages = UInt64(fields[21])
         else { return nil }

@@ -11,7 +11,7 @@ package struct PublishLog: Sendable {
     /// The number of resends, by sequence number; usually empty.
     private var resendsByMessage: [UInt64: UInt64] = [:]
     /// Messages that were resent after later ones, and so are exempt from the order check.
-    private var sentBehind: Set<UInt64> = []
+    private var resentOutOfOrder: Set<UInt64> = []
 
     package init() {}
 
@@ -26,7 +26,7 @@ package struct PublishLog: Sendable {
         precondition(sequence < count)
         resends += 1
         resendsByMessage[sequence, default: 0] += 1
-        if behind || sequence < endOfConfirmed { sentBehind.insert(sequence) }
+        if behind || sequence < endOfConfirmed { resentOutOfOrder.insert(sequence) }
     }
 
     /// Returns false if the message was already confirmed.
@@ -44,5 +44,5 @@ package struct PublishLog: Sendable {
         sequence < count ? 1 + (resendsByMessage[sequence] ?? 0) : 0
     }
 
-    package func wasSentBehind(_ sequence: UInt64) -> Bool { sentBehind.contains(sequence) }
+    package func wasResentOutOfOrder(_ sequence: UInt64) -> Bool { resentOutOfOrder.contains(sequence) }
 }

@@ -45,16 +45,19 @@ package struct QueueSet: Sendable {
 
     /// Declares the queues assigned to one address.
     private func declare(through index: Int, on eventLoop: any EventLoop) async throws -> ServerIdentity {
-        let common: FieldTable = type.isEmpty ? [:] : ["x-queue-type": .string(type)]
+        let commonArguments: FieldTable = type.isEmpty ? [:] : ["x-queue-type": .string(type)]
         do {
             let connection = try await AMQPConnection.connect(
                 addresses[index].named("declare"), on: eventLoop)
             let channel = try await connection.openChannel()
             for position in stride(from: index, to: names.count, by: addresses.count) {
                 try Task.checkCancellation()
-                let own = arguments[names[position]]?.fields ?? []
-                let inherited = common.fields.filter { field in !own.contains { $0.name == field.name } }
-                try await channel.declareQueue(names[position], arguments: FieldTable(inherited + own))
+                let queueArguments = arguments[names[position]]?.fields ?? []
+                let inheritedArguments = commonArguments.fields.filter { field in
+                    !queueArguments.contains { $0.name == field.name }
+                }
+                try await channel.declareQueue(
+                    names[position], arguments: FieldTable(inheritedArguments + queueArguments))
             }
             let server = await connection.onLoop { ServerIdentity($0.serverProperties) }
             await connection.close()
@@ -112,13 +115,15 @@ package struct QueueSet: Sendable {
 
     /// Deletes the queues through the first node that succeeds. Missing queues are ignored.
     package func delete(on eventLoop: any EventLoop) async {
-        var rest = names[...]
-        for address in addresses where !rest.isEmpty {
+        var remainingNames = names[...]
+        for address in addresses where !remainingNames.isEmpty {
             guard
                 let connection = try? await AMQPConnection.connect(address.named("clean-up"), on: eventLoop)
             else { continue }
             if let channel = try? await connection.openChannel() {
-                while let name = rest.first, (try? await channel.deleteQueue(name)) != nil { rest.removeFirst() }
+                while let name = remainingNames.first, (try? await channel.deleteQueue(name)) != nil {
+                    remainingNames.removeFirst()
+                }
             }
             await connection.close()
         }

@@ -19,7 +19,7 @@ package struct Reconciliation: Sendable {
         countLosses(withoutConfirms: withoutConfirms, into: &counts)
         countDuplicates(into: &counts)
         counts.reordered =
-            deliveries.lateBeyond + UInt64(deliveries.late.count { !publishes.wasSentBehind($0) })
+            deliveries.lateOverflowCount + UInt64(deliveries.late.count { !publishes.wasResentOutOfOrder($0) })
         counts.reorderedFlagged = deliveries.lateFlagged
         return counts
     }
@@ -50,17 +50,17 @@ package struct Reconciliation: Sendable {
         }
         counts.duplicatesFlagged = deliveries.count - deliveries.seen.count - counts.duplicatesUnflagged
         // Deliveries of messages that were never sent are violations too.
-        counts.duplicatesUnexplained += inventedCount
+        counts.duplicatesUnexplained += neverSentCount
     }
 
     /// Messages delivered under numbers that were never sent.
-    private var inventedCount: UInt64 {
-        var invented: UInt64 = 0
+    private var neverSentCount: UInt64 {
+        var neverSent: UInt64 = 0
         for word in Int(publishes.count >> 6)..<max(Int(publishes.count >> 6), deliveries.seen.words.count) {
             var bits = deliveries.seen.words[word]
             if word == Int(publishes.count >> 6) { bits &= ~((1 << (publishes.count & 63)) - 1) }
-            invented += UInt64(bits.nonzeroBitCount)
+            neverSent += UInt64(bits.nonzeroBitCount)
         }
-        return invented
+        return neverSent
     }
 }

@@ -4,7 +4,7 @@ import STOMP
 
 /// One STOMP consumer with one or more subscriptions. It lives on its event loop.
 final class STOMPLoadConsumer: LoadConsumer, @unchecked Sendable {
-    private let side: ConsumerSide
+    private let counters: ConsumerCounters
     private let number: Int
     private let client: STOMPClient
     private let acknowledgeEvery: Int
@@ -15,8 +15,8 @@ final class STOMPLoadConsumer: LoadConsumer, @unchecked Sendable {
     private var lastSubscription: UInt64 = 0
     private var unacknowledged = 0
 
-    init(side: ConsumerSide, number: Int, client: STOMPClient, options: LoadOptions) {
-        self.side = side
+    init(counters: ConsumerCounters, number: Int, client: STOMPClient, options: LoadOptions) {
+        self.counters = counters
         self.number = number
         self.client = client
         acknowledgeEvery = options.acknowledgeEvery
@@ -26,10 +26,10 @@ final class STOMPLoadConsumer: LoadConsumer, @unchecked Sendable {
 
     func consume(_ queues: [String]) async throws {
         let first = try await client.eventLoop.submit { [self] in
-            client.onClose = { self.side.fail(consumer: self.number, $0) }
-            client.onMessage = { self.delivered($0) }
-            defer { side.subscriptionCount += queues.count }
-            return side.subscriptionCount
+            client.onClose = { self.counters.fail(consumer: self.number, $0) }
+            client.onMessage = { self.handleMessage($0) }
+            defer { counters.subscriptionCount += queues.count }
+            return counters.subscriptionCount
         }.get()
         let mode = noAck ? "auto" : acknowledgeEvery > 1 ? "client" : "client-individual"
         for (index, queue) in queues.enumerated() {
@@ -41,14 +41,14 @@ final class STOMPLoadConsumer: LoadConsumer, @unchecked Sendable {
         }
     }
 
-    private func delivered(_ frame: STOMPFrame) {
+    private func handleMessage(_ frame: STOMPFrame) {
         guard let subscription = frame["subscription"]?.decimal else {
-            return side.fail(consumer: number, "a MESSAGE frame names no subscription")
+            return counters.fail(consumer: number, "a MESSAGE frame names no subscription")
         }
-        side.receive(
+        counters.receive(
             frame.body, redelivered: frame["redelivered"]?.equals("true") == true, subscription: Int(subscription))
         guard !noAck else { return }
-        guard let id = frame["ack"] else { return side.fail(consumer: number, "a MESSAGE frame has no ack header") }
+        guard let id = frame["ack"] else { return counters.fail(consumer: number, "a MESSAGE frame has no ack header") }
         // A cumulative ACK covers only one subscription.
         if subscription != lastSubscription { acknowledge() }
         lastSubscription = subscription

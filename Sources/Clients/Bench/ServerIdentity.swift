@@ -35,10 +35,11 @@ package struct ServerIdentity: Sendable {
 
     /// `buildRemark`, followed by a remark on the load generator's own build unless that is fully optimized.
     var benchmarkRemarks: [String] {
-        let own = BuildKind.current
-        let generator =
-            build == own.rawValue ? "The load generator is a \(own) build." : own.remark(on: "The load generator")
-        return [buildRemark, own == .full ? nil : generator].compactMap(\.self)
+        let toolBuild = BuildKind.current
+        let generatorRemark =
+            build == toolBuild.rawValue
+            ? "The load generator is a \(toolBuild) build." : toolBuild.remark(on: "The load generator")
+        return [buildRemark, toolBuild == .full ? nil : generatorRemark].compactMap(\.self)
     }
 }
 

@@ -13,22 +13,22 @@ struct ClientHistory: Sendable {
         /// The first connection that opened after one had ended.
         let successor: ConnectionRecord?
         /// The seconds until the next message. For a connection that survived, the longest gap between messages.
-        let resumed: Double?
+        let secondsUntilNextMessage: Double?
 
         /// Whether the lost connections were idle. A connection pool reconnects only when it needs a connection.
         var wasIdle: Bool {
             let quietSince = fault.isLoss ? fault.began : time - 1
-            return hadNothingOpen && lost.allSatisfy { $0.activity.lastMessage ?? 0 < quietSince }
+            return hadNoUnconfirmedOrConsumer && lost.allSatisfy { $0.activity.lastMessage ?? 0 < quietSince }
         }
 
         /// Whether the lost connections had neither an unconfirmed message nor a consumer.
-        var hadNothingOpen: Bool {
+        var hadNoUnconfirmedOrConsumer: Bool {
             lost.map(\.activity).allSatisfy {
                 $0.isDecoded && $0.unconfirmed + $0.lostPublishes == 0 && $0.subscriptions.values.sum(\.active) == 0
             }
         }
 
-        var reconnected: Double? { successor.map { $0.opened - time } }
+        var secondsUntilReconnect: Double? { successor.map { $0.opened - time } }
     }
 
     let name: String
@@ -43,21 +43,23 @@ struct ClientHistory: Sendable {
     /// Groups connections by name. A new name belongs to a client that has just lost a connection if it differs only in
     /// counters or IDs, as the names of Spring AMQP do.
     static func all(in run: RunEvidence) -> [ClientHistory] {
-        let lastUse = Dictionary(run.connections.map { ($0.name, $0.opened) }) { $1 }
+        let lastOpenedByName = Dictionary(run.connections.map { ($0.name, $0.opened) }) { $1 }
         var groups: [[ConnectionRecord]] = []
         var groupOfName: [String: Int] = [:]
         // The connections that ended during a fault, and whose names were never used again.
-        var orphans: [ConnectionRecord] = []
+        var unreplacedConnections: [ConnectionRecord] = []
         for connection in run.connections {
             if groupOfName[connection.name] == nil {
-                let former = orphans.firstIndex(where: connection.mayReplace).map { orphans.remove(at: $0) }
-                groupOfName[connection.name] = former.flatMap { groupOfName[$0.name] } ?? groups.count
+                let replacedConnection = unreplacedConnections.firstIndex(where: connection.mayReplace).map {
+                    unreplacedConnections.remove(at: $0)
+                }
+                groupOfName[connection.name] = replacedConnection.flatMap { groupOfName[$0.name] } ?? groups.count
             }
             let group = groupOfName[connection.name, default: 0]
             if group == groups.count { groups.append([]) }
             groups[group].append(connection)
-            if let end = connection.end, end.fault != nil, lastUse[connection.name, default: 0] < end.time {
-                orphans.append(connection)
+            if let end = connection.end, end.fault != nil, lastOpenedByName[connection.name, default: 0] < end.time {
+                unreplacedConnections.append(connection)
             }
         }
         return groups.map { ClientHistory($0, faults: run.faults) }
@@ -66,29 +68,31 @@ struct ClientHistory: Sendable {
     private init(_ connections: [ConnectionRecord], faults: [FaultRecord]) {
         self.connections = connections
         name = connections.lazy.compactMap(\.activity.name).first ?? connections[0].name
-        var hitBy: [Int: [ConnectionRecord]] = [:]
+        var connectionsByFault: [Int: [ConnectionRecord]] = [:]
         for connection in connections {
-            for hit in connection.hits { hitBy[hit.fault, default: []].append(connection) }
+            for hit in connection.hits { connectionsByFault[hit.fault, default: []].append(connection) }
         }
         recoveries = zip(faults, faults.dropFirst().map(\.began) + [.infinity]).compactMap { fault, nextFault in
-            guard let hit = hitBy[fault.id] else { return nil }
+            guard let hit = connectionsByFault[fault.id] else { return nil }
             let lost = hit.filter { $0.end?.fault == fault.id && $0.end?.isByClient == false }
             let time = lost.compactMap(\.end?.time).min() ?? hit.compactMap { $0.hit(by: fault)?.time }.min() ?? 0
             // A worker has recovered when it consumes again, and not when one of its other connections is back.
             let consumers = hit.filter(\.consumes)
-            let main = (consumers.isEmpty ? hit : consumers).max { $0.messageCount < $1.messageCount }
-            let pause = main?.hit(by: fault)?.pause
+            let busiestConnection = (consumers.isEmpty ? hit : consumers).max { $0.messageCount < $1.messageCount }
+            let pause = busiestConnection?.hit(by: fault)?.pause
             // A client may abandon an unresponsive connection without closing it.
-            let hasEnded = main?.end?.fault == fault.id
+            let hasEnded = busiestConnection?.end?.fault == fault.id
             let hasMoved =
-                hasEnded || !lost.isEmpty || pause == nil && main?.activity.lastMessage ?? .infinity < time + 1
-            let later = connections[(hasMoved ? connections.firstIndex(openedAfter: time) : connections.count)...]
-            let candidates = lost.isEmpty ? later.prefix { $0.opened < nextFault } : later
+                hasEnded || !lost.isEmpty
+                || pause == nil && busiestConnection?.activity.lastMessage ?? .infinity < time + 1
+            let laterConnections = connections[
+                (hasMoved ? connections.firstIndex(openedAfter: time) : connections.count)...]
+            let candidates = lost.isEmpty ? laterConnections.prefix { $0.opened < nextFault } : laterConnections
             let successor = (consumers.isEmpty ? nil : candidates.first(where: \.consumes)) ?? candidates.first
             let next = candidates.first { $0.activity.firstMessage != nil && (consumers.isEmpty || $0.consumes) }
             return Recovery(
                 fault: fault, hit: hit, lost: lost, time: time, successor: hasEnded && lost.isEmpty ? nil : successor,
-                resumed: next?.activity.firstMessage.map { $0 - time } ?? (hasEnded ? nil : pause))
+                secondsUntilNextMessage: next?.activity.firstMessage.map { $0 - time } ?? (hasEnded ? nil : pause))
         }
     }
 }
@@ -101,7 +105,8 @@ extension ConnectionRecord {
         guard listener == other.listener, activity.isDecoded == other.activity.isDecoded, opened > other.end?.time ?? 0
         else { return false }
         // For other protocols, ignore the name: client IDs are random, and may not have been read in time.
-        return !activity.isDecoded || activity.library == other.activity.library && name.stem == other.name.stem
+        return !activity.isDecoded
+            || activity.library == other.activity.library && name.withoutCounters == other.name.withoutCounters
     }
 }
 

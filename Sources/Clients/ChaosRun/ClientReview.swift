@@ -13,10 +13,10 @@ struct ClientReview: Sendable {
     let history: ClientHistory
     private(set) var findings: [Finding] = []
     /// The questions that the run could not answer.
-    private(set) var unobserved: [String] = []
+    private(set) var unanswered: [String] = []
     /// Remarks that do not fail the run.
     private(set) var notes: [String] = []
-    let hasUndecidedMessages: Bool
+    let hasUnverifiedMessages: Bool
     private let run: RunEvidence
     private let hasSucceeded: Bool
     /// Whether the user's command exited with an error by itself, as it does after an unhandled error.
@@ -28,8 +28,8 @@ struct ClientReview: Sendable {
         hasSucceeded = outcome == .exited(0)
         hasFailed = outcome.hasExitedByItself && !hasSucceeded
         let messages = MessageReview(history, in: run, hasExited: outcome.hasExitedByItself)
-        hasUndecidedMessages = !messages.undecided.isEmpty
-        (findings, unobserved, notes) = (messages.findings, messages.undecided, messages.notes)
+        hasUnverifiedMessages = !messages.unverified.isEmpty
+        (findings, unanswered, notes) = (messages.findings, messages.unverified, messages.notes)
         checkReconnection(explained: checkAddresses())
         checkResubscription()
         checkPublishing()
@@ -37,20 +37,20 @@ struct ClientReview: Sendable {
         checkHeartbeat()
         findings.removeAll { ignored.contains($0.kind) }
         if history.connections[0].activity.name == nil, history.recoveries.contains(where: { $0.hit.count > 1 }),
-            !unobserved.contains(where: { $0.hasSuffix(Self.advice) })
+            !unanswered.contains(where: { $0.hasSuffix(Self.advice) })
         {
-            unobserved.append("Which of its connections belong to one program. " + Self.advice)
+            unanswered.append("Which of its connections belong to one program. " + Self.advice)
         }
     }
 
     var library: ClientLibrary? { ClientLibrary(product: history.connections[0].activity.library) }
 
-    private var losses: [ClientHistory.Recovery] { history.recoveries.filter { !$0.lost.isEmpty } }
+    private var recoveriesFromLoss: [ClientHistory.Recovery] { history.recoveries.filter { !$0.lost.isEmpty } }
 
-    private func moment(_ time: Double) -> String { "\((time - run.began).fixed(1)) s" }
+    private func timeText(_ time: Double) -> String { "\((time - run.began).fixed(1)) s" }
 
-    private mutating func addFinding(_ kind: Finding.Kind, hasHappened: Bool = true, _ evidence: String) {
-        findings.append(Finding(kind: kind, hasHappened: hasHappened, evidence: evidence))
+    private mutating func addFinding(_ kind: Finding.Kind, causedHarm: Bool = true, _ evidence: String) {
+        findings.append(Finding(kind: kind, causedHarm: causedHarm, evidence: evidence))
     }
 
     // MARK: Connections
@@ -61,83 +61,88 @@ struct ClientReview: Sendable {
         let connections = history.connections
         for outage in run.outages where outage.node == node {
             let end = outage.ended ?? run.ended
-            let down = Set(run.outages.filter { $0.began < end && $0.ended ?? .infinity > outage.began }.map(\.node))
-            guard 2 * down.count < run.nodes else { continue }
+            let downNodes = Set(
+                run.outages.filter { $0.began < end && $0.ended ?? .infinity > outage.began }.map(\.node))
+            guard 2 * downNodes.count < run.nodes else { continue }
             let next = connections.firstIndex(openedAfter: outage.began)
             let connectsOften = [1.0, 2, 3].allSatisfy {
                 connections.firstIndex(openedAfter: outage.began - $0)
                     < connections.firstIndex(openedAfter: outage.began - $0 + 1)
             }
-            let wasCutOff = losses.contains {
+            let wasCutOff = recoveriesFromLoss.contains {
                 !$0.wasIdle && (outage.began - 0.5...max(end, outage.began)).contains($0.time)
             }
             guard wasCutOff || connectsOften else { continue }
             // Do not mistake a client that is slow to reconnect for one that waits for its only node.
-            let usualDelay = connectsOften ? 0 : losses.compactMap(\.reconnected).min() ?? .infinity
-            let isOverdue = end - outage.began >= max(Self.stepTimeout, usualDelay + 2)
+            let reconnectDelay =
+                connectsOften ? 0 : recoveriesFromLoss.compactMap(\.secondsUntilReconnect).min() ?? .infinity
+            let isOverdue = end - outage.began >= max(Self.stepTimeout, reconnectDelay + 2)
             let circumstance =
-                "used only node \(node), and connected to no other in the \((end - outage.began).duration) for which "
-                + "that was down from \(moment(outage.began))"
+                "used only node \(node), and connected to no other in the \((end - outage.began).withUnit) for which "
+                + "that was down from \(timeText(outage.began))"
             if next < connections.count {
                 guard isOverdue, wasCutOff || connections[next].opened < end + 2 else { continue }
                 addFinding(.singleAddress, "It \(circumstance). It came back only after the node did.")
                 return false
-            } else if outage.ended == nil && (isOverdue && wasCutOff || hasFailed && end - outage.began >= usualDelay) {
+            } else if outage.ended == nil
+                && (isOverdue && wasCutOff || hasFailed && end - outage.began >= reconnectDelay)
+            {
                 addFinding(.singleAddress, "It had reconnected before, but \(circumstance). Then the run ended.")
                 return true
             }
         }
-        unobserved.append("Whether it can use another node than node \(node).")
+        unanswered.append("Whether it can use another node than node \(node).")
         return false
     }
 
     private mutating func checkReconnection(explained: Bool) {
-        guard let last = losses.last else {
-            return unobserved.append("Whether it reconnects: no fault ended a connection that it still needed.")
+        guard let last = recoveriesFromLoss.last else {
+            return unanswered.append("Whether it reconnects: no fault ended a connection that it still needed.")
         }
-        let loss = "its connection at \(moment(last.time)) (\(last.fault.kind))"
+        let loss = "its connection at \(timeText(last.time)) (\(last.fault.kind))"
         guard last.successor == nil else { return checkAllReconnected() }
         guard !explained else { return }
-        let waited = run.ended - last.time
+        let wait = run.ended - last.time
         let unconfirmed = last.lost.sum(\.activity.unconfirmed)
-        let left = unconfirmed > 0 ? " It left \(unconfirmed.counted("message")) unconfirmed." : ""
-        let hasReconnected = losses.contains { $0.successor != nil }
-        let hasSpare = history.connections.contains {
+        let unconfirmedRemark = unconfirmed > 0 ? " It left \(unconfirmed.counted("message")) unconfirmed." : ""
+        let hasReconnected = recoveriesFromLoss.contains { $0.successor != nil }
+        let hasOtherConnection = history.connections.contains {
             $0.end?.time ?? .infinity > last.time + 1 && $0.activity.lastMessage ?? 0 > last.time + 1
         }
         if last.wasIdle && !hasFailed {
-            unobserved.append("Whether it reconnects: it was idle when it lost \(loss), and may have needed no other.")
-        } else if hasSucceeded && last.hadNothingOpen {
-            unobserved.append("Whether it reconnects: all its messages were confirmed when it lost \(loss).")
-        } else if hasSpare {
-            unobserved.append("Whether it reconnects: it lost \(loss), but went on with another. " + Self.advice)
-        } else if waited >= Self.reconnectTimeout {
+            unanswered.append("Whether it reconnects: it was idle when it lost \(loss), and may have needed no other.")
+        } else if hasSucceeded && last.hadNoUnconfirmedOrConsumer {
+            unanswered.append("Whether it reconnects: all its messages were confirmed when it lost \(loss).")
+        } else if hasOtherConnection {
+            unanswered.append("Whether it reconnects: it lost \(loss), but went on with another. " + Self.advice)
+        } else if wait >= Self.reconnectTimeout {
             addFinding(
-                .noReconnection, hasHappened: !last.wasIdle,
-                "It did not reconnect within \(waited.duration) of losing \(loss).\(left)")
-        } else if !hasReconnected && (hasFailed || unconfirmed > 0 && waited >= 2) {
-            let end = "the command \(hasFailed ? "failed" : "ended") \(waited.duration) later"
+                .noReconnection, causedHarm: !last.wasIdle,
+                "It did not reconnect within \(wait.withUnit) of losing \(loss).\(unconfirmedRemark)")
+        } else if !hasReconnected && (hasFailed || unconfirmed > 0 && wait >= 2) {
+            let end = "the command \(hasFailed ? "failed" : "ended") \(wait.withUnit) later"
             addFinding(
-                .noReconnection, hasHappened: !last.wasIdle,
-                "It lost \(loss), and had not reconnected when \(end).\(left)")
+                .noReconnection, causedHarm: !last.wasIdle,
+                "It lost \(loss), and had not reconnected when \(end).\(unconfirmedRemark)")
         } else if !hasReconnected {
-            unobserved.append("Whether it reconnects: the run ended \(waited.duration) after it lost \(loss).\(left)")
+            unanswered.append(
+                "Whether it reconnects: the run ended \(wait.withUnit) after it lost \(loss).\(unconfirmedRemark)")
         }
     }
 
     private static let advice = "Give each connection its own connection_name to have it reviewed by itself."
 
     private mutating func checkAllReconnected() {
-        for (loss, next) in zip(losses, losses.dropFirst().map(\.time) + [run.ended])
+        for (loss, next) in zip(recoveriesFromLoss, recoveriesFromLoss.dropFirst().map(\.time) + [run.ended])
         where run.ended - loss.time >= Self.reconnectTimeout {
             let opened =
                 history.connections.firstIndex(openedAfter: next)
                 - history.connections.firstIndex(openedAfter: loss.time)
             guard opened < loss.lost.count,
-                losses.allSatisfy({ $0.time <= loss.time || $0.lost.count < loss.lost.count })
+                recoveriesFromLoss.allSatisfy({ $0.time <= loss.time || $0.lost.count < loss.lost.count })
             else { continue }
-            return unobserved.append(
-                "Whether all its parts reconnect: it lost \(loss.lost.count) connections at \(moment(loss.time)), "
+            return unanswered.append(
+                "Whether all its parts reconnect: it lost \(loss.lost.count) connections at \(timeText(loss.time)), "
                     + "and opened \(opened) before its next loss or the end. " + Self.advice)
         }
     }
@@ -147,16 +152,16 @@ struct ClientReview: Sendable {
         let isCelery = history.connections.contains(where: \.activity.isCelery)
         let count = history.connections.count { $0.activity.heartbeat == 0 && (!isCelery || $0.consumes) }
         if count > 0 {
-            let fraction = "\(count.grouped) of \(history.connections.count.counted("connection"))"
-            addFinding(.noHeartbeat, hasHappened: false, "It had no heartbeat on \(fraction).")
+            let fraction = "\(count.withCommas) of \(history.connections.count.counted("connection"))"
+            addFinding(.noHeartbeat, causedHarm: false, "It had no heartbeat on \(fraction).")
         } else if history.connections.allSatisfy({ $0.activity.heartbeat == nil }) {
-            unobserved.append("Its name and its heartbeat: its connections ended before the nodes were asked.")
+            unanswered.append("Its name and its heartbeat: its connections ended before the nodes were asked.")
         }
     }
 
     // MARK: Messages
 
-    private func named(_ objects: [String], empty: String = "a temporary queue") -> String {
+    private func quoted(_ objects: [String], empty: String = "a temporary queue") -> String {
         let names = Set(objects).sorted().map { $0.isEmpty ? empty : "'\($0)'" }
         return (names.prefix(5) + (names.count > 5 ? ["\(names.count - 5) more"] : [])).listed()
     }
@@ -166,37 +171,38 @@ struct ClientReview: Sendable {
             history.connections.flatMap { $0.activity.subscriptions.map { ($0.key, $0.value.lastStarted) } },
             uniquingKeysWith: max)
         let lastSeen = history.connections.map { $0.end?.time ?? run.ended }.max() ?? run.ended
-        for loss in losses {
+        for loss in recoveriesFromLoss {
             let missing = loss.lost.flatMap(\.activity.subscriptions)
                 .filter { $0.value.active > 0 && lastStarts[$0.key, default: 0] < loss.time }.map(\.key)
             guard !missing.isEmpty, let successor = loss.successor else { continue }
             // Avoid a false finding: the next test of a suite may have the same name, but other queues.
-            let former = Set(loss.lost.flatMap(\.activity.subscriptions.keys))
-            guard successor.activity.subscriptions.keys.allSatisfy(former.contains) else {
-                return unobserved.append(
-                    "Whether it subscribes to \(named(missing)) again: it went on with other queues. " + Self.advice)
+            let previousQueues = Set(loss.lost.flatMap(\.activity.subscriptions.keys))
+            guard successor.activity.subscriptions.keys.allSatisfy(previousQueues.contains) else {
+                return unanswered.append(
+                    "Whether it subscribes to \(quoted(missing)) again: it went on with other queues. " + Self.advice)
             }
-            let waited = lastSeen - successor.opened
-            guard waited >= Self.stepTimeout else {
-                return unobserved.append(
-                    "Whether it subscribes to \(named(missing)) again: "
-                        + "it was last seen \(waited.duration) after it reconnected."
+            let wait = lastSeen - successor.opened
+            guard wait >= Self.stepTimeout else {
+                return unanswered.append(
+                    "Whether it subscribes to \(quoted(missing)) again: "
+                        + "it was last seen \(wait.withUnit) after it reconnected."
                 )
             }
             return addFinding(
                 .noResubscription,
-                "It reconnected at \(moment(successor.opened)), but did not subscribe to \(named(missing)) again "
-                    + "in the following \(waited.duration).")
+                "It reconnected at \(timeText(successor.opened)), but did not subscribe to \(quoted(missing)) again "
+                    + "in the following \(wait.withUnit).")
         }
     }
 
     private mutating func checkPublishing() {
-        let unsafe = history.total(\.publishedWithoutConfirms)
+        let unsafeCount = history.total(\.publishedWithoutConfirms)
         let lost = history.total(\.lostPublishes)
-        if unsafe > 0 {
-            let harm = lost > 0 ? " At least \(lost.grouped) of them never reached a node." : ""
+        if unsafeCount > 0 {
+            let lossRemark = lost > 0 ? " At least \(lost.withCommas) of them never reached a node." : ""
             addFinding(
-                .noConfirms, hasHappened: lost > 0, "It published \(unsafe.counted("message")) without confirms.\(harm)"
+                .noConfirms, causedHarm: lost > 0,
+                "It published \(unsafeCount.counted("message")) without confirms.\(lossRemark)"
             )
         }
         let dropped = history.connections.sum {
@@ -207,42 +213,43 @@ struct ClientReview: Sendable {
                 \.activity.uncheckedExchanges)
             addFinding(
                 .unroutable,
-                "The nodes dropped at least \(dropped.grouped) of its messages, which matched no queue. Those "
-                    + "connections published to \(named(exchanges, empty: "the default exchange")).")
+                "The nodes dropped at least \(dropped.withCommas) of its messages, which matched no queue. Those "
+                    + "connections published to \(quoted(exchanges, empty: "the default exchange")).")
         }
     }
 
     private mutating func checkConsuming() {
         if history.connections.contains(where: { !$0.activity.isDecoded }) {
-            unobserved.append("How it publishes and consumes: that is reviewed only for AMQP 0-9-1 over plain TCP.")
+            unanswered.append("How it publishes and consumes: that is reviewed only for AMQP 0-9-1 over plain TCP.")
         }
         // Skip temporary queues: they are deleted with their consumer, whatever it has acknowledged.
         let subscriptions = history.connections.flatMap(\.activity.subscriptions)
             .filter { $0.key != ClientActivity.temporaryQueues }
-        let automatic = subscriptions.filter(\.value.isAutoAck).map(\.key)
-        let taken = history.total(\.autoAcknowledged)
+        let autoAckQueues = subscriptions.filter(\.value.isAutoAck).map(\.key)
+        let autoAckedCount = history.total(\.autoAcknowledged)
         let lost = history.total(\.lostDeliveries)
-        if !automatic.isEmpty || taken + lost > 0 {
-            let source = automatic.isEmpty ? "by basic.get" : "from \(named(automatic))"
-            let harm = lost > 0 ? " At least \(lost.grouped) more left their queue and never reached it." : ""
+        if !autoAckQueues.isEmpty || autoAckedCount + lost > 0 {
+            let source = autoAckQueues.isEmpty ? "by basic.get" : "from \(quoted(autoAckQueues))"
+            let lossRemark = lost > 0 ? " At least \(lost.withCommas) more left their queue and never reached it." : ""
             addFinding(
-                .automaticAcknowledgement, hasHappened: lost > 0,
-                "It took \(taken.counted("message")) \(source) with automatic acknowledgement.\(harm)")
+                .automaticAcknowledgement, causedHarm: lost > 0,
+                "It took \(autoAckedCount.counted("message")) \(source) with automatic acknowledgement.\(lossRemark)")
         }
-        let unlimited = subscriptions.filter(\.value.lacksPrefetch).map(\.key)
-        if !unlimited.isEmpty {
-            let most = history.connections.map(\.activity.mostUnacknowledged).max() ?? 0
+        let queuesWithoutPrefetch = subscriptions.filter(\.value.lacksPrefetch).map(\.key)
+        if !queuesWithoutPrefetch.isEmpty {
+            let maxUnacknowledged = history.connections.map(\.activity.mostUnacknowledged).max() ?? 0
             addFinding(
-                .noPrefetch, hasHappened: false,
-                "It consumed from \(named(unlimited)) without a prefetch count, and held up to "
-                    + "\(most.counted("unacknowledged message")).")
+                .noPrefetch, causedHarm: false,
+                "It consumed from \(quoted(queuesWithoutPrefetch)) without a prefetch count, and held up to "
+                    + "\(maxUnacknowledged.counted("unacknowledged message")).")
         }
         guard history.total(\.mostUnacknowledged) > 0 else { return }
-        let again = history.total(\.redelivered)
-        unobserved.append(
+        let redeliveries = history.total(\.redelivered)
+        unanswered.append(
             "Whether its handler is idempotent: it got "
-                + (again == 0
+                + (redeliveries == 0
                     ? "no redelivery, so this run did not test that."
-                    : "\(again.counted("redelivery", plural: "redeliveries")), whose effect only your test can check."))
+                    : redeliveries.counted("redelivery", plural: "redeliveries")
+                        + ", whose effect only your test can check."))
     }
 }

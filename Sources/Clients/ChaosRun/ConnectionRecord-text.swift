@@ -15,17 +15,23 @@ extension [ConnectionRecord] {
     /// The clients of these connections, their nodes, and what they had in flight when the fault hit.
     package func summary(for fault: FaultRecord) -> String {
         guard !isEmpty else { return "no connection" }
-        let groups = Dictionary(grouping: self) { "\($0.name.printable) on node \($0.node)" }.sorted { $0.key < $1.key }
-        let shown = groups.prefix(10).map { name, connections in
+        let connectionsByClient = Dictionary(grouping: self) { "\($0.name.printable) on node \($0.node)" }.sorted {
+            $0.key < $1.key
+        }
+        let descriptions = connectionsByClient.prefix(10).map { name, connections in
             let hits = connections.compactMap { $0.hit(by: fault) }
             let details = [
                 (connections.count > 1 ? connections.count : 0, "connections"),
                 (hits.sum(\.unconfirmed), "unconfirmed"),
                 (hits.sum(\.unacknowledged), "unacknowledged"),
-            ].filter { $0.0 > 0 }.map { "\($0.grouped) \($1)" }
+            ].filter { $0.0 > 0 }.map { "\($0.withCommas) \($1)" }
             return details.isEmpty ? name : "\(name) (\(details.joined(separator: ", ")))"
         }
-        return (shown + (groups.count > shown.count ? ["\(groups.count - shown.count) more"] : [])).listed()
+        return
+            (descriptions
+            + (connectionsByClient.count > descriptions.count
+                ? ["\(connectionsByClient.count - descriptions.count) more"] : []))
+            .listed()
     }
 }
 
@@ -35,7 +41,7 @@ extension Sequence {
 
 extension String {
     /// A connection's name without the counters and IDs that some frameworks change with each connection.
-    var stem: String {
+    var withoutCounters: String {
         split { !$0.isLetter && !$0.isNumber }.filter { !$0.allSatisfy(\.isHexDigit) }
             .map { $0.filter(\.isLetter) }.joined(separator: " ")
     }
@@ -43,5 +49,5 @@ extension String {
 
 extension Double {
     /// A number of seconds with its unit.
-    var duration: String { self < 1 ? "\((Swift.max(0, self) * 1_000).fixed(0)) ms" : "\(fixed(1)) s" }
+    var withUnit: String { self < 1 ? "\((Swift.max(0, self) * 1_000).fixed(0)) ms" : "\(fixed(1)) s" }
 }

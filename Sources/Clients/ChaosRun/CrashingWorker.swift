@@ -12,14 +12,14 @@ package struct CrashingWorker: Sendable {
     private static let gracePeriod = 1.0
 
     private var process: Subprocess
-    private let marker: String
+    private let environmentMarker: String
     private let relay: ClientRelayControl
     private let watch: RunWatch
 
     package init(_ process: Subprocess, on cluster: Cluster, watch: RunWatch) {
         self.process = process
         self.process.environment[Reaper.workerVariable] = cluster.directory
-        marker = "\(Reaper.workerVariable)=\(cluster.directory)"
+        environmentMarker = "\(Reaper.workerVariable)=\(cluster.directory)"
         self.watch = watch
         relay = ClientRelayControl(cluster)
     }
@@ -29,7 +29,7 @@ package struct CrashingWorker: Sendable {
         do {
             for crashes in 0... {
                 let child = try process.start(.ownGroup)
-                defer { Subprocess.terminate(child, markedBy: marker) }
+                defer { Subprocess.terminate(child, markedBy: environmentMarker) }
                 let kind: ConnectionFault? =
                     crashes >= Self.crashLimit ? nil : crashes % 2 == 0 ? .crashAfterAck : .crashBeforeAck
                 guard try await awaitCrash(of: child, by: kind) else { return }
@@ -37,7 +37,7 @@ package struct CrashingWorker: Sendable {
         } catch {
             guard !Task.isCancelled else { return }
             Output.warn("the worker is not restarted: \(error)")
-            await watch.noteEarlyEnd(error)
+            await watch.recordEarlyEnd(error)
         }
     }
 
@@ -58,9 +58,11 @@ package struct CrashingWorker: Sendable {
             }
             guard fault != nil else { continue }
             let ports = ListeningSockets.connections(ofFamily: child)
-            let ready = try await watch.openConnections().filter { $0.opened + Self.gracePeriod < ClientJournal.now }
+            let eligibleConnections = try await watch.openConnections().filter {
+                $0.opened + Self.gracePeriod < ClientJournal.now
+            }
             fault?.worker = child
-            fault?.workerPorts = ports.filter { port, _ in ready.contains { $0.clientPort == port } }
+            fault?.workerPorts = ports.filter { port, _ in eligibleConnections.contains { $0.clientPort == port } }
             if let fault, fault.workerPorts?.isEmpty == false { try relay.begin(fault) }
         }
     }

@@ -82,8 +82,8 @@ package struct FaultPlan: Sendable {
             return .node(drawn.removeFirst())
         case .down: return .down(node: 1 + Int(random.next(below: UInt64(nodes))))
         case .connection(let kind):
-            let lasts = [.silence, .block, .latency, .bandwidth].contains(kind)
-            return .connection(kind, seconds: lasts ? Double(2 + random.next(below: 6)) : 0)
+            let hasDuration = [.silence, .block, .latency, .bandwidth].contains(kind)
+            return .connection(kind, seconds: hasDuration ? Double(2 + random.next(below: 6)) : 0)
         }
     }
 }

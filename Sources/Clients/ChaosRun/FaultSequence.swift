@@ -6,18 +6,19 @@ package import LocalCluster
 /// Injects faults one at a time, aimed at a user's own clients. All nodes are ready before each fault.
 package struct FaultSequence: Sendable {
     /// The maximum time in seconds for which a node stays down. Many libraries retry after five.
-    static let longestDown = 8.0
-    private static let defaultCalm = 2.0
+    static let maximumDowntime = 8.0
+    private static let defaultPause = 2.0
 
     private let cluster: Cluster
     private let watch: RunWatch
     private let relay: ClientRelayControl
-    private let director: FaultInjector
+    private let injector: FaultInjector
+    /// The pause in seconds before each fault; nil for the default.
     private let calm: Double?
     private let aims: Bool
     private var plan: FaultPlan
     /// When a node fault last hit each client.
-    private var lastHits: [String: Double] = [:]
+    private var lastHitTimes: [String: Double] = [:]
     /// The clients that a `down` fault has already hit.
     private var hitByDown: Set<String> = []
     private var isFirstFault = true
@@ -33,7 +34,7 @@ package struct FaultSequence: Sendable {
         self.calm = calm
         self.aims = aims
         relay = ClientRelayControl(cluster)
-        director = FaultInjector(commands: .executable(Invocation.executable), nodes: cluster.members.count)
+        injector = FaultInjector(commands: .executable(Invocation.executable), nodes: cluster.members.count)
     }
 
     /// Runs until the task is cancelled. The caller has to heal a fault that is still in effect then.
@@ -41,21 +42,21 @@ package struct FaultSequence: Sendable {
         do {
             if plan.isDefault { try await awaitClient() }
             if plan.isDefault && calm == nil {
-                try await poll(for: Self.defaultCalm) { $0.contains { $0.activity.firstMessage != nil } }
+                try await poll(for: Self.defaultPause) { $0.contains { $0.activity.firstMessage != nil } }
                 try await pause(seconds: 0.3)
             } else {
-                try await pause(seconds: calm ?? Self.defaultCalm)
+                try await pause(seconds: calm ?? Self.defaultPause)
             }
             while true {
                 try await injectNext()
-                let end = ClientJournal.now + (calm ?? Self.defaultCalm)
+                let end = ClientJournal.now + (calm ?? Self.defaultPause)
                 await watch.readFailovers()
                 try await pause(seconds: max(0, end - ClientJournal.now))
             }
         } catch {
             guard !Task.isCancelled else { return }
             Output.warn("no further faults: \(error)")
-            await watch.noteEarlyEnd(error)
+            await watch.recordEarlyEnd(error)
         }
     }
 
@@ -68,19 +69,20 @@ package struct FaultSequence: Sendable {
         switch repeatsLoss ? .connection(.loseAcks, seconds: 0) : plan.next() {
         case .connection(let kind, let seconds):
             try await inject(kind, seconds: seconds)
-        case .down(let drawn):
-            try await keepDown(try await victim(preferring: watch.clientsOfOneNode().subtracting(hitByDown)) ?? drawn)
+        case .down(let plannedNode):
+            try await keepDown(
+                try await chooseTargetNode(preferring: watch.clientsOfOneNode().subtracting(hitByDown)) ?? plannedNode)
         case .node(var fault):
             // Keep the plan's node for a corruption, because only one node's data may ever be damaged.
-            if fault.kind != .corrupt, let node = try await victim() {
+            if fault.kind != .corrupt, let node = try await chooseTargetNode() {
                 if fault.peer == node { fault.peer = fault.node }
                 fault.node = node
             }
-            let isEverywhere = [.killAll, .powerAll, .ring].contains(fault.kind)
-            let nodes = isEverywhere ? [] : [fault.node, fault.peer].compactMap(\.self)
+            let hitsAllNodes = [.killAll, .powerAll, .ring].contains(fault.kind)
+            let nodes = hitsAllNodes ? [] : [fault.node, fault.peer].compactMap(\.self)
             let record = FaultRecord(kind: fault.kind.rawValue, text: fault.text, nodes: nodes, isPlanned: true)
             announce(record, hitting: try relay.begin(record))
-            if let problem = try await director.play(fault).problem, !Task.isCancelled { Output.warn(problem) }
+            if let problem = try await injector.injectAndHeal(fault).problem, !Task.isCancelled { Output.warn(problem) }
             try await heal()
         }
     }
@@ -88,10 +90,10 @@ package struct FaultSequence: Sendable {
     private mutating func inject(_ kind: ConnectionFault, seconds: Double) async throws {
         try await awaitClient()
         try await awaitMessagesInFlight()
-        let (amount, degree): (Int?, String) =
+        let (amount, amountText): (Int?, String) =
             kind == .latency ? (200, " by 200 ms") : kind == .bandwidth ? (16 << 10, " to 16 KiB/s") : (nil, "")
         var fault = FaultRecord(
-            kind: kind.rawValue, text: kind.text + degree + (seconds > 0 ? " for \(Int(seconds)) s" : ""))
+            kind: kind.rawValue, text: kind.text + amountText + (seconds > 0 ? " for \(Int(seconds)) s" : ""))
         fault.amount = amount
         // Some clients open a connection for each message, so the fault may have to wait for one.
         repeat {
@@ -120,9 +122,10 @@ package struct FaultSequence: Sendable {
         announce(fault, hitting: hit)
         hitByDown.formUnion(hit.map(\.name))
         try await pause(seconds: 1)
-        try await poll(for: Self.longestDown - 1) { open in
+        try await poll(for: Self.maximumDowntime - 1) { open in
             let moved = open.filter { $0.activity.opened ?? 0 > fault.began }
-            return moved.count >= max(1, hit.count) && Set(hit.map(\.name.stem)).isSubset(of: moved.map(\.name.stem))
+            return moved.count >= max(1, hit.count)
+                && Set(hit.map(\.name.withoutCounters)).isSubset(of: moved.map(\.name.withoutCounters))
         }
         try await heal()
     }
@@ -135,7 +138,7 @@ package struct FaultSequence: Sendable {
         for node in cluster.members { try node.launch() }
         let deadline = ClientJournal.now + 60
         for node in cluster.members {
-            while let reason = await node.notReadyReason(timeout: 10), !reason.contains(ClusterNode.votelessReason) {
+            while let reason = await node.notReadyReason(timeout: 10), !reason.contains(ClusterNode.nonVoterReason) {
                 guard node.isRunning, ClientJournal.now < deadline else {
                     Output.warn("node \(node.number) is not ready: \(reason)")
                     break
@@ -146,7 +149,7 @@ package struct FaultSequence: Sendable {
     }
 
     private mutating func announce(_ fault: FaultRecord, hitting connections: [ConnectionRecord]) {
-        for connection in connections where fault.connectionFault == nil { lastHits[connection.name] = fault.began }
+        for connection in connections where fault.connectionFault == nil { lastHitTimes[connection.name] = fault.began }
         Output.warn(
             "\(fault.text), at \((fault.began - watch.began).fixed(1)) s: hit \(connections.summary(for: fault))")
     }
@@ -154,14 +157,14 @@ package struct FaultSequence: Sendable {
     // MARK: Choosing the target node
 
     /// Picks the node with the most preferred clients, then the least recently hit client, then the most traffic.
-    private func victim(preferring preferred: Set<String> = []) async throws -> Int? {
+    private func chooseTargetNode(preferring preferred: Set<String> = []) async throws -> Int? {
         guard aims else { return nil }
         // Read the counters now, because a node loses them when it is killed.
         await watch.readCounters()
         try await awaitMessagesInFlight()
         func rank(_ connections: [ConnectionRecord]) -> [Double] {
             let names = connections.map(\.name)
-            let lastHit = names.map { lastHits[$0] ?? 0 }.min() ?? 0
+            let lastHit = names.map { lastHitTimes[$0] ?? 0 }.min() ?? 0
             let busy = connections.count(where: \.isBusy)
             return [Double(preferred.intersection(names).count), -lastHit, Double(busy), -Double(connections[0].node)]
         }

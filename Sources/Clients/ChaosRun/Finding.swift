@@ -16,13 +16,13 @@ package struct Finding: Sendable {
 
     let kind: Kind
     /// Whether the mistake did harm in this run, as opposed to being a risk.
-    let hasHappened: Bool
+    let causedHarm: Bool
     /// What was observed. It begins with "It" if it is about one client, and reports put the client's name there.
     let evidence: String
     /// How many messages were lost or stranded.
     var messages: Int?
 
-    var label: String { hasHappened ? "happened" : "risk" }
+    var label: String { causedHarm ? "happened" : "risk" }
 
     var consequence: String {
         switch kind {

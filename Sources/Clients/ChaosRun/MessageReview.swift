@@ -13,7 +13,7 @@ struct MessageReview {
     /// Whether the user's command exited by itself, so that no further resend could come.
     private let hasExited: Bool
     private(set) var findings: [Finding] = []
-    private(set) var undecided: [String] = []
+    private(set) var unverified: [String] = []
     private(set) var notes: [String] = []
 
     init(_ history: ClientHistory, in run: RunEvidence, hasExited: Bool) {
@@ -50,18 +50,18 @@ struct MessageReview {
         var firstLoss = Double.infinity
         for missing in run.messages.missing {
             guard let connection = connections[missing.connection] else { continue }
-            let wentOn = history.connections.contains {
+            let keptPublishing = history.connections.contains {
                 $0.id >= connection.id && $0.activity.lastPublish ?? 0 > missing.time
             }
             let isByFault = connection.end?.fault != nil && connection.end?.isByClient == false
             // Skip the last messages of a program that was ended while publishing; some are always unconfirmed.
-            guard wentOn || isByFault else { continue }
+            guard keptPublishing || isByFault else { continue }
             let isOld = run.ended - missing.time >= Self.gracePeriod
             if missing.reason == .refused {
                 refused += missing.count
             } else if missing.reason == .unrecognizable || run.messages.isIncomplete {
                 unrecognizable += missing.count
-            } else if wentOn ? !hasExited && !isOld : !hasExited || !isOld {
+            } else if keptPublishing ? !hasExited && !isOld : !hasExited || !isOld {
                 recent += missing.count
             } else if missing.reason == .unanswered && !areDrained(missing.queues) {
                 unchecked += missing.count
@@ -74,7 +74,7 @@ struct MessageReview {
             let evidence =
                 "It lost at least \(lost.counted("message")), beginning at \((firstLoss - run.began).fixed(1)) s: "
                 + "not confirmed, not stored by any queue, and never sent again."
-            findings.append(Finding(kind: .notResent, hasHappened: true, evidence: evidence, messages: lost))
+            findings.append(Finding(kind: .notResent, causedHarm: true, evidence: evidence, messages: lost))
         }
         // A nack is only a note, because a test may provoke it on purpose.
         if refused > 0 { notes.append("It did not resend \(refused.counted("message")) that got basic.nack.") }
@@ -87,7 +87,7 @@ struct MessageReview {
             (recent, "they had not been sent again when the run ended"),
         ]
         for (count, reason) in reasons where count > 0 {
-            undecided.append("Whether it lost \(count.counted("unconfirmed message")): \(reason).")
+            unverified.append("Whether it lost \(count.counted("unconfirmed message")): \(reason).")
         }
     }
 
@@ -101,13 +101,13 @@ struct MessageReview {
                 // An acknowledgement may follow the cancellation of its consumer.
                 let hasSettled =
                     subscription.hasSettled || subscription.active == 0 && connection.activity.acknowledged > 0
-                let known = queues[key] ?? (0, false)
-                queues[key] = (known.held + held, known.hasSettled || hasSettled)
+                let previousEntry = queues[key] ?? (0, false)
+                queues[key] = (previousEntry.held + held, previousEntry.hasSettled || hasSettled)
             }
         }
         for (key, queue) in queues.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) })
         where !queue.hasSettled && queue.held >= Self.gracePeriod / 2 {
-            let remark = "It held deliveries from '\(key[1])' for \(queue.held.duration), and never acknowledged one."
+            let remark = "It held deliveries from '\(key[1])' for \(queue.held.withUnit), and never acknowledged one."
             guard let left = left(in: key[1], vhost: key[0]), left > 0, queue.held >= Self.gracePeriod else {
                 notes.append(remark)
                 continue
@@ -115,7 +115,7 @@ struct MessageReview {
             let evidence =
                 "\(remark) The queue still has \(left.counted("message"))."
                 + " If one job takes that long, let the test run until it is done."
-            findings.append(Finding(kind: .neverAcknowledged, hasHappened: true, evidence: evidence, messages: left))
+            findings.append(Finding(kind: .neverAcknowledged, causedHarm: true, evidence: evidence, messages: left))
         }
     }
 }

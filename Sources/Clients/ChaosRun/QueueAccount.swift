@@ -16,20 +16,20 @@ struct QueueAccount: Sendable {
 
     /// The queues that have had a message, the busiest first.
     static func all(in run: RunEvidence) -> [QueueAccount] {
-        let seen = Dictionary(run.messages.queues.map { ([$0.vhost, $0.name], $0) }) { first, _ in first }
+        let observedQueues = Dictionary(run.messages.queues.map { ([$0.vhost, $0.name], $0) }) { first, _ in first }
         let final = Dictionary((run.queues ?? []).map { ([$0.vhost, $0.name], $0) }) { first, _ in first }
-        return Set(seen.keys).union(final.keys).compactMap { key in
-            let (counts, left) = (seen[key], final[key]?.left)
+        return Set(observedQueues.keys).union(final.keys).compactMap { key in
+            let (counts, left) = (observedQueues[key], final[key]?.left)
             guard counts?.delivered ?? 0 > 0 || left ?? 0 > 0 || final[key] != nil && counts?.published ?? 0 > 0 else {
                 return nil
             }
             let acknowledged = counts?.acknowledged ?? 0
             let published = counts.flatMap { $0.published > 0 ? $0.published : nil }
             // Confirms can miss a stored copy of a resent message, and acks can count twice, so cap the estimate.
-            let most = published.map { $0 - (counts?.failed ?? 0) } ?? .max
+            let maxStored = published.map { $0 - (counts?.failed ?? 0) } ?? .max
             let stored = [counts?.stored, left.map { $0 + acknowledged }].compactMap(\.self).max()
             return QueueAccount(
-                vhost: key[0], name: key[1], published: published, stored: stored.map { min($0, most) },
+                vhost: key[0], name: key[1], published: published, stored: stored.map { min($0, maxStored) },
                 delivered: counts?.delivered ?? 0,
                 acknowledged: acknowledged, left: left)
         }
@@ -41,7 +41,7 @@ struct QueueAccount: Sendable {
     private var title: String { vhost == "/" ? name : "\(name) in \(vhost)" }
     private var counts: [Int?] { [published, stored, delivered, acknowledged, left] }
 
-    var cells: [String] { [title] + counts.map { $0?.grouped ?? "?" } }
+    var cells: [String] { [title] + counts.map { $0?.withCommas ?? "?" } }
 
     var json: JSON {
         let members = zip(Self.columns.dropFirst(), counts).map { ($0, $1.map { JSON.count($0) } ?? .null) }

@@ -17,15 +17,18 @@ extension RunReview {
     private var result: String {
         var failures: [String] = []
         if lost > 0 { failures.append("the application lost \(lost.counted("message"))") }
-        let named = clients.filter { !$0.findings.isEmpty }.map(\.history.name)
+        let faultyClients = clients.filter { !$0.findings.isEmpty }.map(\.history.name)
         if findingCount > 0 {
-            let names = named.isEmpty ? "" : " in " + (named.count > 3 ? named.count.counted("client") : named.listed())
+            let names =
+                faultyClients.isEmpty
+                ? ""
+                : " in " + (faultyClients.count > 3 ? faultyClients.count.counted("client") : faultyClients.listed())
             failures.append("the review has \(findingCount.counted("finding"))\(names)")
         }
         if outcome.hasExitedByItself && outcome.status != 0 {
             failures.append("the command exited with \(outcome.status)")
         }
-        failures += run.crashedNodes.map { "node \($0) exited unexpectedly" } + [run.breakdown].compactMap(\.self)
+        failures += run.crashedNodes.map { "node \($0) exited unexpectedly" } + [run.earlyEndReason].compactMap(\.self)
         guard failures.isEmpty else { return "FAILED: " + failures.joined(separator: "; ") + "." }
         guard !hits.isEmpty else { return "UNKNOWN: no fault hit a client, so the run has tested nothing." }
         let end =
@@ -35,22 +38,22 @@ extension RunReview {
     }
 
     private var keyMetrics: [KeyMetric] {
-        let failover = run.failovers.values.max().flatMap { $0 > 0 ? $0.duration : nil }
+        let failover = run.failovers.values.max().flatMap { $0 > 0 ? $0.withUnit : nil }
         let recoveries = clients.flatMap { client in
-            client.history.recoveries.map { (client.history.name, $0.resumed ?? 0) }
+            client.history.recoveries.map { (client.history.name, $0.secondsUntilNextMessage ?? 0) }
         }
         let slowest = recoveries.max { $0.1 < $1.1 }.flatMap { $0.1 > 0 ? $0 : nil }
-        let isUndecided = lost == 0 && clients.contains(where: \.hasUndecidedMessages)
+        let isUndecided = lost == 0 && clients.contains(where: \.hasUnverifiedMessages)
         let published = clients.sum { $0.history.total(\.published) }
         return [
             .failoverTime(
                 failover ?? "none",
                 note: failover == nil ? "no queue was seen to change its leader" : "of the slowest queue"),
             .longestWait(
-                slowest?.1.duration ?? "none",
+                slowest?.1.withUnit ?? "none",
                 note: slowest.map { "of \($0.0), for its next message" } ?? "no client had to wait"),
             .messagesLost(
-                isUndecided ? nil : UInt64(lost), note: "seen on the wire, of \(published.grouped) published"),
+                isUndecided ? nil : UInt64(lost), note: "seen on the wire, of \(published.withCommas) published"),
         ]
     }
 
@@ -63,7 +66,8 @@ extension RunReview {
         timeline.outages = Dictionary(grouping: clients.flatMap(\.history.recoveries), by: \.fault.id).values
             .compactMap { recoveries in
                 recoveries.compactMap { recovery in
-                    (recovery.resumed ?? (recovery.lost.isEmpty || recovery.wasIdle ? nil : run.ended - recovery.time))
+                    (recovery.secondsUntilNextMessage
+                        ?? (recovery.lost.isEmpty || recovery.wasIdle ? nil : run.ended - recovery.time))
                         .map { (from: recovery.time - run.began, length: $0) }
                 }.max { $0.length < $1.length }
             }
@@ -97,7 +101,7 @@ extension RunReview {
         for client in shownClients {
             page.section("Client: \(client.history.name)")
             page.paragraph(client.history.summary)
-            page.list(client.notes.map { "Note: \($0)" } + client.unobserved.map { "Not observed: \($0)" })
+            page.list(client.notes.map { "Note: \($0)" } + client.unanswered.map { "Not observed: \($0)" })
             if !client.history.recoveries.isEmpty { page.table(table(client.history.recoveries)) }
         }
         page.section("Faults and connections")

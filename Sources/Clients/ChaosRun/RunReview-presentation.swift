@@ -21,13 +21,13 @@ extension RunReview {
     var remarks: [String] {
         otherFindings.map { $0.text(about: nil) }
             + run.crashedNodes.map { "Node \($0) exited unexpectedly; see its log." }
-            + unobserved.map { "Not observed: \($0)" }
+            + unanswered.map { "Not observed: \($0)" }
             + (clients.count > Self.clientLimit
                 ? ["--json has the other \(clients.count - Self.clientLimit) clients."] : [])
     }
 
     /// The seconds for which the broker's queues were without a leader; nil if that is unknown.
-    func brokerTime(_ fault: FaultRecord) -> Double? {
+    func leaderlessSeconds(_ fault: FaultRecord) -> Double? {
         fault.connectionFault != nil ? 0 : run.failovers[fault.id]
     }
 
@@ -37,14 +37,16 @@ extension RunReview {
                 let isClosed = recovery.hit.allSatisfy { $0.end?.fault == recovery.fault.id }
                 return [
                     recovery.fault.kind, "\((recovery.fault.began - run.began).fixed(1)) s",
-                    brokerTime(recovery.fault).map { $0 == 0 ? "none" : $0.duration } ?? "unknown",
-                    recovery.reconnected?.duration
+                    leaderlessSeconds(recovery.fault).map { $0 == 0 ? "none" : $0.withUnit } ?? "unknown",
+                    recovery.secondsUntilReconnect?.withUnit
                         ?? (recovery.fault.isCrash
                             ? "restarted"
                             : !recovery.lost.isEmpty
                                 ? "not in this run"
-                                : !isClosed ? "stayed" : recovery.resumed == nil ? "closed it" : "closed and reopened"),
-                    recovery.resumed?.duration ?? "-",
+                                : !isClosed
+                                    ? "stayed"
+                                    : recovery.secondsUntilNextMessage == nil ? "closed it" : "closed and reopened"),
+                    recovery.secondsUntilNextMessage?.withUnit ?? "-",
                 ]
             }
     }
@@ -67,9 +69,9 @@ extension RunReview {
                 return [paragraph(parts.dropLast().joined(separator: " "), indent: 2), "    " + (parts.last ?? "")]
             }
             lines += client.notes.map { paragraph("Note: \($0)", indent: 2) }
-            lines += client.unobserved.map { paragraph("Not observed: \($0)", indent: 2) }
+            lines += client.unanswered.map { paragraph("Not observed: \($0)", indent: 2) }
             let all = client.history.recoveries
-            let slowest = all.sorted { $0.slowness > $1.slowness }.prefix(12).sorted { $0.time < $1.time }
+            let slowest = all.sorted { $0.recoverySeconds > $1.recoverySeconds }.prefix(12).sorted { $0.time < $1.time }
             if slowest.count < all.count { lines.append("  The slowest \(slowest.count) of \(all.count) recoveries:") }
             if !all.isEmpty { lines.append(TerminalText.table(table(slowest))) }
         }
@@ -93,7 +95,7 @@ extension RunReview {
             return [
                 "kind": .string(fault.kind), "text": .string(fault.text),
                 "at_ms": milliseconds(fault.began - run.began),
-                "broker_ms": milliseconds(brokerTime(fault)), "connections": .array(connections),
+                "broker_ms": milliseconds(leaderlessSeconds(fault)), "connections": .array(connections),
             ]
         }
         let clients = clients.map { client -> JSON in
@@ -101,8 +103,8 @@ extension RunReview {
             let recoveries = history.recoveries.map { recovery -> JSON in
                 [
                     "fault": .count(indices[recovery.fault.id] ?? 0), "lost_connections": .count(recovery.lost.count),
-                    "reconnected_ms": milliseconds(recovery.reconnected),
-                    "next_message_ms": milliseconds(recovery.resumed),
+                    "reconnected_ms": milliseconds(recovery.secondsUntilReconnect),
+                    "next_message_ms": milliseconds(recovery.secondsUntilNextMessage),
                 ]
             }
             func count(_ value: (ClientActivity) -> Int) -> JSON {
@@ -114,7 +116,7 @@ extension RunReview {
                 "delivered": count(\.delivered), "redelivered": count(\.redelivered),
                 "findings": .array(client.findings.map { $0.json(about: client) }),
                 "notes": .array(client.notes.map(JSON.string)), "recoveries": .array(recoveries),
-                "not_observed": .array(client.unobserved.map(JSON.string)),
+                "not_observed": .array(client.unanswered.map(JSON.string)),
             ]
         }
         return [
@@ -124,7 +126,7 @@ extension RunReview {
             "faults": .array(faults), "faults_that_hit": .count(hits.count), "clients": .array(clients),
             "other_findings": .array(otherFindings.map { $0.json(about: nil) }), "queues": .array(accounts.map(\.json)),
             "crashed_nodes": .array(run.crashedNodes.map(JSON.count)),
-            "not_observed": .array(unobserved.map(JSON.string)),
+            "not_observed": .array(unanswered.map(JSON.string)),
         ]
     }
 }
@@ -151,19 +153,21 @@ extension Finding {
 }
 
 extension ClientHistory.Recovery {
-    fileprivate var slowness: Double { resumed ?? reconnected ?? (lost.isEmpty ? 0 : .infinity) }
+    fileprivate var recoverySeconds: Double {
+        secondsUntilNextMessage ?? secondsUntilReconnect ?? (lost.isEmpty ? 0 : .infinity)
+    }
 }
 
 extension ClientHistory {
     fileprivate var isDecoded: Bool { connections.contains(where: \.activity.isDecoded) }
 
     var summary: String {
-        let places =
+        let nodesText =
             "\(connections.count.counted("connection")) to node\(nodes.count > 1 ? "s" : "") "
             + nodes.map(String.init).listed()
-        guard isDecoded else { return places }
-        return "\(places); \(total(\.published).grouped) published, \(total(\.delivered).grouped) delivered, "
-            + "\(total(\.redelivered).grouped) redelivered"
+        guard isDecoded else { return nodesText }
+        return "\(nodesText); \(total(\.published).withCommas) published, \(total(\.delivered).withCommas) delivered, "
+            + "\(total(\.redelivered).withCommas) redelivered"
     }
 
     /// The periods in which the client was connected. Gaps that are too short for a chart are merged.

@@ -48,21 +48,21 @@ package struct RunReview: Sendable {
             + "messages from closed channels of \(candidates.count > 5 ? "any client" : candidates.listed("or"))."
         let isUnexplained =
             dropped > 0 && !isAttributed && !ignored.contains(.unroutable)
-        otherFindings = isUnexplained ? [Finding(kind: .unroutable, hasHappened: true, evidence: evidence)] : []
+        otherFindings = isUnexplained ? [Finding(kind: .unroutable, causedHarm: true, evidence: evidence)] : []
     }
 
     package var faultCount: Int { run.faults.count }
     var findingCount: Int { clients.sum(\.findings.count) + otherFindings.count }
 
     /// The questions that the run as a whole could not answer.
-    var unobserved: [String] {
+    var unanswered: [String] {
         let reason =
             clients.isEmpty
             ? "no client connected to the addresses in AMQP_URLS and the other variables" : "no fault hit a connection"
         return (hits.isEmpty ? ["How the application handles a fault: \(reason)."] : []) + run.gaps.sorted()
             + (run.messages.isIncomplete
                 ? ["Some messages: there were too many keys, queues or unconfirmed ones."] : [])
-            + (run.breakdown.map { ["The rest of the run: \($0)."] } ?? [])
+            + (run.earlyEndReason.map { ["The rest of the run: \($0)."] } ?? [])
     }
 
     /// The reasons to fail a run whose command has passed.
@@ -72,7 +72,7 @@ package struct RunReview: Sendable {
             reasons.append("\(hits.count.counted("fault")) hit a client, and at least \(minimum) had to")
         }
         guard isStrict else { return reasons }
-        if let breakdown = run.breakdown { reasons.append(breakdown) }
+        if let earlyEndReason = run.earlyEndReason { reasons.append(earlyEndReason) }
         if findingCount > 0 { reasons.append("the review has \(findingCount.counted("finding"))") }
         return reasons + run.crashedNodes.map { "node \($0) exited unexpectedly" }
     }

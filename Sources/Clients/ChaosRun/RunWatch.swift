@@ -26,7 +26,7 @@ package struct RunEvidence: Sendable {
     /// What could not be observed.
     var gaps: Set<String> = []
     /// Why the faults or the observation ended early.
-    var breakdown: String?
+    var earlyEndReason: String?
 }
 
 struct FinalQueue: Sendable {
@@ -70,7 +70,7 @@ package actor RunWatch {
     /// Snapshots the connection journal, ends all faults, and reads the nodes' final counts.
     package func finish() async -> RunEvidence {
         let ended = ClientJournal.now
-        do { try update() } catch { noteEarlyEnd(error) }
+        do { try update() } catch { recordEarlyEnd(error) }
         let final = journal
         _ = newCrashes()
         // Heal first, because a paused or partitioned node cannot be queried.
@@ -80,11 +80,11 @@ package actor RunWatch {
         // Read the queues first, so that every message that has left one is in the relay's counts.
         evidence.queues = await readQueues()
         do { evidence.messages = try ClientRelayControl(cluster).messages() ?? MessageSummary() } catch {
-            noteEarlyEnd(error)
+            recordEarlyEnd(error)
         }
         var result = evidence
         result.ended = ended
-        result.connections = (final.closed + final.open).map(identified).sorted { $0.opened < $1.opened }
+        result.connections = (final.closed + final.open).map(withIdentity).sorted { $0.opened < $1.opened }
         // A crash fault fires only at an acknowledgement. Drop those that never fired.
         result.faults = final.faults.compactMap { fault in
             guard fault.isCrash else { return fault }
@@ -98,19 +98,19 @@ package actor RunWatch {
         return result
     }
 
-    func noteEarlyEnd(_ error: any Error) { evidence.breakdown = evidence.breakdown ?? "\(error)" }
+    func recordEarlyEnd(_ error: any Error) { evidence.earlyEndReason = evidence.earlyEndReason ?? "\(error)" }
 
     // MARK: The relay
 
     private func update() throws(LocalFailure) { try journal.update(from: ClientRelayControl(cluster)) }
 
-    private func identified(_ connection: ConnectionRecord) -> ConnectionRecord {
+    private func withIdentity(_ connection: ConnectionRecord) -> ConnectionRecord {
         guard let identity = identities[connection.id] else { return connection }
-        var known = connection
-        known.activity.name = identity.name
-        known.activity.library = identity.library
-        known.activity.heartbeat = identity.heartbeat
-        return known
+        var identifiedConnection = connection
+        identifiedConnection.activity.name = identity.name
+        identifiedConnection.activity.library = identity.library
+        identifiedConnection.activity.heartbeat = identity.heartbeat
+        return identifiedConnection
     }
 
     private func closed(since time: Double) -> [ConnectionRecord] {
@@ -121,7 +121,7 @@ package actor RunWatch {
 
     func openConnections() throws -> [ConnectionRecord] {
         try update()
-        return journal.open.filter { $0.end == nil }.map(identified)
+        return journal.open.filter { $0.end == nil }.map(withIdentity)
     }
 
     /// The open connections, and those that their clients have closed within the last second.
@@ -131,21 +131,24 @@ package actor RunWatch {
 
     func connections(hitBy fault: FaultRecord) throws -> [ConnectionRecord] {
         try update()
-        return (journal.open + closed(since: fault.began)).filter { $0.hit(by: fault) != nil }.map(identified)
+        return (journal.open + closed(since: fault.began)).filter { $0.hit(by: fault) != nil }.map(withIdentity)
     }
 
     /// The names of the clients that may know only one address.
     func clientsOfOneNode() -> Set<String> {
         let clients = Dictionary(
-            grouping: (journal.closed.suffix(1_000) + journal.open).map(identified), by: \.name)
+            grouping: (journal.closed.suffix(1_000) + journal.open).map(withIdentity), by: \.name)
         return Set(clients.filter { Set($0.value.map(\.node)).count == 1 }.keys)
     }
 
     /// Whether some client acknowledges messages but has never lost a connection with an unacknowledged one.
     func hasUntestedConsumer() -> Bool {
-        let tested = Set(
-            journal.closed.filter { $0.end?.fault != nil && $0.activity.unacknowledged > 0 }.map(\.name.stem))
-        return journal.open.contains { $0.activity.acknowledged > 0 && !tested.contains($0.name.stem) }
+        let testedClients = Set(
+            journal.closed.filter { $0.end?.fault != nil && $0.activity.unacknowledged > 0 }.map(\.name.withoutCounters)
+        )
+        return journal.open.contains {
+            $0.activity.acknowledged > 0 && !testedClients.contains($0.name.withoutCounters)
+        }
     }
 
     // MARK: The nodes
@@ -165,7 +168,7 @@ package actor RunWatch {
             guard node.state == .running, let process = node.processID else { continue }
             let ids = Dictionary(connections.map { (Int64($0.peerPort), $0.id) }) { first, _ in first }
             let client = node.client(timeout: 2)
-            func own(_ kind: String) async throws(ManagementFailure) -> [(id: Int, item: JSON)] {
+            func fetchRelayedItems(_ kind: String) async throws(ManagementFailure) -> [(id: Int, item: JSON)] {
                 try await client.list([kind]).filter {
                     $0["node"]?.string?.split(separator: "@").contains(node.name[...]) == true
                 }.compactMap { item in
@@ -174,9 +177,10 @@ package actor RunWatch {
                 }
             }
             do throws(ManagementFailure) {
-                let unknown = Set(connections.filter { $0.end == nil && !$0.activity.isDecoded }.map(\.id))
+                let undecodedIDs = Set(connections.filter { $0.end == nil && !$0.activity.isDecoded }.map(\.id))
                     .filter { identities[$0] == nil }
-                for (id, item) in unknown.isEmpty ? [] : try await own("connections") where unknown.contains(id) {
+                for (id, item) in undecodedIDs.isEmpty ? [] : try await fetchRelayedItems("connections")
+                where undecodedIDs.contains(id) {
                     identities[id] = Identity(
                         name: item["user_provided_name"]?.string,
                         library: item["protocol"]?.string.map { "\($0) client" },
@@ -186,7 +190,7 @@ package actor RunWatch {
                     let total = Self.unroutableCount(in: try await client.metrics()), total > unroutable[process] ?? 0
                 else { continue }
                 unroutable[process] = total
-                for (id, channels) in Dictionary(grouping: try await own("channels"), by: \.id) {
+                for (id, channels) in Dictionary(grouping: try await fetchRelayedItems("channels"), by: \.id) {
                     let dropped = channels.sum { Int($0.item["message_stats"]?["drop_unroutable"]?.integer ?? 0) }
                     evidence.unroutable[id] = max(dropped, evidence.unroutable[id] ?? 0)
                 }
@@ -229,7 +233,7 @@ package actor RunWatch {
         else { return }
         let client = node.client(timeout: 2)
         guard let queues = try? await client.get(["queues"], query: "columns=name,vhost").array else { return }
-        let epoch = Date().timeIntervalSince1970 - ClientJournal.now
+        let wallClockOffset = Date().timeIntervalSince1970 - ClientJournal.now
         var isComplete = last.ended != nil && queues.count <= Self.queueLimit
         for queue in queues.prefix(Self.queueLimit) {
             do throws(ManagementFailure) {
@@ -238,7 +242,7 @@ package actor RunWatch {
                 for (timeline, _) in failovers.all {
                     // Exclude the wait for the first confirm, which depends on a publisher and not on the broker.
                     let seconds = Double(timeline.stages.filter { $0.name != "confirm" }.sum(\.microseconds)) / 1e6
-                    let end = Double(timeline.began_microseconds) / 1e6 + seconds - epoch
+                    let end = Double(timeline.began_microseconds) / 1e6 + seconds - wallClockOffset
                     // The relay detects an unannounced fault up to one tick late.
                     guard let fault = faults.last(where: { $0.began - 0.1 <= end }) else { continue }
                     evidence.failovers[fault.id] = max(seconds, evidence.failovers[fault.id] ?? 0)

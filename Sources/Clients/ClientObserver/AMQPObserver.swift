@@ -15,16 +15,16 @@ package struct AMQPObserver {
         var confirms = false
         var isTransactional = false
         var hasPrefetch = false
-        var unconfirmed = OpenTags<Void>()
+        var unconfirmed = UnsettledTags<Void>()
         /// The value is the queue's index in the ledger, or -1.
-        var unacknowledged = OpenTags<Int32>()
+        var unacknowledged = UnsettledTags<Int32>()
         var messages = ChannelMessages()
         var hasSettled = false
         /// Keys of `ClientActivity.subscriptions`.
-        var heldQueues: Set<String> = []
+        var queuesWithUnacked: Set<String> = []
         var consumers: [String: Consumer] = [:]
         /// The consumers that wait for `basic.consume-ok`.
-        var starting: [Consumer] = []
+        var pendingConsumers: [Consumer] = []
         var lastGet: Consumer?
         /// The queue that an empty name stands for.
         var lastDeclared = ""
@@ -32,10 +32,10 @@ package struct AMQPObserver {
 
     /// The maximum number of queue names that are remembered.
     private static let queueLimit = 10_000
-    private static let directReplies = "amq.rabbitmq.reply-to"
+    private static let directReplyQueue = "amq.rabbitmq.reply-to"
 
     var activity = ClientActivity()
-    package private(set) var understandsBlocked = false
+    package private(set) var supportsBlockedNotifications = false
     /// Whether the node sent `connection.close` first. The client may still be the first to close its socket.
     package private(set) var isClosedByNode = false
     /// A larger frame is passed on at once, so that the node can refuse it.
@@ -66,7 +66,7 @@ package struct AMQPObserver {
     }
 
     /// Whether a data-loss fault starts at this method. It prefers confirms and acks if the client uses them.
-    func beginsLoss(_ method: Method) -> Bool {
+    func startsDropping(_ method: Method) -> Bool {
         switch method {
         case .basicAck, .basicNack, .basicReject, .txCommitOk: true
         case .basicPublish: activity.acknowledged + activity.unacknowledged == 0
@@ -106,7 +106,7 @@ package struct AMQPObserver {
             if temporaryQueues.count == Self.queueLimit { temporaryQueues.removeFirst() }
             temporaryQueues.insert(declare.queue)
         case .basicPublish(let publish): published(publish, on: channel, isLost: isLost, at: now)
-        case .basicConsume(let consume): subscribed(consume, on: channel, at: now)
+        case .basicConsume(let consume): handleConsume(consume, on: channel, at: now)
         case .basicCancel(let cancel):
             unsubscribe(channel.consumers[cancel.consumerTag])
             channel.consumers[cancel.consumerTag] = nil
@@ -124,7 +124,7 @@ package struct AMQPObserver {
 
     mutating func nodeSent(_ method: Method, on number: UInt16, isLost: Bool, at now: Double) {
         let channel = channel(number)
-        if let ledger { follow(method, on: channel, in: ledger, at: now) }
+        if let ledger { reportToLedger(method, on: channel, in: ledger, at: now) }
         func deliver(_ tag: UInt64, to consumer: Consumer?, isRedelivered: Bool) {
             let isAtRisk = consumer?.isAutoAck == true && consumer?.queue != ClientActivity.temporaryQueues
             guard !isLost else {
@@ -134,29 +134,33 @@ package struct AMQPObserver {
             activity.delivered += 1
             activity.redelivered += isRedelivered ? 1 : 0
             activity.autoAcknowledged += isAtRisk ? 1 : 0
-            noteMessage(at: now)
+            recordMessageTime(at: now)
             guard let consumer, !consumer.isAutoAck else { return }
-            if channel.unacknowledged.count == 0 || !channel.hasSettled { noteHeld(by: consumer, on: channel, at: now) }
+            if channel.unacknowledged.count == 0 || !channel.hasSettled {
+                recordUnackedDelivery(by: consumer, on: channel, at: now)
+            }
             channel.unacknowledged.insert(Int32(consumer.index ?? -1), at: tag)
             activity.unacknowledged += 1
             activity.mostUnacknowledged = max(activity.mostUnacknowledged, activity.unacknowledged)
         }
         func confirm(_ tag: UInt64, multiple: Bool) {
             channel.unconfirmed.settle(tag, multiple: multiple) { activity.unconfirmed -= 1 }
-            noteMessage(at: now)
+            recordMessageTime(at: now)
         }
         switch method {
-        case .basicDeliver(let it):
-            deliver(it.deliveryTag, to: channel.consumers[it.consumerTag], isRedelivered: it.redelivered)
-        case .basicGetOk(let got): deliver(got.deliveryTag, to: channel.lastGet, isRedelivered: got.redelivered)
+        case .basicDeliver(let arguments):
+            deliver(
+                arguments.deliveryTag, to: channel.consumers[arguments.consumerTag],
+                isRedelivered: arguments.redelivered)
+        case .basicGetOk(let getOk): deliver(getOk.deliveryTag, to: channel.lastGet, isRedelivered: getOk.redelivered)
         case _ where isLost: break
         case .connectionOpenOk: activity.opened = now
         case .connectionClose: isClosedByNode = !hasSentClose
         case .basicAck(let ack): confirm(ack.deliveryTag, multiple: ack.multiple)
         case .basicNack(let nack): confirm(nack.deliveryTag, multiple: nack.multiple)
-        case .txCommitOk: noteMessage(at: now)
-        case .basicConsumeOk(let ok) where !channel.starting.isEmpty:
-            channel.consumers[ok.consumerTag] = channel.starting.removeFirst()
+        case .txCommitOk: recordMessageTime(at: now)
+        case .basicConsumeOk(let ok) where !channel.pendingConsumers.isEmpty:
+            channel.consumers[ok.consumerTag] = channel.pendingConsumers.removeFirst()
         case .basicCancel(let cancel): unsubscribe(channel.consumers.removeValue(forKey: cancel.consumerTag))
         case .channelClose: release(channel, at: now)
         case .queueDeclareOk(let ok): channel.lastDeclared = ok.queue
@@ -169,7 +173,7 @@ package struct AMQPObserver {
     }
 
     /// Reports a method from the node to the ledger.
-    private func follow(_ method: Method, on channel: Channel, in ledger: MessageLedger, at now: Double) {
+    private func reportToLedger(_ method: Method, on channel: Channel, in ledger: MessageLedger, at now: Double) {
         func deliver(to consumer: Consumer?, exchange: String, key: String) {
             let route = ledger.route(in: activity.virtualHost, exchange: exchange, key: key)
             channel.messages.beginDelivery(by: route)
@@ -178,14 +182,16 @@ package struct AMQPObserver {
             if consumer?.isAutoAck == true { ledger.acknowledged(in: queue) }
         }
         switch method {
-        case .basicDeliver(let it):
-            deliver(to: channel.consumers[it.consumerTag], exchange: it.exchange, key: it.routingKey)
-        case .basicGetOk(let got): deliver(to: channel.lastGet, exchange: got.exchange, key: got.routingKey)
+        case .basicDeliver(let arguments):
+            deliver(
+                to: channel.consumers[arguments.consumerTag], exchange: arguments.exchange, key: arguments.routingKey)
+        case .basicGetOk(let getOk): deliver(to: channel.lastGet, exchange: getOk.exchange, key: getOk.routingKey)
         case .basicAck(let ack): channel.messages.confirm(ack.deliveryTag, multiple: ack.multiple, to: ledger)
         case .basicNack(let nack):
             channel.messages.refuse(nack.deliveryTag, multiple: nack.multiple, to: ledger, at: now)
-        case .basicReturn(let it):
-            ledger.route(in: activity.virtualHost, exchange: it.exchange, key: it.routingKey).map(ledger.returned)
+        case .basicReturn(let arguments):
+            ledger.route(in: activity.virtualHost, exchange: arguments.exchange, key: arguments.routingKey).map(
+                ledger.returned)
         case .txCommitOk: channel.messages.endCommit(to: ledger)
         default: break
         }
@@ -205,9 +211,9 @@ package struct AMQPObserver {
     /// Call when the connection has ended.
     ///
     /// - Parameter isExcused: the client was killed on purpose, so it could not resend.
-    mutating func end(isExcused: Bool, at now: Double) {
+    mutating func end(wasKilledOnPurpose: Bool, at now: Double) {
         for (number, channel) in channels {
-            if let ledger, isExcused { channel.messages.rollBack(to: ledger) }
+            if let ledger, wasKilledOnPurpose { channel.messages.rollBack(to: ledger) }
             remove(number, at: now)
         }
     }
@@ -216,10 +222,10 @@ package struct AMQPObserver {
         exchange == "celeryev" || exchange.hasSuffix(".pidbox")
     }
 
-    private mutating func noteHeld(by consumer: Consumer, on channel: Channel, at now: Double) {
+    private mutating func recordUnackedDelivery(by consumer: Consumer, on channel: Channel, at now: Double) {
         if let subscription = activity.subscriptions[consumer.queue], subscription.heldSince == nil {
             activity.subscriptions[consumer.queue]?.heldSince = now
-            channel.heldQueues.insert(consumer.queue)
+            channel.queuesWithUnacked.insert(consumer.queue)
         }
         if temporaryQueues.contains(consumer.name) && activity.temporaryWorkQueues.count < 16 {
             activity.temporaryWorkQueues.insert(consumer.name)
@@ -235,12 +241,13 @@ package struct AMQPObserver {
         let platform = text("product") == "RabbitMQ" ? text("platform") : nil
         activity.library = platform.map { "RabbitMQ \($0) client" } ?? text("product")
         client = (activity.name ?? activity.library).hashValue
-        understandsBlocked = properties["capabilities"]?.table?["connection.blocked"]?.boolean == true
+        supportsBlockedNotifications = properties["capabilities"]?.table?["connection.blocked"]?.boolean == true
     }
 
     private func consumer(of name: String, on channel: Channel, isAutoAck: Bool) -> Consumer {
         let queue = name.isEmpty ? channel.lastDeclared : name
-        let isTemporary = queue.hasPrefix("amq.gen-") || queue == Self.directReplies || temporaryQueues.contains(queue)
+        let isTemporary =
+            queue.hasPrefix("amq.gen-") || queue == Self.directReplyQueue || temporaryQueues.contains(queue)
         return Consumer(
             queue: isTemporary ? ClientActivity.temporaryQueues : queue, name: queue,
             index: ledger?.queue(in: activity.virtualHost, name: queue), isAutoAck: isAutoAck)
@@ -250,15 +257,17 @@ package struct AMQPObserver {
         activity.published += 1
         activity.lastPublish = now
         let isBroadcast = Self.isCeleryBroadcast(publish.exchange)
-        let isReply = publish.routingKey.hasPrefix(Self.directReplies)
+        let isReply = publish.routingKey.hasPrefix(Self.directReplyQueue)
         let route =
             isBroadcast || isReply
             ? nil : ledger?.route(in: activity.virtualHost, exchange: publish.exchange, key: publish.routingKey)
         // aio-pika gives each attempt a new ID.
-        let choosesIDs = activity.library != "aiormq"
+        let applicationChoosesIDs = activity.library != "aiormq"
         channel.messages.beginPublish(
             route.map {
-                .init(connection: connection, client: client, route: $0, choosesIDs: choosesIDs, isDiscarded: isLost)
+                .init(
+                    connection: connection, client: client, route: $0, applicationChoosesIDs: applicationChoosesIDs,
+                    isDiscarded: isLost)
             },
             expectsAnswer: channel.confirms || channel.isTransactional)
         if isBroadcast {
@@ -276,16 +285,16 @@ package struct AMQPObserver {
         }
         guard !isReply else { return }
         activity.publishedWithoutConfirms += 1
-        if isLost { activity.lostPublishes += 1 } else { noteMessage(at: now) }
+        if isLost { activity.lostPublishes += 1 } else { recordMessageTime(at: now) }
     }
 
-    private mutating func subscribed(_ consume: BasicConsume, on channel: Channel, at now: Double) {
+    private mutating func handleConsume(_ consume: BasicConsume, on channel: Channel, at now: Double) {
         let consumer = consumer(of: consume.queue, on: channel, isAutoAck: consume.noAck)
         channel.hasSettled = false
         if consume.noWait {
             channel.consumers[consume.consumerTag] = consumer
         } else {
-            channel.starting.append(consumer)
+            channel.pendingConsumers.append(consumer)
         }
         let known = activity.subscriptions[consumer.queue]
         guard known != nil || activity.subscriptions.count < Self.queueLimit else { return }
@@ -319,15 +328,15 @@ package struct AMQPObserver {
 
     /// Ends a closing channel's consumers and open counts. The ledger still gets any confirms that follow.
     private mutating func release(_ channel: Channel, at now: Double) {
-        while let queue = channel.heldQueues.popFirst() {
+        while let queue = channel.queuesWithUnacked.popFirst() {
             let since = activity.subscriptions[queue]?.heldSince.take() ?? now
             activity.subscriptions[queue]?.heldEarlier += now - since
         }
-        for consumer in channel.consumers.values + channel.starting { unsubscribe(consumer) }
+        for consumer in channel.consumers.values + channel.pendingConsumers { unsubscribe(consumer) }
         activity.unconfirmed -= channel.unconfirmed.count
         activity.unacknowledged -= channel.unacknowledged.count
-        (channel.consumers, channel.starting) = ([:], [])
-        (channel.unconfirmed, channel.unacknowledged) = (OpenTags(), OpenTags())
+        (channel.consumers, channel.pendingConsumers) = ([:], [])
+        (channel.unconfirmed, channel.unacknowledged) = (UnsettledTags(), UnsettledTags())
     }
 
     private mutating func remove(_ number: UInt16, at now: Double) {
@@ -335,7 +344,7 @@ package struct AMQPObserver {
         channel.messages.close(to: ledger, at: now)
     }
 
-    private mutating func noteMessage(at now: Double) {
+    private mutating func recordMessageTime(at now: Double) {
         activity.firstMessage = activity.firstMessage ?? now
         activity.lastMessage = now
     }

@@ -6,10 +6,10 @@ package struct ClientTap {
     package enum Sender: Int, CaseIterable { case client, node }
 
     /// The sender whose data is dropped, from its next message on.
-    package var loses: Sender?
+    package var droppedSender: Sender?
     /// Whether the dropping starts only at an acknowledgement.
     package var awaitsAcknowledgement = false
-    package private(set) var isLosing = false
+    package private(set) var isDropping = false
     /// Whether the client's data is held back from its next publish on. To release it, clear this and read no bytes.
     package var holdsPublishes = false
     package private(set) var isHolding = false
@@ -47,19 +47,19 @@ package struct ClientTap {
                 if activity.isDecoded { offset = header.count }
             }
         }
-        var passed = offset
+        var forwardedEnd = offset
         if activity.isDecoded {
             input.withUnsafeBytes { buffer in
-                while readFrame(buffer, at: &offset, from: sender, now) { if !isLost(sender) { passed = offset } }
+                while readFrame(buffer, at: &offset, from: sender, now) { if !isLost(sender) { forwardedEnd = offset } }
             }
         }
         if !activity.isDecoded && offset < input.count {
             if sender == .node && activity.opened == nil { observer.activity.opened = now }
-            if sender == loses { isLosing = true }
+            if sender == droppedSender { isDropping = true }
             if sender == .client && holdsPublishes { isHolding = true } else { offset = input.count }
-            if !isLost(sender) { passed = offset }
+            if !isLost(sender) { forwardedEnd = offset }
         }
-        return Array(input[..<passed])
+        return Array(input[..<forwardedEnd])
     }
 
     /// Records the client's bytes that were still unread when the connection ended, as lost.
@@ -69,12 +69,12 @@ package struct ClientTap {
     }
 
     /// - Parameter isExcused: the client was killed on purpose, so it could not resend.
-    package mutating func end(isExcused: Bool = false, at now: Double) {
+    package mutating func end(wasKilledOnPurpose: Bool = false, at now: Double) {
         discard([], at: now)
-        observer.end(isExcused: isExcused, at: now)
+        observer.end(wasKilledOnPurpose: wasKilledOnPurpose, at: now)
     }
 
-    private func isLost(_ sender: Sender) -> Bool { hasEnded || isLosing && sender == loses }
+    private func isLost(_ sender: Sender) -> Bool { hasEnded || isDropping && sender == droppedSender }
 
     private mutating func readFrame(
         _ buffer: UnsafeRawBufferPointer, at offset: inout Int, from sender: Sender, _ now: Double
@@ -89,11 +89,11 @@ package struct ClientTap {
                     isHolding = true
                     return false
                 }
-                if sender == loses && observer.beginsLoss(method) {
+                if sender == droppedSender && observer.startsDropping(method) {
                     if case .basicAck = method {
-                        isLosing = true
+                        isDropping = true
                     } else {
-                        isLosing = isLosing || !awaitsAcknowledgement
+                        isDropping = isDropping || !awaitsAcknowledgement
                     }
                 }
                 switch sender {

@@ -12,7 +12,7 @@ package final class MessageLedger {
         /// Nil if the connection ended in the middle of the message.
         var fingerprint: Fingerprint?
         /// Whether the application, and not its library, has chosen the ID.
-        let choosesIDs: Bool
+        let applicationChoosesIDs: Bool
         var isDiscarded: Bool
 
         fileprivate var terms: [BodyTerms.Term] { fingerprint?.terms?.all ?? [] }
@@ -36,7 +36,7 @@ package final class MessageLedger {
         var lacksConfirms = false
     }
 
-    private struct Doubt {
+    private struct InDoubtPublish {
         let publish: Publish
         let time: Double
         var reason: MessageSummary.Missing.Reason
@@ -45,12 +45,12 @@ package final class MessageLedger {
 
     /// The maximum number of routing keys, and of queues.
     private static let nameLimit = 20_000
-    private static let doubtLimit = 50_000
+    private static let inDoubtLimit = 50_000
     private static let unconfirmedLimit = 100_000
     private static let generationSize = 190_000
     private static let recentLimit = 1_000
     /// A body that is confirmed this often is too common to identify a message.
-    private static let commonCount: UInt8 = 3
+    private static let commonBodyThreshold: UInt8 = 3
 
     private var routes: [Route] = []
     private var routeIndexes: [Address: Int] = [:]
@@ -58,12 +58,12 @@ package final class MessageLedger {
     private var result = MessageSummary()
     /// The number of confirms for each stored body or ID. When `new` is full, it replaces `old`.
     private var stored: (new: [Int: UInt8], old: [Int: UInt8]) = ([:], [:])
-    private var recent = Ring<Publish>()
-    private var doubts: [Doubt] = []
-    /// Indexes into `doubts`, by the hashes of bodies and IDs, and by the terms that are specific to a message.
-    private var doubtsByHash: [Int: [Int]] = [:]
-    private var doubtsByTerm: [BodyTerms.Term: [Int]] = [:]
-    private var doubtsByReroute: [Int: [Int]] = [:]
+    private var recentPublishes = Ring<Publish>()
+    private var inDoubt: [InDoubtPublish] = []
+    /// Indexes into `inDoubt`, by the hashes of bodies and IDs, and by the terms that are specific to a message.
+    private var inDoubtByHash: [Int: [Int]] = [:]
+    private var inDoubtByTerm: [BodyTerms.Term: [Int]] = [:]
+    private var inDoubtByRerouteHash: [Int: [Int]] = [:]
     private var unconfirmed = 0
 
     package init() {}
@@ -73,7 +73,7 @@ package final class MessageLedger {
     /// Returns the index of a route; nil once there are `nameLimit` routes.
     func route(in vhost: String, exchange: String, key: String) -> Int? {
         let address = Address(vhost: vhost, exchange: exchange, key: key)
-        if let known = routeIndexes[address] { return known }
+        if let existingIndex = routeIndexes[address] { return existingIndex }
         guard hasRoom(routes.count, Self.nameLimit) else { return nil }
         routeIndexes[address] = routes.count
         routes.append(Route(address: address))
@@ -82,7 +82,7 @@ package final class MessageLedger {
 
     func queue(in vhost: String, name: String) -> Int? {
         let address = Address(vhost: vhost, exchange: "", key: name)
-        if let known = queueIndexes[address] { return known }
+        if let existingIndex = queueIndexes[address] { return existingIndex }
         guard hasRoom(result.queues.count, Self.nameLimit) else { return nil }
         queueIndexes[address] = result.queues.count
         result.queues.append(MessageSummary.Queue(vhost: vhost, name: name))
@@ -101,14 +101,14 @@ package final class MessageLedger {
         routes[publish.route].published += 1
         if publish.isDiscarded { routes[publish.route].failed += 1 }
         routes[publish.route].lacksConfirms = routes[publish.route].lacksConfirms || !expectsAnswer
-        if let fingerprint = publish.fingerprint, !doubts.isEmpty {
-            resolveDoubts(about: fingerprint, isStored: false)
-            var similar = publish.rerouteHash.flatMap { doubtsByReroute.removeValue(forKey: $0) } ?? []
-            for term in publish.terms { similar += doubtsByTerm.removeValue(forKey: term) ?? [] }
-            for index in similar { doubts[index].reason = .unrecognizable }
+        if let fingerprint = publish.fingerprint, !inDoubt.isEmpty {
+            resolveInDoubt(about: fingerprint, isStored: false)
+            var similarIndexes = publish.rerouteHash.flatMap { inDoubtByRerouteHash.removeValue(forKey: $0) } ?? []
+            for term in publish.terms { similarIndexes += inDoubtByTerm.removeValue(forKey: term) ?? [] }
+            for index in similarIndexes { inDoubt[index].reason = .unrecognizable }
         }
-        recent.append(publish)
-        if recent.count > Self.recentLimit { recent.popFirst() }
+        recentPublishes.append(publish)
+        if recentPublishes.count > Self.recentLimit { recentPublishes.popFirst() }
         guard expectsAnswer, hasRoom(unconfirmed, Self.unconfirmedLimit) else { return false }
         unconfirmed += 1
         return true
@@ -117,7 +117,7 @@ package final class MessageLedger {
     func confirmed(_ publish: Publish) {
         unconfirmed -= 1
         routes[publish.route].stored += 1
-        if let fingerprint = publish.fingerprint { noteStored(fingerprint, confirms: 1) }
+        if let fingerprint = publish.fingerprint { recordStored(fingerprint, confirms: 1) }
     }
 
     /// Offsets the confirm that follows a return, because no queue has stored the message.
@@ -129,37 +129,40 @@ package final class MessageLedger {
     func refused(_ publish: Publish, at now: Double) {
         unconfirmed -= 1
         routes[publish.route].failed += 1
-        add(Doubt(publish: publish, time: now, reason: .refused), hashes: publish.fingerprint?.hashes ?? [], terms: [])
+        add(
+            InDoubtPublish(publish: publish, time: now, reason: .refused), hashes: publish.fingerprint?.hashes ?? [],
+            terms: [])
     }
 
     /// Puts publishes of one connection in doubt, unless they have been stored or resent already.
     func abandon(_ publishes: [Publish], at now: Double) {
         unconfirmed -= publishes.count
         for (route, publishes) in Dictionary(grouping: publishes, by: \.route) {
-            let neighbours = recent.filter { $0.route == route }
+            let recentOnRoute = recentPublishes.filter { $0.route == route }
             // The client may already have resent through a newer connection, before this one was read.
-            let later = neighbours.filter { $0.connection > publishes[0].connection }
-            let laterHashes = Set(later.flatMap { $0.fingerprint?.hashes ?? [] })
-            let laterTerms = Set(later.flatMap(\.terms))
-            let counts = Dictionary(neighbours.flatMap { Set($0.terms) }.map { ($0, 1) }, uniquingKeysWith: +)
+            let fromNewerConnections = recentOnRoute.filter { $0.connection > publishes[0].connection }
+            let laterHashes = Set(fromNewerConnections.flatMap { $0.fingerprint?.hashes ?? [] })
+            let laterTerms = Set(fromNewerConnections.flatMap(\.terms))
+            let counts = Dictionary(recentOnRoute.flatMap { Set($0.terms) }.map { ($0, 1) }, uniquingKeysWith: +)
             for publish in publishes {
-                let own = publish.terms.filter {
-                    neighbours.count < 6 || 2 * counts[$0, default: 0] <= neighbours.count
+                let distinctiveTerms = publish.terms.filter {
+                    recentOnRoute.count < 6 || 2 * counts[$0, default: 0] <= recentOnRoute.count
                 }
-                doubt(publish, ownTerms: own, later: (laterHashes, laterTerms), at: now)
+                doubt(publish, ownTerms: distinctiveTerms, fromNewerConnections: (laterHashes, laterTerms), at: now)
             }
         }
     }
 
     private func doubt(
-        _ publish: Publish, ownTerms: [BodyTerms.Term], later: (hashes: Set<Int>, terms: Set<BodyTerms.Term>),
+        _ publish: Publish, ownTerms: [BodyTerms.Term],
+        fromNewerConnections: (hashes: Set<Int>, terms: Set<BodyTerms.Term>),
         at now: Double
     ) {
-        var doubt = Doubt(publish: publish, time: now, reason: .unrecognizable)
+        var doubt = InDoubtPublish(publish: publish, time: now, reason: .unrecognizable)
         guard let fingerprint = publish.fingerprint else { return add(doubt, hashes: [], terms: []) }
-        let isCommon = timesConfirmed(fingerprint.body) ?? 0 >= Self.commonCount
+        let isCommon = timesConfirmed(fingerprint.body) ?? 0 >= Self.commonBodyThreshold
         let hashes = isCommon ? fingerprint.id.map { [$0] } ?? [] : fingerprint.hashes
-        if hashes.contains(where: later.hashes.contains) { return }
+        if hashes.contains(where: fromNewerConnections.hashes.contains) { return }
         if hashes.contains(where: { timesConfirmed($0) != nil }) {
             routes[publish.route].stored += publish.isDiscarded ? 0 : 1
             return
@@ -168,35 +171,37 @@ package final class MessageLedger {
         let terms = hasNumber ? ownTerms.filter { $0.kind != .word } : ownTerms
         let isBodyDistinct = !isCommon && !terms.isEmpty && (hasNumber || fingerprint.terms?.hasAllWords == true)
         let isIDDistinct =
-            publish.choosesIDs && fingerprint.id != nil
+            publish.applicationChoosesIDs && fingerprint.id != nil
             && (!fingerprint.hasRandomID || !isCommon && fingerprint.terms == nil)
-        if isBodyDistinct || isIDDistinct, !terms.contains(where: later.terms.contains) {
+        if isBodyDistinct || isIDDistinct, !terms.contains(where: fromNewerConnections.terms.contains) {
             doubt.reason = publish.isDiscarded ? .unstored : .unanswered
         }
         add(doubt, hashes: hashes, terms: terms, mayReroute: !isCommon)
     }
 
-    private func add(_ doubt: Doubt, hashes: [Int], terms: [BodyTerms.Term], mayReroute: Bool = true) {
-        guard hasRoom(doubts.count, Self.doubtLimit) else { return }
-        for hash in hashes { doubtsByHash[hash, default: []].append(doubts.count) }
-        for term in terms { doubtsByTerm[term, default: []].append(doubts.count) }
-        if mayReroute, let key = doubt.publish.rerouteHash { doubtsByReroute[key, default: []].append(doubts.count) }
-        doubts.append(doubt)
+    private func add(_ doubt: InDoubtPublish, hashes: [Int], terms: [BodyTerms.Term], mayReroute: Bool = true) {
+        guard hasRoom(inDoubt.count, Self.inDoubtLimit) else { return }
+        for hash in hashes { inDoubtByHash[hash, default: []].append(inDoubt.count) }
+        for term in terms { inDoubtByTerm[term, default: []].append(inDoubt.count) }
+        if mayReroute, let key = doubt.publish.rerouteHash {
+            inDoubtByRerouteHash[key, default: []].append(inDoubt.count)
+        }
+        inDoubt.append(doubt)
     }
 
-    private func resolveDoubts(about fingerprint: Fingerprint, isStored: Bool) {
-        for index in fingerprint.hashes.flatMap({ doubtsByHash.removeValue(forKey: $0) ?? [] })
-        where !doubts[index].isResolved {
-            doubts[index].isResolved = true
-            if isStored { routes[doubts[index].publish.route].stored += 1 }
+    private func resolveInDoubt(about fingerprint: Fingerprint, isStored: Bool) {
+        for index in fingerprint.hashes.flatMap({ inDoubtByHash.removeValue(forKey: $0) ?? [] })
+        where !inDoubt[index].isResolved {
+            inDoubt[index].isResolved = true
+            if isStored { routes[inDoubt[index].publish.route].stored += 1 }
         }
     }
 
     private func timesConfirmed(_ hash: Int) -> UInt8? { stored.new[hash] ?? stored.old[hash] }
 
-    private func noteStored(_ fingerprint: Fingerprint, confirms: UInt8) {
+    private func recordStored(_ fingerprint: Fingerprint, confirms: UInt8) {
         if stored.new.count >= Self.generationSize { stored = ([:], stored.new) }
-        stored.new[fingerprint.body] = min(Self.commonCount, (timesConfirmed(fingerprint.body) ?? 0) + confirms)
+        stored.new[fingerprint.body] = min(Self.commonBodyThreshold, (timesConfirmed(fingerprint.body) ?? 0) + confirms)
         if let id = fingerprint.id { stored.new[id] = 0 }
     }
 
@@ -208,8 +213,8 @@ package final class MessageLedger {
     }
 
     func received(_ fingerprint: Fingerprint) {
-        noteStored(fingerprint, confirms: 0)
-        if !doubts.isEmpty { resolveDoubts(about: fingerprint, isStored: true) }
+        recordStored(fingerprint, confirms: 0)
+        if !inDoubt.isEmpty { resolveInDoubt(about: fingerprint, isStored: true) }
     }
 
     func acknowledged(in queue: Int) { result.queues[queue].acknowledged += 1 }
@@ -233,7 +238,7 @@ package final class MessageLedger {
         }
         for queue in lacksConfirms { summary.queues[queue].stored = nil }
         var indexes: [[Int]: Int] = [:]
-        for doubt in doubts where !doubt.isResolved {
+        for doubt in inDoubt where !doubt.isResolved {
             let publish = doubt.publish
             let key = [publish.connection, publish.route, doubt.reason.hashValue]
             if indexes[key] == nil {

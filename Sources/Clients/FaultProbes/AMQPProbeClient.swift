@@ -20,7 +20,7 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     private(set) var lacksQueue = false
 
     var onOpen: (AMQPChannel) -> Void = { _ in }
-    var onLoss: () -> Void = {}
+    var onConnectionLoss: () -> Void = {}
     var onTick: (() -> Void)?
 
     var isClosed: Bool { connection.isClosed }
@@ -33,7 +33,7 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
         connection = RecoveringConnection(addresses: addresses, retryMilliseconds: delay...delay, eventLoop: eventLoop)
         connection.onEvent = {
             if case .connected = $0 { self.openChannel() }
-            if case .failed(let error) = $0 { self.lost(error) }
+            if case .failed(let error) = $0 { self.handleLoss(error) }
         }
     }
 
@@ -112,14 +112,14 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
         drop(violation)
     }
 
-    private func lost(_ error: ClientError) {
+    private func handleLoss(_ error: ClientError) {
         if case .protocolViolation = error { violation = violation ?? "\(error)" }
         lastError = "\(error)"
         if case .channelClosed(let reason) = error { lacksQueue = reason.code == 404 } else { lacksQueue = false }
         guard let old = channel.take() else { return }
         repeatedConfirms += old.repeatedConfirms
         losses += 1
-        onLoss()
+        onConnectionLoss()
     }
 
     func close() { close { _ in } }

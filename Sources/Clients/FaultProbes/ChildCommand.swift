@@ -21,14 +21,14 @@ package struct ChildCommand: Sendable {
     }
 
     private static func runBlocking(_ arguments: [String], seconds: Double) throws(BenchError) -> ChildCommand {
-        var ends: [Int32] = [-1, -1]
-        guard pipe(&ends) == 0 else { throw .commandFailed("cannot create a pipe: \(errorText(errno))") }
-        defer { close(ends[0]) }
-        let started = Result { try Subprocess(forProbe: arguments).start(.ownGroup, output: ends[1]) }
+        var pipeEnds: [Int32] = [-1, -1]
+        guard pipe(&pipeEnds) == 0 else { throw .commandFailed("cannot create a pipe: \(errorText(errno))") }
+        defer { close(pipeEnds[0]) }
+        let startResult = Result { try Subprocess(forProbe: arguments).start(.ownGroup, output: pipeEnds[1]) }
             .mapError { BenchError.commandFailed("\($0)") }
         // Close our copy of the write end, so that the command's exit causes EOF.
-        close(ends[1])
-        return collect(try started.get(), from: ends[0], deadline: .now() + Interval(inSeconds: seconds))
+        close(pipeEnds[1])
+        return collect(try startResult.get(), from: pipeEnds[0], deadline: .now() + Interval(inSeconds: seconds))
     }
 
     /// Reads until the command exits. It does not wait for EOF, because a background process may hold the pipe open.

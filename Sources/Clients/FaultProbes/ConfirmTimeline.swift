@@ -24,7 +24,7 @@ package struct ConfirmTimeline: Sendable {
     /// Adds buckets up to `now`, and returns the index of the bucket that contains `now`.
     @discardableResult
     mutating func extend(to now: Instant) -> Int {
-        while (now - start).nanoseconds / width.nanoseconds >= UInt64(Self.limit) { coarsen() }
+        while (now - start).nanoseconds / width.nanoseconds >= UInt64(Self.limit) { mergeAdjacentBuckets() }
         let index = Int((now - start).nanoseconds / width.nanoseconds)
         while buckets.count <= index { buckets.append((0, .zero)) }
         return index
@@ -32,7 +32,7 @@ package struct ConfirmTimeline: Sendable {
 
     mutating func recordDelivery(after wait: Interval) { longestDeliveryWait = max(longestDeliveryWait, wait) }
 
-    private mutating func coarsen() {
+    private mutating func mergeAdjacentBuckets() {
         if buckets.count % 2 == 1 { buckets.append((0, .zero)) }
         buckets = stride(from: 0, to: buckets.count, by: 2).map {
             (buckets[$0].count + buckets[$0 + 1].count, max(buckets[$0].slowest, buckets[$0 + 1].slowest))

@@ -4,27 +4,27 @@ import Primitives
 /// A comma-separated list of faults. `failover`, `storm` and `chaos run` all accept the same names and aliases.
 package struct FaultList: Sendable {
     /// The faults that a name selects: in a failover trial, and in a storm or a fault sequence.
-    private struct Meaning {
+    private struct Selection {
         var trial: FailoverFault?
         var storm: [StormFaultKind]
     }
 
     /// The aliases below, and the raw value of every `StormFaultKind`.
-    private static let meanings: [String: Meaning] = {
-        let shared: [([String], Meaning)] = [
-            (["kill", "kill-node", "kill-leader"], Meaning(trial: .kill, storm: [.kill])),
-            (["pause", "pause-node"], Meaning(trial: .pause, storm: [.pause])),
-            (["stop"], Meaning(trial: .stop, storm: [.stop])),
-            (["partition"], Meaning(trial: .partition, storm: [.cutNode, .cutPair, .cutOneWay])),
-            (["cut-node"], Meaning(trial: .partition, storm: [.cutNode])),
-            (["stall", "stall-disk"], Meaning(trial: .stall, storm: [.stallDisk])),
-            (["power", "cut-power", "power-cut"], Meaning(trial: .power, storm: [.power])),
-            (["zone", "kill-zone"], Meaning(trial: .zone, storm: [])),
+    private static let selectionsByName: [String: Selection] = {
+        let aliases: [([String], Selection)] = [
+            (["kill", "kill-node", "kill-leader"], Selection(trial: .kill, storm: [.kill])),
+            (["pause", "pause-node"], Selection(trial: .pause, storm: [.pause])),
+            (["stop"], Selection(trial: .stop, storm: [.stop])),
+            (["partition"], Selection(trial: .partition, storm: [.cutNode, .cutPair, .cutOneWay])),
+            (["cut-node"], Selection(trial: .partition, storm: [.cutNode])),
+            (["stall", "stall-disk"], Selection(trial: .stall, storm: [.stallDisk])),
+            (["power", "cut-power", "power-cut"], Selection(trial: .power, storm: [.power])),
+            (["zone", "kill-zone"], Selection(trial: .zone, storm: [])),
         ]
-        var meanings = Dictionary(
-            uniqueKeysWithValues: StormFaultKind.allCases.map { ($0.rawValue, Meaning(storm: [$0])) })
-        for (names, meaning) in shared { for name in names { meanings[name] = meaning } }
-        return meanings
+        var selectionsByName = Dictionary(
+            uniqueKeysWithValues: StormFaultKind.allCases.map { ($0.rawValue, Selection(storm: [$0])) })
+        for (names, selection) in aliases { for name in names { selectionsByName[name] = selection } }
+        return selectionsByName
     }()
 
     package let names: [String]
@@ -61,16 +61,16 @@ package struct FaultList: Sendable {
         }
     }
 
-    private func resolve<Fault>(among offered: [String], _ pick: (Meaning) -> [Fault]) throws(BenchError) -> [Fault] {
-        let choice = "--faults takes 'all', or any of \(offered.listed())"
-        guard !names.isEmpty else { throw .invalidOption(choice) }
+    private func resolve<Fault>(among offered: [String], _ pick: (Selection) -> [Fault]) throws(BenchError) -> [Fault] {
+        let usageHint = "--faults takes 'all', or any of \(offered.listed())"
+        guard !names.isEmpty else { throw .invalidOption(usageHint) }
         var faults: [Fault] = []
         for name in names {
-            guard let meaning = FaultList.meanings[name] else {
-                throw .invalidOption("unknown fault '\(name)'; \(choice)")
+            guard let selection = FaultList.selectionsByName[name] else {
+                throw .invalidOption("unknown fault '\(name)'; \(usageHint)")
             }
-            let picked = pick(meaning)
-            guard !picked.isEmpty else { throw .invalidOption("this command cannot inject '\(name)'; \(choice)") }
+            let picked = pick(selection)
+            guard !picked.isEmpty else { throw .invalidOption("this command cannot inject '\(name)'; \(usageHint)") }
             faults += picked
         }
         return faults

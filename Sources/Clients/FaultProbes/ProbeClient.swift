@@ -1,7 +1,7 @@
 /// A connection of any protocol that moves to the next address when it fails. It is used on its event loop.
 protocol ProbeClient: AnyObject, Sendable {
     /// Called when a connection that was open has ended.
-    var onLoss: () -> Void { get set }
+    var onConnectionLoss: () -> Void { get set }
     /// Called every 20 milliseconds, if it is set before `start`.
     var onTick: (() -> Void)? { get set }
     var isClosed: Bool { get }

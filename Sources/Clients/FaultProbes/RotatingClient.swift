@@ -17,7 +17,7 @@ class RotatingClient: @unchecked Sendable {
     /// Always 0, because both protocols may confirm a resent message again.
     let repeatedConfirms: UInt64 = 0
 
-    var onLoss: () -> Void = {}
+    var onConnectionLoss: () -> Void = {}
     var onTick: (() -> Void)?
 
     init(addresses: [ClientSettings], retryMilliseconds: Int64, eventLoop: any EventLoop) {
@@ -40,7 +40,7 @@ class RotatingClient: @unchecked Sendable {
         if isOpen {
             isOpen = false
             losses += 1
-            onLoss()
+            onConnectionLoss()
         }
         eventLoop.scheduleTask(in: retryDelay) { self.connectToNext() }
     }

@@ -63,8 +63,9 @@ package struct Cluster: Sendable {
     }
 
     private static func currentDirectory() throws(LocalFailure) -> String {
-        guard let named = Invocation.variable("WARREN_CLUSTER_DIR") else { return try defaultDirectory() }
-        return named.hasPrefix("/") ? named : FileManager.default.currentDirectoryPath + "/" + named
+        guard let configuredDirectory = Invocation.variable("WARREN_CLUSTER_DIR") else { return try defaultDirectory() }
+        return configuredDirectory.hasPrefix("/")
+            ? configuredDirectory : FileManager.default.currentDirectoryPath + "/" + configuredDirectory
     }
 
     /// Changes the owner of files that the scripts of release 0.2.0 created as root under `sudo`. A node's data
@@ -78,7 +79,7 @@ package struct Cluster: Sendable {
 
     /// A cluster in a new temporary directory, on ports that stay reserved for as long as this process runs.
     package static func temporary(nodes: Int) throws(LocalFailure) -> Cluster {
-        guard let ports = Ports.findFree(nodes: nodes, keepsClaim: true) else {
+        guard let ports = Ports.findFree(nodes: nodes, keepsLock: true) else {
             throw .failed("there are no free ports for another cluster")
         }
         let parent = Invocation.variable("TMPDIR").flatMap(Files.resolved) ?? "/tmp"
@@ -168,21 +169,21 @@ package struct Cluster: Sendable {
     }
 
     /// Returns the node that an argument names, either as `2` or as `warren-2`.
-    package func node(named word: String) throws(LocalFailure) -> ClusterNode {
-        guard let number = Int(word.trimmingPrefix("warren-")), number > 0 else {
-            throw .failed("expected a node number, not '\(word)'")
+    package func node(named argument: String) throws(LocalFailure) -> ClusterNode {
+        guard let number = Int(argument.trimmingPrefix("warren-")), number > 0 else {
+            throw .failed("expected a node number, not '\(argument)'")
         }
         let members = members
         let found = usesPositions && number <= members.count ? members[number - 1] : node(number)
         guard !found.isConfigured else { return found }
         _ = try requireMembers()
-        throw .failed("there is no node \(number); \(membership)")
+        throw .failed("there is no node \(number); \(membershipText)")
     }
 
-    package func member(named word: String) throws(LocalFailure) -> ClusterNode {
-        let found = try node(named: word)
+    package func member(named argument: String) throws(LocalFailure) -> ClusterNode {
+        let found = try node(named: argument)
         guard !found.isRemoved else {
-            throw .failed("node \(found.number) was removed from the cluster; \(membership)")
+            throw .failed("node \(found.number) was removed from the cluster; \(membershipText)")
         }
         return found
     }
@@ -192,7 +193,7 @@ package struct Cluster: Sendable {
         usesPositions ? 1 + members.count { $0.number < node.number } : node.number
     }
 
-    private var membership: String {
+    private var membershipText: String {
         "the cluster has nodes " + members.map { "\($0.number)" }.joined(separator: " ")
     }
 

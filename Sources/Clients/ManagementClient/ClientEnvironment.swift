@@ -12,13 +12,13 @@ package struct ClientEnvironment: Sendable {
     /// Keeps only the parts of the login that are meant for the nodes and the user that the command's options name.
     package init(_ variables: [String: String], givenNodes: [NodeAddress]?, givenUser: String?) {
         let values = variables.filter { !$0.value.isEmpty }
-        let (ownUser, ownFile) = (values["WARREN_USER"], values["WARREN_PASSWORD_FILE"])
+        let (environmentUser, environmentPasswordFile) = (values["WARREN_USER"], values["WARREN_PASSWORD_FILE"])
         nodes = values["WARREN_NODE"]
         if let givenNodes, let nodes, !Set(givenNodes).isSubset(of: NodeAddress.list(nodes) ?? []) {
-            withholdsLogin = ownUser != nil || ownFile != nil
-        } else if givenUser == nil || ownUser == nil || givenUser == ownUser {
-            user = ownUser
-            passwordFile = ownFile
+            withholdsLogin = environmentUser != nil || environmentPasswordFile != nil
+        } else if givenUser == nil || environmentUser == nil || givenUser == environmentUser {
+            user = environmentUser
+            passwordFile = environmentPasswordFile
         }
     }
 }

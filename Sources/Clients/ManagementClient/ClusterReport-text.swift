@@ -45,11 +45,13 @@ extension ClusterReport {
     }
 
     private var toleranceLine: String {
-        guard let spare = faultTolerance else { return "Fault tolerance: unknown from this node." }
-        guard spare > 0 else { return "Fault tolerance: none. The next node failure can make queues unavailable." }
+        guard let toleratedFailures = faultTolerance else { return "Fault tolerance: unknown from this node." }
+        guard toleratedFailures > 0 else {
+            return "Fault tolerance: none. The next node failure can make queues unavailable."
+        }
         let scope = page.queues.count < leaders.count ? "a queue on this page" : "a queue"
         return
-            "Fault tolerance: \(spare) \(spare == 1 ? "node" : "nodes") can fail without making \(scope) unavailable."
+            "Fault tolerance: \(toleratedFailures) \(toleratedFailures == 1 ? "node" : "nodes") can fail without making \(scope) unavailable."
     }
 
     private var readinessNotes: [String] {

@@ -3,7 +3,7 @@ package import ManagementFormat
 /// What `warren status` shows: nodes, leaders and queues as one node sees them, and whether the cluster is healthy.
 package struct ClusterReport: Sendable {
     /// The overview and the nodes as the node sent them, for JSON output.
-    private let answers: (overview: JSON, nodes: [JSON])
+    private let rawResponses: (overview: JSON, nodes: [JSON])
     let overview: ClusterOverview
     let view: ClusterView
     /// Covers all queues, including those that are not shown.
@@ -22,23 +22,23 @@ package struct ClusterReport: Sendable {
     private(set) var metadataCriticalZones: [String] = []
 
     /// Which queues a report lists. The health verdict always covers all of them.
-    package enum Extent: Sendable {
+    package enum QueueSelection: Sendable {
         case allQueues, noQueues
         case page(QueuePage.Paging)
     }
 
     /// Takes the API's responses. `page` has the queues to show, which are all queues by default.
     package init(overview: JSON, nodes: [JSON], queues: [JSON], page: QueuePage? = nil) {
-        answers = (overview, nodes)
+        rawResponses = (overview, nodes)
         self.overview = ClusterOverview(json: overview)
         view = ClusterView(observer: self.overview.node ?? "", nodes: nodes.map(NodeStatus.init(json:)))
         leaders = QueueLeaders(queues: queues.map(QueueSummary.init(json:)), nodes: view.nodes)
         self.page = page ?? QueuePage(queues)
     }
 
-    package init(_ client: ManagementClient, showing extent: Extent) async throws(ManagementFailure) {
+    package init(_ client: ManagementClient, showing selection: QueueSelection) async throws(ManagementFailure) {
         // The metrics history is shown only together with queues.
-        let query = if case .noQueues = extent { "" } else { ClusterTrends.query }
+        let query = if case .noQueues = selection { "" } else { ClusterTrends.query }
         var report = try await ClusterReport.fetch(client, query: query)
         // A fault may have begun since the node was chosen.
         let hasAlternatives = await client.addresses.count > 1
@@ -47,13 +47,13 @@ package struct ClusterReport: Sendable {
             report = try await ClusterReport.fetch(client, query: query)
         }
         self = report
-        if case .allQueues = extent {
+        if case .allQueues = selection {
             page = QueuePage(try await client.list(["queues"]))
             leaders = QueueLeaders(queues: page.queues, nodes: view.nodes)
         } else {
-            leaders = try await QueueLeaders.ask(client, nodes: view.nodes)
+            leaders = try await QueueLeaders.fetch(client, nodes: view.nodes)
         }
-        if case .page(let paging) = extent { page = try await QueuePage.ask(client, paging, of: leaders.count) }
+        if case .page(let paging) = selection { page = try await QueuePage.fetch(client, paging, of: leaders.count) }
     }
 
     /// Adds incomplete replicas, failed links, parked messages and the queues that depend on a single zone.
@@ -103,8 +103,8 @@ package struct ClusterReport: Sendable {
     var configurationFaults: [ConfigurationFault] { overview.configuration_faults ?? [] }
 
     private var configurationClauses: [String] {
-        let closed = (ConfigurationFault.Kind.closedListener, "a listener is closed")
-        return [closed, (.misspeltSetting, "a setting is misspelt")].compactMap { kind, text in
+        let closedListenerCase = (ConfigurationFault.Kind.closedListener, "a listener is closed")
+        return [closedListenerCase, (.misspeltSetting, "a setting is misspelt")].compactMap { kind, text in
             let names = Set(configurationFaults.filter { $0.kind == kind.rawValue && $0.node != "" }.map(\.node))
             return names.isEmpty ? nil : "\(text) on \(view.names.list(names.sorted()))"
         }
@@ -149,8 +149,8 @@ package struct ClusterReport: Sendable {
         parts += nodes.unlinkedPairs.map { "\(names.list($0)) are not connected" }
         if !unreadyNodes.isEmpty { parts.append(clause(unreadyNodes, "not ready")) }
         if case let leaderless = leaders.leaderless, !leaderless.isEmpty {
-            let named = leaderless.prefix(10).joined(separator: ", ").printable
-            parts.append("\(leaderless.count) without a leader: \(named)" + (leaderless.count > 10 ? ", …" : ""))
+            let firstNames = leaderless.prefix(10).joined(separator: ", ").printable
+            parts.append("\(leaderless.count) without a leader: \(firstNames)" + (leaderless.count > 10 ? ", …" : ""))
         }
         parts += leaderlessStores.prefix(10).map { "the MQTT store of virtual host '\($0.printable)' has no leader" }
         if !incompleteReplicas.isEmpty {
@@ -183,8 +183,8 @@ package struct ClusterReport: Sendable {
 
     private var alarmClauses: [String] {
         ["memory", "disk"].compactMap { resource in
-            let alarmed = nodes.filter { $0.alarms.contains(resource) }.map(\.name)
-            return alarmed.isEmpty ? nil : "\(resource) alarm on \(view.names.list(alarmed))"
+            let alarmedNodes = nodes.filter { $0.alarms.contains(resource) }.map(\.name)
+            return alarmedNodes.isEmpty ? nil : "\(resource) alarm on \(view.names.list(alarmedNodes))"
         }
     }
 
@@ -192,16 +192,17 @@ package struct ClusterReport: Sendable {
         "\(view.names.list(nodes)) \(nodes.count == 1 ? "is" : "are") \(state)"
     }
 
-    package var nodesJSON: JSON { .array(answers.nodes) }
+    package var nodesJSON: JSON { .array(rawResponses.nodes) }
 
     package var json: JSON {
         var members: [String: JSON] = [
-            "cluster_name": answers.overview["cluster_name"] ?? .null, "node": answers.overview["node"] ?? .null,
+            "cluster_name": rawResponses.overview["cluster_name"] ?? .null,
+            "node": rawResponses.overview["node"] ?? .null,
             "nodes": nodesJSON, "queues": .array(page.json), "healthy": .bool(isHealthy),
             "verdict": .string(verdict), "queue_count": .integer(Int64(leaders.count)),
             "isolated": .bool(view.isIsolated), "fault_tolerance": faultTolerance.map { .integer(Int64($0)) } ?? .null,
         ]
-        members["unstarted_links"] = answers.overview["unstarted_links"]
+        members["unstarted_links"] = rawResponses.overview["unstarted_links"]
         members["incomplete_replicas"] = incompleteReplicas.isEmpty ? nil : .array(incompleteReplicas)
         members["parked_queues"] = parkedQueues
         members["zone_critical_queues"] = zoneCriticalQueues
@@ -209,7 +210,7 @@ package struct ClusterReport: Sendable {
             "shovels": .integer(Int64(failedShovels)),
             "federation_links": .integer(Int64(failedFederationLinks)),
         ]
-        members["configuration_faults"] = answers.overview["configuration_faults"]
+        members["configuration_faults"] = rawResponses.overview["configuration_faults"]
         if let paging = page.paging {
             members["page"] = .integer(Int64(paging.number))
             members["page_count"] = .integer(Int64(paging.pages(for: leaders.count)))

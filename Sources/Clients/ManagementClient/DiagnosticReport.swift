@@ -6,7 +6,7 @@ package import ManagementFormat
 /// A node answers for all peers that it reaches. The addresses that nodes advertise are never asked, because from the
 /// operator's machine they may lead to another broker, which must not get the password.
 package struct DiagnosticReport: Sendable {
-    private static let parts = ["status", "events", "configuration"]
+    private static let requiredParts = ["status", "events", "configuration"]
     /// Tags, arguments and policies are left out, because users can put anything into them.
     private static let overviewMembers = [
         "node", "cluster_name", "product_version", "object_totals", "queue_totals", "message_stats", "churn_rates",
@@ -33,9 +33,9 @@ package struct DiagnosticReport: Sendable {
 
     /// Asks the client's addresses in turn, until every node is covered.
     package init(_ client: ManagementClient) async {
-        for single in await client.clients(silenceLimit: ManagementClient.silenceLimit) {
-            await ask(single)
-            if !nodes.isEmpty && gaps.isEmpty { break }
+        for nodeClient in await client.clients(silenceLimit: ManagementClient.silenceLimit) {
+            await queryNode(nodeClient)
+            if !nodes.isEmpty && missingPartLines.isEmpty { break }
         }
     }
 
@@ -43,7 +43,7 @@ package struct DiagnosticReport: Sendable {
     package var failure: ManagementFailure? { nodes.isEmpty ? firstFailure : nil }
 
     /// A line for each request that failed, and for each node that is not fully covered.
-    package var problems: [String] { errors + gaps }
+    package var problems: [String] { errors + missingPartLines }
 
     package var members: [String: JSON] {
         [
@@ -52,17 +52,17 @@ package struct DiagnosticReport: Sendable {
         ]
     }
 
-    private var gaps: [String] {
-        nodes.sorted { $0.key < $1.key }.compactMap { name, known in
-            let missing = Self.parts.filter { known[$0] == nil }
+    private var missingPartLines: [String] {
+        nodes.sorted { $0.key < $1.key }.compactMap { name, collectedParts in
+            let missing = Self.requiredParts.filter { collectedParts[$0] == nil }
             return missing.isEmpty ? nil : "missing for \(name): \(missing.joined(separator: ", "))"
         }
     }
 
-    private mutating func ask(_ client: ManagementClient) async {
+    private mutating func queryNode(_ client: ManagementClient) async {
         let address = await client.addresses.map(\.description).joined()
         var view: [String: JSON] = [:]
-        asking: for (path, query) in Self.requests {
+        requestLoop: for (path, query) in Self.requests {
             let name = path[path.count - 1]
             do {
                 view[name] = record(try await client.get(path, query: query), of: name)
@@ -70,7 +70,7 @@ package struct DiagnosticReport: Sendable {
                 firstFailure = firstFailure ?? error
                 errors.append("\(address)/api/\(path.joined(separator: "/")): \(error)")
                 switch error {
-                case .unreachable, .unauthorized: break asking
+                case .unreachable, .unauthorized: break requestLoop
                 case .refused, .malformed: continue
                 }
             }

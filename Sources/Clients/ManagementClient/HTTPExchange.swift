@@ -13,7 +13,7 @@ struct HTTPExchange: Sendable {
 
     static let connectTimeout = TimeAmount.seconds(1)
     /// The maximum size of a response, in bytes.
-    static let answerLimit = 256 << 20
+    static let responseSizeLimit = 256 << 20
 
     /// Sends the request on a connection of its own.
     ///
@@ -27,7 +27,7 @@ struct HTTPExchange: Sendable {
         let promise = loop.makePromise(of: HTTPResponse.self)
         HTTPConnection.open(
             to: request.url, tls: tls, connectTimeout: HTTPExchange.connectTimeout, silenceLimit: limit,
-            responseLimit: HTTPExchange.answerLimit, on: loop
+            responseLimit: HTTPExchange.responseSizeLimit, on: loop
         ).whenComplete { result in
             switch result {
             case .failure(let error): promise.fail(HTTPExchangeFailure(connecting: NetworkFailure(error)))
@@ -61,7 +61,7 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
     /// The connection was refused or timed out.
     case notAccepted(String)
     /// The request was never sent.
-    case notAsked(String)
+    case notSent(String)
     case silent(TimeAmount)
     case closed
     case cancelled
@@ -87,18 +87,18 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
     var description: String {
         switch self {
         case .notAccepted(let reason): "does not accept: \(reason)"
-        case .notAsked(let reason): "was not contacted: \(reason)"
+        case .notSent(let reason): "was not contacted: \(reason)"
         case .silent(let limit): "accepted and has not answered for \(HTTPExchangeFailure.seconds(limit)) s"
         case .closed: "closed the connection without a response"
         case .cancelled: "had not responded when the request was cancelled"
-        case .tooLong: "sent a response of more than \(HTTPExchange.answerLimit) bytes"
+        case .tooLong: "sent a response of more than \(HTTPExchange.responseSizeLimit) bytes"
         case .broken(let reason): "did not respond: \(reason)"
         }
     }
 
     var mayHaveExecuted: Bool {
         switch self {
-        case .notAccepted, .notAsked: false
+        case .notAccepted, .notSent: false
         case .silent, .closed, .cancelled, .tooLong, .broken: true
         }
     }

@@ -5,11 +5,11 @@ import Networking
 /// A node that refuses the connection is skipped. If a node accepts but stays silent, the next node is asked too,
 /// because a slow node cannot be told from a stalled one.
 struct HedgedRequest: Sendable {
-    var ask: @Sendable (NodeAddress) async throws(HTTPExchangeFailure) -> HTTPResponse
+    var sendRequest: @Sendable (NodeAddress) async throws(HTTPExchangeFailure) -> HTTPResponse
     /// The delay before the next node is also asked. Nil for a non-idempotent request, which goes only to the first
     /// node that accepts the connection.
     var hedgeDelay: Duration?
-    /// Called with the nodes that have not answered after `silence`.
+    /// Called with the nodes that have not answered after `silenceDelay`.
     var onSilence: (@Sendable ([NodeAddress]) -> Void)?
 
     enum Outcome: Sendable {
@@ -23,47 +23,51 @@ struct HedgedRequest: Sendable {
         case answered(NodeAddress, HTTPResponse)
         case failed(NodeAddress, HTTPExchangeFailure)
         /// The node at this index has not answered in time.
-        case late(Int)
+        case hedgeDelayElapsed(Int)
         case silent
     }
 
     /// The delay before `onSilence` is called.
-    private static let silence = Duration.seconds(5)
+    private static let silenceDelay = Duration.seconds(5)
 
     func run(_ nodes: [NodeAddress]) async -> Outcome {
         await withTaskGroup(of: Event.self) { group in
             defer { group.cancelAll() }
-            if onSilence != nil { group.addTask { await HedgedRequest.pause(HedgedRequest.silence, .silent) } }
-            var asked = 0
-            var waiting: [NodeAddress] = []
+            if onSilence != nil {
+                group.addTask { await HedgedRequest.eventAfter(HedgedRequest.silenceDelay, .silent) }
+            }
+            var sentCount = 0
+            var pendingNodes: [NodeAddress] = []
             var reasons: [String] = []
             var mayHaveExecuted = false
             var isNextDue = true
             while true {
-                if isNextDue, asked < nodes.count {
-                    let node = nodes[asked]
-                    asked += 1
-                    waiting.append(node)
+                if isNextDue, sentCount < nodes.count {
+                    let node = nodes[sentCount]
+                    sentCount += 1
+                    pendingNodes.append(node)
                     group.addTask { await event(of: node) }
                     if let hedgeDelay {
-                        group.addTask { [asked] in await HedgedRequest.pause(hedgeDelay, .late(asked)) }
+                        group.addTask { [sentCount] in
+                            await HedgedRequest.eventAfter(hedgeDelay, .hedgeDelayElapsed(sentCount))
+                        }
                     }
                 }
                 isNextDue = false
-                guard !waiting.isEmpty, let event = await group.next() else { return .failed(reasons) }
+                guard !pendingNodes.isEmpty, let event = await group.next() else { return .failed(reasons) }
                 switch event {
                 case .answered(let node, let answer):
-                    return .answered(node, answer, mayBeRepeated: mayHaveExecuted || waiting.count > 1)
+                    return .answered(node, answer, mayBeRepeated: mayHaveExecuted || pendingNodes.count > 1)
                 case .failed(let node, let failure):
-                    waiting.removeAll { $0 == node }
+                    pendingNodes.removeAll { $0 == node }
                     reasons.append("\(node) \(failure)")
                     if failure.mayHaveExecuted {
                         guard hedgeDelay != nil else { return .failed(reasons) }
                         mayHaveExecuted = true
                     }
                     isNextDue = true
-                case .late(let index): isNextDue = index == asked
-                case .silent: onSilence?(waiting)
+                case .hedgeDelayElapsed(let index): isNextDue = index == sentCount
+                case .silent: onSilence?(pendingNodes)
                 }
             }
         }
@@ -71,13 +75,13 @@ struct HedgedRequest: Sendable {
 
     private func event(of node: NodeAddress) async -> Event {
         do throws(HTTPExchangeFailure) {
-            return .answered(node, try await ask(node))
+            return .answered(node, try await sendRequest(node))
         } catch {
             return .failed(node, error)
         }
     }
 
-    private static func pause(_ time: Duration, _ event: Event) async -> Event {
+    private static func eventAfter(_ time: Duration, _ event: Event) async -> Event {
         try? await Task.sleep(for: time)
         return event
     }

@@ -5,13 +5,13 @@ package enum LinkListing {
     /// - Parameter shovels: the answer to `/api/shovels`.
     package static func shovels(_ shovels: [JSON]) -> String {
         links(shovels, ["name", "vhost", "source", "destination"]) {
-            [$0.text("name"), $0.text("vhost"), end("src", of: $0), end("dest", of: $0)]
+            [$0.text("name"), $0.text("vhost"), describeEnd("src", of: $0), describeEnd("dest", of: $0)]
         }
     }
 
-    /// - Parameter all: the answer to `/api/federation-links`.
-    package static func federationLinks(_ all: [JSON]) -> String {
-        links(all, ["id", "vhost", "type", "name", "upstream"]) {
+    /// - Parameter linkStatuses: the answer to `/api/federation-links`.
+    package static func federationLinks(_ linkStatuses: [JSON]) -> String {
+        links(linkStatuses, ["id", "vhost", "type", "name", "upstream"]) {
             [$0.text("id"), $0.text("vhost"), $0.text("type"), $0.text($0.text("type")), $0.text("upstream")]
         }
     }
@@ -19,9 +19,11 @@ package enum LinkListing {
     /// - Parameter upstreams: the answer to `/api/federation-upstreams`.
     package static func upstreams(_ upstreams: [JSON]) -> String {
         var table = TextTable(["name", "vhost", "state", "uri", "reason"])
-        for one in upstreams {
+        for upstream in upstreams {
             table.append(
-                ["name", "vhost", "state"].map(one.text) + [one["value"]?.text("uri") ?? "", one.text("reason")])
+                ["name", "vhost", "state"].map(upstream.text) + [
+                    upstream["value"]?.text("uri") ?? "", upstream.text("reason"),
+                ])
         }
         return table.text
     }
@@ -55,7 +57,7 @@ package enum LinkListing {
     }
 
     /// Describes one end of a shovel, such as `orders at amqp://paris`.
-    private static func end(_ prefix: String, of shovel: JSON) -> String {
+    private static func describeEnd(_ prefix: String, of shovel: JSON) -> String {
         let node = shovel[prefix + "_queue"] ?? shovel[prefix + "_address"]
         let name = node?.text ?? shovel[prefix + "_exchange"].map { "exchange \($0.text)" }
         return [name, shovel[prefix + "_uri"]?.text].compactMap { $0 }.joined(separator: " at ")

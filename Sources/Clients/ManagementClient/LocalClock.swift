@@ -57,8 +57,8 @@ package struct LocalClock: Sendable {
 
     /// `2026-03-01 14:00:00`, in the local time zone.
     package func text(_ time: Int64) -> String {
-        let shifted = LocalClock.date(time).addingTimeInterval(Double(offset(at: time)))
-        return shifted.formatted(Date.ISO8601FormatStyle()).dropLast().replacingOccurrences(of: "T", with: " ")
+        let localDate = LocalClock.date(time).addingTimeInterval(Double(offset(at: time)))
+        return localDate.formatted(Date.ISO8601FormatStyle()).dropLast().replacingOccurrences(of: "T", with: " ")
     }
 
     /// `2026-03-01 14:00:00 +01:00`.
@@ -84,8 +84,10 @@ package struct LocalClock: Sendable {
         let zone = rest.dropFirst(local.count).drop { $0 == " " }
         var calendar = calendar
         if !zone.isEmpty {
-            guard let offset = LocalClock.offset(zone), let fixed = TimeZone(secondsFromGMT: offset) else { return nil }
-            calendar.timeZone = fixed
+            guard let offset = LocalClock.offset(zone), let fixedZone = TimeZone(secondsFromGMT: offset) else {
+                return nil
+            }
+            calendar.timeZone = fixedZone
         }
         return TimeOfDay(local).flatMap { LocalClock.time($0, on: day, in: calendar) }
     }
@@ -120,14 +122,15 @@ private struct TimeOfDay {
     let millisecond: Int
 
     init?(_ text: Substring) {
-        let halves = text.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
-        let parts = halves[0].split(separator: ":", omittingEmptySubsequences: false)
+        let secondsAndFraction = text.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
+        let parts = secondsAndFraction[0].split(separator: ":", omittingEmptySubsequences: false)
         let numbers = parts.compactMap { $0.count <= 2 ? TimeOfDay.number($0) : nil }
-        guard (2...3).contains(parts.count), numbers.count == parts.count, halves.count == 1 || parts.count == 3,
-            halves.count == 1 || TimeOfDay.number(halves[1]) != nil
+        guard (2...3).contains(parts.count), numbers.count == parts.count,
+            secondsAndFraction.count == 1 || parts.count == 3,
+            secondsAndFraction.count == 1 || TimeOfDay.number(secondsAndFraction[1]) != nil
         else { return nil }
         (hour, minute, second) = (numbers[0], numbers[1], numbers.count == 3 ? numbers[2] : 0)
-        millisecond = halves.count == 1 ? 0 : Int((halves[1] + "00").prefix(3)) ?? 0
+        millisecond = secondsAndFraction.count == 1 ? 0 : Int((secondsAndFraction[1] + "00").prefix(3)) ?? 0
         guard hour < 24, minute < 60, second < 60 else { return nil }
     }
 

@@ -6,14 +6,14 @@ extension ManagementClient {
     /// A ready node answers at once, whereas one without a leader first waits for an election.
     private static let readinessTimeout = Duration.milliseconds(300)
     /// Longer than a node waits for its peers or for an election.
-    private static let surveyTimeout = Duration.seconds(2)
+    private static let reachabilityTimeout = Duration.seconds(2)
 
     /// One node's view of its own connectivity.
     private struct NodeReachability: Sendable {
         var address: NodeAddress
         var isInMajority = false
         /// The number of nodes that it is in contact with; 0 if it does not say.
-        var reach = 0
+        var reachableCount = 0
         var caveat: String?
     }
 
@@ -52,7 +52,7 @@ extension ManagementClient {
             }
             return addresses.compactMap { address in results.first { $0.address == address } }
         }
-        guard let best = results.max(by: { $0.reach < $1.reach }) else { return nil }
+        guard let best = results.max(by: { $0.reachableCount < $1.reachableCount }) else { return nil }
         prefer(best.address)
         return best.caveat
     }
@@ -60,15 +60,15 @@ extension ManagementClient {
     /// Nil if the node does not answer.
     private func reachability(of address: NodeAddress) async -> NodeReachability? {
         do throws(ManagementFailure) {
-            let listed = try await get(["nodes"], at: address, within: Self.surveyTimeout).array ?? []
-            let nodes = listed.map(NodeStatus.init(json:))
+            let nodeObjects = try await get(["nodes"], at: address, within: Self.reachabilityTimeout).array ?? []
+            let nodes = nodeObjects.map(NodeStatus.init(json:))
             // The overview is expensive, and the node's name only matters if it has lost peers.
             let overview =
                 nodes.allSatisfy(\.running)
-                ? .null : try await get(["overview"], at: address, within: Self.surveyTimeout)
+                ? .null : try await get(["overview"], at: address, within: Self.reachabilityTimeout)
             let view = ClusterView(observer: ClusterOverview(json: overview).node ?? "", nodes: nodes)
             return NodeReachability(
-                address: address, isInMajority: view.isInMajority, reach: view.answeringCount,
+                address: address, isInMajority: view.isInMajority, reachableCount: view.answeringCount,
                 caveat: view.caveat.map { $0 + "." })
         } catch .refused(let status, _) {
             // Listing nodes needs the monitoring tag. A node refuses logins with 503 until it has the metadata.
@@ -80,7 +80,7 @@ extension ManagementClient {
 
     private func readiness(of address: NodeAddress, lacksMetadata: Bool) async -> NodeReachability? {
         do throws(ManagementFailure) {
-            _ = try await get(ManagementClient.readinessPath, at: address, within: Self.surveyTimeout)
+            _ = try await get(ManagementClient.readinessPath, at: address, within: Self.reachabilityTimeout)
             return NodeReachability(address: address, isInMajority: true)
         } catch .refused(status: 503, let reason) {
             let caveat =

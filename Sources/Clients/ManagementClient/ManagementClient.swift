@@ -51,7 +51,7 @@ package actor ManagementClient {
         /// An import, whose duration grows with its size.
         case definitions
         /// A non-idempotent request, which must reach only one node.
-        case once
+        case nonIdempotent
 
         /// How long to wait before also asking the next node. A change may have to wait for an election.
         var hedgeDelay: Duration? {
@@ -59,7 +59,7 @@ package actor ManagementClient {
             case .none: .seconds(1)
             case .change: .seconds(10)
             case .definitions: ManagementClient.silenceLimit
-            case .once: nil
+            case .nonIdempotent: nil
             }
         }
     }
@@ -110,7 +110,7 @@ package actor ManagementClient {
 
     /// Returns the raw response body.
     package func getData(_ path: [String], query: String = "") async throws(ManagementFailure) -> [UInt8] {
-        try await ask(.GET, path, query: query, .none)
+        try await sendRequest(.GET, path, query: query, .none)
     }
 
     /// Returns the node's metrics in Prometheus's text format.
@@ -172,7 +172,7 @@ package actor ManagementClient {
     private static let pageSize = 500
 
     package func put(_ path: [String], _ body: JSON, query: String = "") async throws(ManagementFailure) {
-        _ = try await ask(.PUT, path, query: query, body: "\(body)", .change)
+        _ = try await sendRequest(.PUT, path, query: query, body: "\(body)", .change)
     }
 
     /// - Parameter isOnce: do not retry on another node if the request may have been executed.
@@ -181,20 +181,21 @@ package actor ManagementClient {
     package func post(
         _ path: [String], _ body: JSON = [:], query: String = "", isOnce: Bool = false
     ) async throws(ManagementFailure) -> JSON {
-        let answer = try await ask(.POST, path, query: query, body: "\(body)", isOnce ? .once : .change)
+        let answer = try await sendRequest(
+            .POST, path, query: query, body: "\(body)", isOnce ? .nonIdempotent : .change)
         return answer.isEmpty ? .null : try ManagementClient.decode(answer)
     }
 
     package func delete(_ path: [String], _ body: JSON, query: String) async throws(ManagementFailure) {
-        _ = try await ask(.DELETE, path, query: query, body: "\(body)", .change)
+        _ = try await sendRequest(.DELETE, path, query: query, body: "\(body)", .change)
     }
 
     package func delete(_ path: [String], _ body: JSON? = nil) async throws(ManagementFailure) {
-        _ = try await ask(.DELETE, path, body: body.map { "\($0)" } ?? "", .change)
+        _ = try await sendRequest(.DELETE, path, body: body.map { "\($0)" } ?? "", .change)
     }
 
     /// Sends a request that may take a few seconds, and that a second node may execute again.
-    func repeatable(
+    func sendIdempotent(
         _ method: HTTPMethod, _ path: [String], query: String = "", body: [UInt8] = []
     ) async throws(ManagementFailure) -> JSON {
         let exchange = HTTPExchange(
@@ -209,7 +210,7 @@ package actor ManagementClient {
     package func definitions(of vhost: String?, isCurrent: Bool = false) async throws(ManagementFailure) -> JSON {
         let path = ["definitions"] + [vhost].compactMap { $0 }
         let query = isCurrent ? Queries.current : ""
-        return try await ManagementClient.decode(ask(.GET, path, query: query, .change))
+        return try await ManagementClient.decode(sendRequest(.GET, path, query: query, .change))
     }
 
     /// The nodes, in the order in which they are asked.
@@ -244,13 +245,13 @@ package actor ManagementClient {
     /// - Parameter skipsUnsupported: whether to skip unsupported items and import the rest.
     /// - Returns: descriptions of the items that have no effect, and of those that were skipped.
     @discardableResult
-    package func take(
+    package func importDefinitions(
         _ definitions: [UInt8], into vhost: String?, skipsUnsupported: Bool = false
     ) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
         let exchange = HTTPExchange(
             method: .POST,
             path: try ManagementClient.path(
-                ["definitions"] + [vhost].compactMap { $0 }, query: "\(Queries.skipping)=\(skipsUnsupported)"),
+                ["definitions"] + [vhost].compactMap { $0 }, query: "\(Queries.skipUnsupported)=\(skipsUnsupported)"),
             headers: ["authorization": authorization], body: ByteBuffer(bytes: definitions))
         let answer = try await run(exchange, .definitions)
         // Earlier releases return an empty body.
@@ -270,12 +271,13 @@ package actor ManagementClient {
 
     /// Reads a part of a queue's backup image; see `Backups`.
     func image(_ path: [String], from position: UInt64) async throws(ManagementFailure) -> [UInt8] {
-        try await ask(.GET, path, query: "from=\(position)", .change)
+        try await sendRequest(.GET, path, query: "from=\(position)", .change)
     }
 
     /// Reads a part of a stream; see `StreamBackupRoutes`.
     package func chunks(of stream: [String], from offset: UInt64?) async throws(ManagementFailure) -> [UInt8] {
-        try await ask(.GET, stream + ["chunks"], query: offset.map { "from=\($0)&skip_lost=true" } ?? "", .change)
+        try await sendRequest(
+            .GET, stream + ["chunks"], query: offset.map { "from=\($0)&skip_lost=true" } ?? "", .change)
     }
 
     /// Sends a part to a stream or a history; see `StreamBackupRoutes`.
@@ -286,7 +288,7 @@ package actor ManagementClient {
     /// Reads a page of an MQTT store; see `MQTTBackupRoutes`. The first page has an empty cursor.
     func mqttBackupPage(of vhost: String, from cursor: String) async throws(ManagementFailure) -> [UInt8] {
         let query = cursor.isEmpty ? "" : "from=\(cursor.percentEncoded)"
-        return try await ask(.GET, ["warren", "mqtt", vhost, "backup"], query: query, .change)
+        return try await sendRequest(.GET, ["warren", "mqtt", vhost, "backup"], query: query, .change)
     }
 
     /// Sends a part of a backup to a queue, a stream or an MQTT store.
@@ -302,7 +304,7 @@ package actor ManagementClient {
     /// Runs a health check, and returns the reason if it fails.
     package func check(_ path: [String]) async throws(ManagementFailure) -> (isOk: Bool, reason: String) {
         do {
-            _ = try await ask(.GET, ["health", "checks"] + path, .none)
+            _ = try await sendRequest(.GET, ["health", "checks"] + path, .none)
             return (true, "")
         } catch .refused(503, let reason) {
             return (false, reason)
@@ -315,7 +317,7 @@ package actor ManagementClient {
     /// - Returns: the response, or null if it is empty.
     @discardableResult
     package func delete(_ path: [String], query: String, isOnce: Bool = false) async throws(ManagementFailure) -> JSON {
-        let answer = try await ask(.DELETE, path, query: query, isOnce ? .once : .change)
+        let answer = try await sendRequest(.DELETE, path, query: query, isOnce ? .nonIdempotent : .change)
         return answer.isEmpty ? .null : try ManagementClient.decode(answer)
     }
 
@@ -341,7 +343,7 @@ package actor ManagementClient {
         }
     }
 
-    private func ask(
+    private func sendRequest(
         _ method: HTTPMethod, _ path: [String], query: String = "", body: String = "", _ effect: Effect
     ) async throws(ManagementFailure) -> [UInt8] {
         try await run(
@@ -360,20 +362,20 @@ package actor ManagementClient {
         let tls = Result { nodes.contains(where: \.isEncrypted) ? try context() : nil }
         let limit = TimeAmount(silenceLimit)
         return HedgedRequest(
-            ask: { node async throws(HTTPExchangeFailure) in
+            sendRequest: { node async throws(HTTPExchangeFailure) in
                 var context: TLSClient?
                 if node.isEncrypted {
-                    do { context = try tls.get() } catch { throw .notAsked("\(error)") }
+                    do { context = try tls.get() } catch { throw .notSent("\(error)") }
                 }
                 return try await exchange.run(at: node, tls: context, silence: limit, on: ManagementClient.loop)
             })
     }
 
     private func run(_ exchange: HTTPExchange, _ effect: Effect) async throws(ManagementFailure) -> [UInt8] {
-        var hedged = hedgedRequest(exchange, silenceLimit: silenceLimit)
-        hedged.hedgeDelay = effect.hedgeDelay
-        hedged.onSilence = onSilence
-        switch await hedged.run(nodes) {
+        var request = hedgedRequest(exchange, silenceLimit: silenceLimit)
+        request.hedgeDelay = effect.hedgeDelay
+        request.onSilence = onSilence
+        switch await request.run(nodes) {
         case .failed(let reasons): throw .unreachable(reasons)
         case .answered(let node, let answer, let mayBeRepeated):
             prefer(node)

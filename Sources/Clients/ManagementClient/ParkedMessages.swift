@@ -9,13 +9,13 @@ package enum ParkedMessages {
     /// - Parameter summary: the member `parked_queues` of `/api/warren/health`.
     package static func note(_ summary: JSON) -> String {
         let messages = summary["messages"]?.integer ?? 0
-        var places = (summary["queues"]?.array ?? []).map { queue -> String in
+        var queueCounts = (summary["queues"]?.array ?? []).map { queue -> String in
             let vhost = queue["vhost"]?.text ?? "/"
-            let place = "\(queue["messages"]?.integer ?? 0) in '\(queue["name"]?.text ?? "")'"
-            return vhost == "/" ? place : "\(place) of virtual host '\(vhost)'"
+            let queueCount = "\(queue["messages"]?.integer ?? 0) in '\(queue["name"]?.text ?? "")'"
+            return vhost == "/" ? queueCount : "\(queueCount) of virtual host '\(vhost)'"
         }
-        if summary["count"]?.integer ?? 0 > Int64(places.count) { places.append("and more in other queues") }
+        if summary["count"]?.integer ?? 0 > Int64(queueCounts.count) { queueCounts.append("and more in other queues") }
         let subject = messages == 1 ? "1 message is" : "\(messages) messages are"
-        return "\(subject) parked: \(places.joined(separator: ", ")). \(advice)"
+        return "\(subject) parked: \(queueCounts.joined(separator: ", ")). \(advice)"
     }
 }

@@ -40,16 +40,18 @@ package struct QueueFailovers: Sendable {
     private static func withShortNames(_ timeline: FailoverTimeline) -> FailoverTimeline {
         let nodes = timeline.lanes.map(\.node).sorted { $0.count > $1.count }
         let names = NodeNames(nodes.map { NodeStatus(json: ["name": .string($0)]) })
-        var short = timeline
-        short.old_leader = names[timeline.old_leader]
-        short.new_leader = names[timeline.new_leader]
+        var shortened = timeline
+        shortened.old_leader = names[timeline.old_leader]
+        shortened.new_leader = names[timeline.new_leader]
         for (number, lane) in timeline.lanes.enumerated() {
-            short.lanes[number].node = names[lane.node]
+            shortened.lanes[number].node = names[lane.node]
             for (index, event) in lane.events.enumerated() {
-                short.lanes[number].events[index].text = nodes.reduce(event.text) { $0.replacing($1, with: names[$1]) }
+                shortened.lanes[number].events[index].text = nodes.reduce(event.text) {
+                    $0.replacing($1, with: names[$1])
+                }
             }
         }
-        return short
+        return shortened
     }
 
     private static func milliseconds(_ microseconds: Int, since start: Int = 0) -> String {

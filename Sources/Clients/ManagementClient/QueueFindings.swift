@@ -36,18 +36,18 @@ package struct QueueFindings: Sendable {
     ///   - now: seconds since 1970.
     ///   - offset: returns the local time zone's offset from UTC at a given time, in seconds.
     package func text(now: Int64, offset: (Int64) -> Int) -> String {
-        func local(_ seconds: Int64) -> (day: Substring, minute: Substring) {
-            let shifted = Date(timeIntervalSince1970: Double(seconds) + Double(offset(seconds)))
+        func localTime(_ seconds: Int64) -> (day: Substring, minute: Substring) {
+            let localDate = Date(timeIntervalSince1970: Double(seconds) + Double(offset(seconds)))
             // 2026-03-01T14:02:07Z
-            let text = shifted.formatted(Date.ISO8601FormatStyle())
+            let text = localDate.formatted(Date.ISO8601FormatStyle())
             return (text.prefix(10), text.dropFirst(11).prefix(5))
         }
-        let today = local(now).day
+        let today = localTime(now).day
         let findings = json["findings"]?.array ?? []
         return (findings.isEmpty ? [json] : findings).map { (finding: JSON) -> String in
             let sentence = (finding["sentence"]?.text ?? "").printable
             guard let since = finding["since"]?.integer else { return sentence }
-            let (day, minute) = local(since / 1_000)
+            let (day, minute) = localTime(since / 1_000)
             return day == today ? "\(sentence) since \(minute)" : "\(sentence) since \(day) \(minute)"
         }.joined(separator: "\n")
     }

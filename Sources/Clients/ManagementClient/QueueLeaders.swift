@@ -25,7 +25,7 @@ struct QueueLeaders: Sendable {
     }
 
     /// Requests the totals. If the node's release lacks that route, lists all queues instead.
-    static func ask(_ client: ManagementClient, nodes: [NodeStatus]) async throws(ManagementFailure) -> Self {
+    static func fetch(_ client: ManagementClient, nodes: [NodeStatus]) async throws(ManagementFailure) -> Self {
         if let answer = try await client.getIfPresent(["warren", "leaders"]) { return QueueLeaders(answer) }
         return QueueLeaders(queues: try await client.list(["queues"]).map(QueueSummary.init(json:)), nodes: nodes)
     }

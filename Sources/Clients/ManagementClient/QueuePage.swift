@@ -50,7 +50,8 @@ package struct QueuePage: Sendable {
     }
 
     /// - Parameter total: the number of queues in the previous response.
-    static func ask(_ client: ManagementClient, _ paging: Paging, of total: Int) async throws(ManagementFailure) -> Self
+    static func fetch(_ client: ManagementClient, _ paging: Paging, of total: Int) async throws(ManagementFailure)
+        -> Self
     {
         var paging = paging
         paging.number = min(paging.number, paging.pages(for: total))

@@ -71,9 +71,12 @@ package struct RecoveryListing: Sendable {
 
     /// One line that names the Raft groups that are still catching up, if any.
     package var verdict: String {
-        let behind = rows.filter { $0["caught_up"]?.bool != true }
-        guard !behind.isEmpty else { return "everything found is applied" }
-        let named = behind.prefix(10).map { $0["vhost"]?.string == "" ? "(metadata)" : $0["name"]?.text ?? "" }
-        return "\(behind.count) still catching up: " + named.joined(separator: ", ") + (behind.count > 10 ? ", …" : "")
+        let laggingGroups = rows.filter { $0["caught_up"]?.bool != true }
+        guard !laggingGroups.isEmpty else { return "everything found is applied" }
+        let firstNames = laggingGroups.prefix(10).map {
+            $0["vhost"]?.string == "" ? "(metadata)" : $0["name"]?.text ?? ""
+        }
+        return "\(laggingGroups.count) still catching up: " + firstNames.joined(separator: ", ")
+            + (laggingGroups.count > 10 ? ", …" : "")
     }
 }

@@ -14,9 +14,9 @@ package struct Sparkline: Sendable {
     ///   - isCounter: whether to show the metric's growth per second instead of its value.
     /// - Returns: nil if the node keeps no metrics history.
     package init?(_ details: JSON?, step: Int, isCounter: Bool = false) {
-        guard let listed = details?["samples"]?.array else { return nil }
+        guard let rawSamples = details?["samples"]?.array else { return nil }
         var samples: [(time: Double, value: Double)] = []
-        for sample in listed {
+        for sample in rawSamples {
             guard let time = sample["timestamp"]?.double, let value = sample["sample"]?.double else { continue }
             samples.append((time / 1_000, value))
         }
@@ -24,8 +24,8 @@ package struct Sparkline: Sendable {
         var values = [Double?](repeating: nil, count: Sparkline.age / step)
         let newest = samples.last?.time ?? 0
         for (index, sample) in samples.enumerated() {
-            let back = ((newest - sample.time) / Double(step)).rounded()
-            guard back < Double(values.count) else { continue }
+            let stepsAgo = ((newest - sample.time) / Double(step)).rounded()
+            guard stepsAgo < Double(values.count) else { continue }
             var value = sample.value
             if isCounter {
                 // Skip a step in which the counter was reset.
@@ -34,7 +34,7 @@ package struct Sparkline: Sendable {
                 }
                 value = (value - samples[index - 1].value) / (sample.time - samples[index - 1].time)
             }
-            values[values.count - 1 - Int(back)] = value
+            values[values.count - 1 - Int(stepsAgo)] = value
         }
         self.values = values
     }
@@ -49,10 +49,10 @@ package struct Sparkline: Sendable {
     /// Draws one character for each of the newest steps, scaled from zero to their maximum. Only zero gets the lowest
     /// bar, so that a low rate does not look idle. A step without a sample is a space.
     package func text(width: Int = .max) -> String {
-        let shown = values.suffix(max(0, width))
-        let highest = shown.compactMap { $0 }.max() ?? 0
+        let visibleValues = values.suffix(max(0, width))
+        let highest = visibleValues.compactMap { $0 }.max() ?? 0
         return String(
-            shown.map { (value: Double?) -> Character in
+            visibleValues.map { (value: Double?) -> Character in
                 guard let value else { return " " }
                 guard value > 0 else { return Sparkline.bars[0] }
                 return Sparkline.bars[max(1, Int((value / highest * 7).rounded()))]

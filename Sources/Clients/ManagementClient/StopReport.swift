@@ -10,21 +10,26 @@ package struct StopReport: Sendable {
     }
 
     /// Empty if the node can stop.
-    package var obstacles: [StopObstacle] { StopObstacle.allCases.filter { answer["obstacles"]?[$0.rawValue] != nil } }
+    package var obstacles: [StopBlockingReason] {
+        StopBlockingReason.allCases.filter { answer["obstacles"]?[$0.rawValue] != nil }
+    }
 
     package var lines: [String] { obstacles.map { "\(affected(by: $0)): \(reason(for: $0))".printable } }
 
-    private func affected(by obstacle: StopObstacle) -> String {
+    private func affected(by obstacle: StopBlockingReason) -> String {
         let affected = answer["obstacles"]?[obstacle.rawValue]
-        let named = (affected?["queues"]?.array ?? []).map(\.text)
-        let rest = max(affected?["queue_count"]?.integer ?? 0, 0) - Int64(named.count)
+        let queueNames = (affected?["queues"]?.array ?? []).map(\.text)
+        let unnamedCount = max(affected?["queue_count"]?.integer ?? 0, 0) - Int64(queueNames.count)
         var parts = affected?["metadata"]?.bool == true ? ["the cluster's metadata"] : []
-        parts += named
-        if rest > 0 { parts.append("\(rest) \(named.isEmpty ? "" : "more ")\(rest == 1 ? "queue" : "queues")") }
+        parts += queueNames
+        if unnamedCount > 0 {
+            parts.append(
+                "\(unnamedCount) \(queueNames.isEmpty ? "" : "more ")\(unnamedCount == 1 ? "queue" : "queues")")
+        }
         return parts.joined(separator: ", ")
     }
 
-    private func reason(for obstacle: StopObstacle) -> String {
+    private func reason(for obstacle: StopBlockingReason) -> String {
         let unreachable = (answer["unreachable"]?.array ?? []).map(\.text).joined(separator: ", ")
         return switch obstacle {
         case .catchingUp: "other members cannot take over yet"

@@ -18,21 +18,23 @@ package struct TopKeys: Sendable {
 
     /// - Returns: nil for an unbound key, or while an escape sequence is incomplete.
     package mutating func handle(_ byte: UInt8) -> Command? {
-        let letter = String(Unicode.Scalar(byte))
-        let before = sequence
+        let character = String(Unicode.Scalar(byte))
+        let pendingSequence = sequence
         sequence = nil
         // The terminal delivers Ctrl-C as a byte, and not as a signal.
         if byte == 3 { return .quit }
         if byte == 0x1b {
             sequence = ""
-        } else if before == "", letter == "[" || letter == "O" {
+        } else if pendingSequence == "", character == "[" || character == "O" {
             sequence = "["
-        } else if let before, !before.isEmpty {
+        } else if let pendingSequence, !pendingSequence.isEmpty {
             // Parameters come first, and then one letter (ECMA-48, 5.4).
-            guard (0x20..<0x40).contains(byte), before.count < 16 else { return TopKeys.commands[before + letter] }
-            sequence = before + letter
+            guard (0x20..<0x40).contains(byte), pendingSequence.count < 16 else {
+                return TopKeys.commands[pendingSequence + character]
+            }
+            sequence = pendingSequence + character
         } else {
-            return TopKeys.commands[letter]
+            return TopKeys.commands[character]
         }
         return nil
     }

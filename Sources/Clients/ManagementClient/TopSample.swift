@@ -30,14 +30,14 @@ struct TopRates {
     }
 
     private var counters: [Counter: Double] = [:]
-    private var earlier: [Counter: Double] = [:]
+    private var previousCounters: [Counter: Double] = [:]
     private var seconds = 0.0
     private var time = 0.0
     /// The node that was asked. The counters of different nodes cannot be compared.
     private var node: String?
 
     mutating func record(_ sample: TopSample) {
-        earlier = sample.report.overview.node == node ? counters : [:]
+        previousCounters = sample.report.overview.node == node ? counters : [:]
         seconds = sample.time - time
         time = sample.time
         node = sample.report.overview.node
@@ -55,7 +55,9 @@ struct TopRates {
 
     /// Nil until two samples have the counter, and after a counter reset.
     func rate(of counter: Counter) -> Double? {
-        guard let now = counters[counter], let before = earlier[counter], now >= before, seconds > 0 else { return nil }
+        guard let now = counters[counter], let before = previousCounters[counter], now >= before, seconds > 0 else {
+            return nil
+        }
         return (now - before) / seconds
     }
 

@@ -41,27 +41,27 @@ package struct TopView: Sendable {
     /// - Parameter keys: the key help for the last line, if any.
     package func lines(width: Int, height: Int, keys: String? = nil) -> [Line] {
         let last = [lastError ?? keys].compactMap { $0 }.map { Line(text: $0) }
-        guard let report else { return fit(last.isEmpty ? [Line(text: "")] : last, width, height) }
-        let top = head(report, height: height)
-        let freeRows = max(0, height - top.count - last.count)
-        let rows = fit(queues(report, width: width, height: freeRows), width, freeRows)
-        return fit(top, width, height - last.count) + rows + fit(last, width, height)
+        guard let report else { return clipped(last.isEmpty ? [Line(text: "")] : last, width, height) }
+        let header = headerLines(report, height: height)
+        let freeRows = max(0, height - header.count - last.count)
+        let rows = clipped(queues(report, width: width, height: freeRows), width, freeRows)
+        return clipped(header, width, height - last.count) + rows + clipped(last, width, height)
     }
 
     /// The trends are hidden if they would leave fewer rows than this for queues.
     private static let minimumRows = 8
 
     /// The lines above the queue table.
-    private func head(_ report: ClusterReport, height: Int) -> [Line] {
+    private func headerLines(_ report: ClusterReport, height: Int) -> [Line] {
         let blank = [Line(text: "")]
         let caveat: [Line] = report.caveat.map { [Line(text: $0)] } ?? []
         let lines: [Line] = [Line(text: title(report))] + caveat + blank + nodes(report) + blank
         guard let table = ClusterTrends.table(report.overview) else { return lines }
-        let longer: [Line] = lines + TopView.lines(table) + blank
-        return height - longer.count >= TopView.minimumRows ? longer : lines
+        let linesWithTrends: [Line] = lines + TopView.lines(table) + blank
+        return height - linesWithTrends.count >= TopView.minimumRows ? linesWithTrends : lines
     }
 
-    private func fit(_ lines: [Line], _ width: Int, _ height: Int) -> [Line] {
+    private func clipped(_ lines: [Line], _ width: Int, _ height: Int) -> [Line] {
         lines.prefix(max(0, height)).map { Line(text: String($0.text.prefix(max(0, width))), isHeading: $0.isHeading) }
     }
 
@@ -82,8 +82,8 @@ package struct TopView: Sendable {
 
     /// The page to request: as many queues as fit between the table's heading and the key help.
     package func pageRequest(height: Int) -> QueuePage.Paging {
-        let above = report.map { head($0, height: height).count } ?? 0
-        var pageRequest = QueuePage.Paging(number: page, size: height - above - 2, order: order)
+        let headerHeight = report.map { headerLines($0, height: height).count } ?? 0
+        var pageRequest = QueuePage.Paging(number: page, size: height - headerHeight - 2, order: order)
         if let report { pageRequest.number = min(pageRequest.number, pageRequest.pages(for: report.leaders.count)) }
         return pageRequest
     }
@@ -116,16 +116,19 @@ package struct TopView: Sendable {
 
     private func nodes(_ report: ClusterReport) -> [Line] {
         var table = TextTable([
-            "state", "leads".right(7), "memory".right(9), "disk free".right(9), "link in/s".right(9),
-            "link out/s".right(10), "node",
+            "state", "leads".rightAligned(7), "memory".rightAligned(9), "disk free".rightAligned(9),
+            "link in/s".rightAligned(9),
+            "link out/s".rightAligned(10), "node",
         ])
         for node in report.nodes {
-            func flow(_ counter: TopRates.Counter) -> String { rates.rate(of: counter).map(TopView.bytes) ?? "" }
+            func byteRate(_ counter: TopRates.Counter) -> String { rates.rate(of: counter).map(TopView.bytes) ?? "" }
             func size(_ bytes: UInt64?) -> String { bytes.map { TopView.bytes(Double($0)) } ?? "" }
             table.append([
-                report.view.state(of: node).text, "\(report.leaders.leads[node.name] ?? 0)".right(7),
-                size(node.mem_used).right(9), size(node.disk_free).right(9), flow(.received(from: node.name)).right(9),
-                flow(.sent(to: node.name)).right(10), node.name + node.alarms.map { "  \($0) alarm" }.joined(),
+                report.view.state(of: node).text, "\(report.leaders.leads[node.name] ?? 0)".rightAligned(7),
+                size(node.mem_used).rightAligned(9), size(node.disk_free).rightAligned(9),
+                byteRate(.received(from: node.name)).rightAligned(9),
+                byteRate(.sent(to: node.name)).rightAligned(10),
+                node.name + node.alarms.map { "  \($0) alarm" }.joined(),
             ])
         }
         return TopView.lines(table)
@@ -133,44 +136,48 @@ package struct TopView: Sendable {
 
     // MARK: Queues
 
-    private typealias Row = (queue: QueueSummary, input: Double?, output: Double?, rank: Double)
+    private typealias Row = (queue: QueueSummary, input: Double?, output: Double?, sortValue: Double)
 
     /// The node selects the page by its own rates. Within the page, rows are sorted by the values that are shown.
     private func rows(_ report: ClusterReport) -> [Row] {
         let rows = report.page.queues.map { queue -> Row in
             let input = rates.messages(queue, "publish")
             let output = rates.messages(queue, "deliver_get")
-            let rank: Double =
+            let sortValue: Double =
                 switch order {
                 case .rate: (input ?? 0) + (output ?? 0)
                 case .ready: Double(queue.messages_ready ?? 0)
                 case .unacked: Double(queue.messages_unacknowledged ?? 0)
                 case .name: 0
                 }
-            return (queue, input, output, rank)
+            return (queue, input, output, sortValue)
         }
-        return rows.sorted { ($1.rank, $0.queue.name, $0.queue.vhost) < ($0.rank, $1.queue.name, $1.queue.vhost) }
+        return rows.sorted {
+            ($1.sortValue, $0.queue.name, $0.queue.vhost) < ($0.sortValue, $1.queue.name, $1.queue.vhost)
+        }
     }
 
     private func queues(_ report: ClusterReport, width: Int, height: Int) -> [Line] {
-        let shown = rows(report).prefix(max(0, height - 1))
+        let visibleRows = rows(report).prefix(max(0, height - 1))
         var table = TextTable([
-            "ready".right(9), "unacked".right(9), "in/s".right(8), "out/s".right(8), "leader", "queue",
+            "ready".rightAligned(9), "unacked".rightAligned(9), "in/s".rightAligned(8), "out/s".rightAligned(8),
+            "leader", "queue",
         ])
         // A page needs short names to fit in 80 columns.
         let names = NodeNames(report.page.paging == nil ? [] : report.nodes)
-        for row in shown {
+        for row in visibleRows {
             let queue = row.queue
-            var remarks = ["/", ""].contains(queue.vhost) ? "" : "  in \(queue.vhost)"
-            if queue.isPaused { remarks += "  (paused)" }
-            if queue.hasParkedMessages { remarks += "  (\(queue.messages_dlx.inline) parked)" }
+            var annotations = ["/", ""].contains(queue.vhost) ? "" : "  in \(queue.vhost)"
+            if queue.isPaused { annotations += "  (paused)" }
+            if queue.hasParkedMessages { annotations += "  (\(queue.messages_dlx.inline) parked)" }
             table.append([
-                queue.messages_ready.cell.right(9), queue.messages_unacknowledged.cell.right(9),
-                (row.input.map(TopView.count) ?? "").right(8), (row.output.map(TopView.count) ?? "").right(8),
-                queue.leader.map { names[$0] } ?? "none", queue.name + remarks,
+                queue.messages_ready.cell.rightAligned(9), queue.messages_unacknowledged.cell.rightAligned(9),
+                (row.input.map(TopView.count) ?? "").rightAligned(8),
+                (row.output.map(TopView.count) ?? "").rightAligned(8),
+                queue.leader.map { names[$0] } ?? "none", queue.name + annotations,
             ])
         }
-        return QueuePage.addingTrends(of: shown.map(\.queue), to: table, width: width).enumerated().map {
+        return QueuePage.addingTrends(of: visibleRows.map(\.queue), to: table, width: width).enumerated().map {
             Line(text: $0.element, isHeading: $0.offset == 0)
         }
     }
@@ -185,24 +192,26 @@ package struct TopView: Sendable {
 
     /// Rounds a count, and shows it in thousands from 100,000 on.
     static func count(_ number: Double) -> String {
-        let whole = Int64(number.rounded())
-        return whole < 100_000 ? "\(whole)" : "\(whole / 1_000)k"
+        let roundedCount = Int64(number.rounded())
+        return roundedCount < 100_000 ? "\(roundedCount)" : "\(roundedCount / 1_000)k"
     }
 
     /// Formats a size in the largest unit that gives at least 1, with one decimal place below 10.
     static func bytes(_ number: Double) -> String {
-        var rest = max(0, number)
+        var value = max(0, number)
         var units = ["B", "KiB", "MiB", "GiB", "TiB"][...]
-        while rest >= 1_023.5, units.count > 1 {
-            rest /= 1_024
+        while value >= 1_023.5, units.count > 1 {
+            value /= 1_024
             units.removeFirst()
         }
-        let tenths = Int64((rest * 10).rounded())
-        let isSmall = tenths < 100 && units.first != "B" && tenths % 10 != 0
-        return (isSmall ? "\(tenths / 10).\(tenths % 10)" : "\(Int64(rest.rounded()))") + " \(units.first ?? "B")"
+        let tenths = Int64((value * 10).rounded())
+        let showsDecimal = tenths < 100 && units.first != "B" && tenths % 10 != 0
+        return (showsDecimal ? "\(tenths / 10).\(tenths % 10)" : "\(Int64(value.rounded()))") + " \(units.first ?? "B")"
     }
 }
 
 extension String {
-    fileprivate func right(_ width: Int) -> String { String(repeating: " ", count: max(0, width - count)) + self }
+    fileprivate func rightAligned(_ width: Int) -> String {
+        String(repeating: " ", count: max(0, width - count)) + self
+    }
 }

@@ -16,12 +16,12 @@ package struct ClusterSearch: Sendable {
     /// This node's answer to other nodes. The caller must store a changed record before any other node can see it.
     package private(set) var report: DiscoveryReport
     private let size: Int
-    private let namedFounders: Set<String>
+    private let configuredFounders: Set<String>
     /// Once set, this node never proposes a new cluster.
     private var hasSeenCluster = false
     /// The addresses of the last proposal. Those nodes may have promised, so they are asked even if DNS has dropped
     /// them.
-    private var proposed: [PeerAddress] = []
+    private var proposedAddresses: [PeerAddress] = []
 
     /// - Parameters:
     ///   - size: the number of nodes that form a new cluster.
@@ -29,11 +29,13 @@ package struct ClusterSearch: Sendable {
     package init(_ report: DiscoveryReport, size: Int, founders: Set<String> = []) {
         self.report = report
         self.size = founders.isEmpty ? size : founders.count
-        namedFounders = founders
+        configuredFounders = founders
     }
 
     /// The addresses to ask in addition to those in DNS.
-    package var knownAddresses: [PeerAddress] { proposed + (report.record.map { Array($0.members.values) } ?? []) }
+    package var knownAddresses: [PeerAddress] {
+        proposedAddresses + (report.record.map { Array($0.members.values) } ?? [])
+    }
 
     /// Evaluates one round.
     ///
@@ -51,13 +53,13 @@ package struct ClusterSearch: Sendable {
             return .wait("several nodes are named \(name); give each its own node.name")
         }
         if !clusters.isEmpty { return join(clusters, round) }
-        if report.record == nil, let reason = promise(listed: listed, round) { return .wait(reason) }
+        if report.record == nil, let reason = tryToPromise(listed: listed, round) { return .wait(reason) }
         guard var record = report.record else { return .wait("this node has made no promise") }
-        let missing = record.founders.filter { name in
+        let missingFounders = record.founders.filter { name in
             name != record.name && !round.others.contains { $0.name == name && $0.record?.founders == record.founders }
         }
-        guard missing.isEmpty else {
-            return .wait("\(list(missing)) must confirm the founders \(list(record.founders))")
+        guard missingFounders.isEmpty else {
+            return .wait("\(nameList(missingFounders)) must confirm the founders \(nameList(record.founders))")
         }
         record.stage = .agreed
         report.record = record
@@ -67,11 +69,11 @@ package struct ClusterSearch: Sendable {
     private mutating func join(_ clusters: [DiscoveryRecord], _ round: DiscoveryRound) -> Decision {
         let founders = report.record?.founders ?? clusters[0].founders
         if let other = clusters.first(where: { $0.founders != founders }) {
-            return .wait("the nodes disagree about the founders: \(list(founders)) or \(list(other.founders))")
+            return .wait("the nodes disagree about the founders: \(nameList(founders)) or \(nameList(other.founders))")
         }
         let isFormed = clusters.contains { $0.stage == .formed }
         guard isFormed || founders.contains(report.name) else {
-            return .wait("\(list(founders)) are still forming the cluster")
+            return .wait("\(nameList(founders)) are still forming the cluster")
         }
         guard let address = round.addresses(of: report.name).first ?? report.record?.members[report.name] else {
             return .wait("the cluster exists, but DNS does not show this node yet")
@@ -91,12 +93,12 @@ package struct ClusterSearch: Sendable {
     }
 
     /// Promises a list of founders if possible. Otherwise, returns the reason for waiting.
-    private mutating func promise(listed: [PeerAddress], _ round: DiscoveryRound) -> String? {
+    private mutating func tryToPromise(listed: [PeerAddress], _ round: DiscoveryRound) -> String? {
         guard !hasSeenCluster else { return "the cluster exists, but none of its members answers" }
         if let other = round.others.compactMap(\.record).first {
             // That node has already seen all founders propose this list, so adopt it without consulting DNS.
             guard other.founders.contains(report.name), other.members[report.name] != nil else {
-                return "\(list(other.founders)) are forming the cluster"
+                return "\(nameList(other.founders)) are forming the cluster"
             }
             var record = other
             record.name = report.name
@@ -104,16 +106,16 @@ package struct ClusterSearch: Sendable {
             report.record = record
             return nil
         }
-        guard !namedFounders.isEmpty else { return propose(listed, round) }
-        guard namedFounders.contains(report.name) else {
-            return "only \(list(Array(namedFounders))) may form the cluster"
+        guard !configuredFounders.isEmpty else { return propose(listed, round) }
+        guard configuredFounders.contains(report.name) else {
+            return "only \(nameList(Array(configuredFounders))) may form the cluster"
         }
-        let missing = namedFounders.subtracting(listed.compactMap { round.answers[$0]?.name })
-        guard missing.isEmpty else {
-            return "no answer from the founders \(list(Array(missing))) yet: "
+        let missingFounders = configuredFounders.subtracting(listed.compactMap { round.answers[$0]?.name })
+        guard missingFounders.isEmpty else {
+            return "no answer from the founders \(nameList(Array(missingFounders))) yet: "
                 + "they are not running or not in DNS, UDP is blocked, or they have another cluster secret"
         }
-        return propose(listed.filter { namedFounders.contains(round.answers[$0]?.name ?? "") }, round)
+        return propose(listed.filter { configuredFounders.contains(round.answers[$0]?.name ?? "") }, round)
     }
 
     /// Proposes these nodes as the founders, and promises if they all agree. Otherwise, returns the reason for waiting.
@@ -121,9 +123,9 @@ package struct ClusterSearch: Sendable {
         guard listed.count == size else {
             return "DNS shows \(listed.count) nodes, and a new cluster needs exactly \(size)"
         }
-        let silent = listed.filter { round.answers[$0] == nil }
-        guard silent.isEmpty else {
-            return "no answer from \(list(silent.map(\.description))) yet: "
+        let silentAddresses = listed.filter { round.answers[$0] == nil }
+        guard silentAddresses.isEmpty else {
+            return "no answer from \(nameList(silentAddresses.map(\.description))) yet: "
                 + "the node is not running, UDP is blocked, or it has another cluster secret"
         }
         var members: [String: PeerAddress] = [:]
@@ -132,14 +134,14 @@ package struct ClusterSearch: Sendable {
         guard members.count == size else { return "several addresses in DNS belong to the same node" }
         let founders = members.keys.sorted()
         report.proposal = founders
-        proposed = listed
-        let dissenting = round.others.filter { members[$0.name] != nil && $0.proposal != founders }
-        guard dissenting.isEmpty else {
-            return "\(list(dissenting.map(\.name))) must also find exactly \(list(founders)) in DNS"
+        proposedAddresses = listed
+        let dissentingNodes = round.others.filter { members[$0.name] != nil && $0.proposal != founders }
+        guard dissentingNodes.isEmpty else {
+            return "\(nameList(dissentingNodes.map(\.name))) must also find exactly \(nameList(founders)) in DNS"
         }
         report.record = DiscoveryRecord(name: report.name, founders: founders, stage: .promised, members: members)
         return nil
     }
 
-    private func list(_ names: [String]) -> String { names.sorted().joined(separator: ", ") }
+    private func nameList(_ names: [String]) -> String { names.sorted().joined(separator: ", ") }
 }

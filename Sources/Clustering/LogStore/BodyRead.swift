@@ -26,7 +26,7 @@ package struct BodyRead: Sendable {
     package typealias Source = (EntryLocation, Range<Int>) -> Bytes?
 
     /// The size of the first read of an entry, which usually covers the command headers of a single message.
-    private static let shortHead = 96
+    private static let firstReadSize = 96
 
     package let items: [Item]
     /// The maximum size of the outcome in bytes. It is never smaller than the first item's entry.
@@ -41,14 +41,14 @@ package struct BodyRead: Sendable {
 
     package func run(reading source: Source) -> Outcome {
         var outcome = Outcome()
-        var parsed: [LogIndex: BodyLayout] = [:]
+        var parsedLayouts: [LogIndex: BodyLayout] = [:]
         var size = 0
         for item in items {
             let location = item.location
-            let known = item.layout ?? parsed[location.index]
-            guard let layout = known ?? readLayout(at: location, from: source) else { break }
-            if known == nil {
-                parsed[location.index] = layout
+            let knownLayout = item.layout ?? parsedLayouts[location.index]
+            guard let layout = knownLayout ?? readLayout(at: location, from: source) else { break }
+            if knownLayout == nil {
+                parsedLayouts[location.index] = layout
                 outcome.layouts.append((location, layout))
                 size += layout.byteCount
             }
@@ -57,8 +57,8 @@ package struct BodyRead: Sendable {
             guard size <= byteLimit || outcome.bodies.isEmpty, let bytes = source(location, range),
                 layout.verifies(item.ordinals, bytes: bytes)
             else { break }
-            let name = BodyRange(index: location.index, ordinals: item.ordinals)
-            outcome.bodies[name] = layout.run(item.ordinals, bytes: bytes)
+            let bodyRange = BodyRange(index: location.index, ordinals: item.ordinals)
+            outcome.bodies[bodyRange] = layout.run(item.ordinals, bytes: bytes)
         }
         return outcome
     }
@@ -66,7 +66,7 @@ package struct BodyRead: Sendable {
     /// Reads an entry up to its bodies, and checks its length, header checksum, group, index and term.
     private func readLayout(at location: EntryLocation, from source: Source) -> BodyLayout? {
         let length = Int(location.length)
-        guard let start = source(location, 0..<min(length, Self.shortHead)),
+        guard let start = source(location, 0..<min(length, Self.firstReadSize)),
             let header = start.withUnsafeBytes({ try? EntryHeader(decoding: $0, entryLength: length) }),
             header.encodedLength == length, header.kind == .commands,
             header.group == location.group, header.index == location.index, header.term == location.term

@@ -16,7 +16,7 @@ package enum EntryReadFailure: Error, Hashable, Sendable {
 package struct EntryReader<D: ReadableDisk>: Sendable {
     private let disk: D
     /// The open files, least recently used first. A few are enough, because reads move forward through the log.
-    private var open: [(segment: UInt32, file: D.File)] = []
+    private var openFiles: [(segment: UInt32, file: D.File)] = []
 
     package static var openFileLimit: Int { 16 }
     /// The maximum size of one read in bytes, unless a single entry is larger.
@@ -28,7 +28,7 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
 
     package mutating func read(_ location: EntryLocation) throws(EntryReadFailure) -> Entry {
         let file = try openFile(for: location)
-        guard isInside(file, location) else { throw .damaged(location) }
+        guard fitsInFile(file, location) else { throw .damaged(location) }
         // A persistent read error is treated like corruption.
         guard
             let bytes = disk.readWithRetries(file, at: Int(location.offset), count: Int(location.length))
@@ -53,25 +53,25 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
     package mutating func readBodies(_ request: BodyRead) -> BodyRead.Outcome {
         request.run { location, range in
             guard location.offset > 0, let file = try? openFile(for: location),
-                range.count <= EntryReader.readLimit || isInside(file, location)
+                range.count <= EntryReader.readLimit || fitsInFile(file, location)
             else { return nil }
             return disk.readWithRetries(file, at: Int(location.offset) + range.lowerBound, count: range.count)
         }
     }
 
     package mutating func close() {
-        for entry in open { disk.close(entry.file) }
-        open = []
+        for entry in openFiles { disk.close(entry.file) }
+        openFiles = []
     }
 
     /// Closes the cached file descriptor of a segment that compaction has removed from the log.
     package mutating func forget(_ segment: UInt32) {
-        guard let index = open.lastIndex(where: { $0.segment == segment }) else { return }
-        disk.close(open.remove(at: index).file)
+        guard let index = openFiles.lastIndex(where: { $0.segment == segment }) else { return }
+        disk.close(openFiles.remove(at: index).file)
     }
 
     /// Checks a large entry against the file size, so that a corrupt length cannot cause a huge allocation.
-    private func isInside(_ file: D.File, _ location: EntryLocation) -> Bool {
+    private func fitsInFile(_ file: D.File, _ location: EntryLocation) -> Bool {
         guard Int(location.length) > EntryReader.readLimit else { return true }
         guard let length = try? disk.length(of: file) else { return false }
         return Int(location.offset) + Int(location.length) <= length
@@ -153,14 +153,14 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
     }
 
     mutating func file(of segment: UInt32) throws(DiskFailure) -> D.File {
-        if let index = open.lastIndex(where: { $0.segment == segment }) {
-            let entry = open.remove(at: index)
-            open.append(entry)
+        if let index = openFiles.lastIndex(where: { $0.segment == segment }) {
+            let entry = openFiles.remove(at: index)
+            openFiles.append(entry)
             return entry.file
         }
         let file = try disk.open(SegmentName.name(of: segment))
-        if open.count == EntryReader.openFileLimit { disk.close(open.removeFirst().file) }
-        open.append((segment, file))
+        if openFiles.count == EntryReader.openFileLimit { disk.close(openFiles.removeFirst().file) }
+        openFiles.append((segment, file))
         return file
     }
 }

@@ -7,7 +7,7 @@ package import Primitives
 package struct NodeLog<D: Disk>: Sendable {
     package let disk: D
     package let configuration: LogConfiguration
-    package var storeID: StoreID { identity.storeID }
+    package var directoryID: StoreID { identity.directoryID }
     /// The node's start counter, which increases each time the log is opened.
     package var incarnation: Incarnation { identity.incarnation }
 
@@ -23,7 +23,7 @@ package struct NodeLog<D: Disk>: Sendable {
     private let zeros = Bytes([UInt8](repeating: 0, count: 256 << 10))
     private var nextSequence: UInt64
     private var chain: FrameChain
-    private var staged = Ring<Submission>()
+    private var stagedSubmissions = Ring<Submission>()
     /// The size of the records that are queued for writing.
     package private(set) var stagedBytes = 0
     /// The next batch to write, held back while the log seals a full segment or waits for space.
@@ -31,12 +31,12 @@ package struct NodeLog<D: Disk>: Sendable {
     private var inFlight: InFlight?
     private var syncMarker: SyncMarker
     private var sizer: FrameSizer
-    private var elections = ElectionPacer()
+    private var electionPacer = ElectionPacer()
 
     /// The contents of the identity file `store`.
-    var identity: StoreIdentity
-    var accounts: SegmentAccounts
-    var ledger: ControlLedger
+    var identity: DirectoryIdentity
+    var accounts: SegmentUsageTable
+    var ledger: ControlRecordTracker
     var reclaimer: SegmentReclaimer
     var scrub = ScrubCursor()
     /// Set while the disk has no space for another segment. Compaction then runs even for little garbage.
@@ -82,7 +82,8 @@ package struct NodeLog<D: Disk>: Sendable {
     }
 
     package var hasWork: Bool {
-        !staged.isEmpty || draft != nil || stagedCopies != nil || syncMarker == .requested || syncMarker == .cleanStop
+        !stagedSubmissions.isEmpty || draft != nil || stagedCopies != nil || syncMarker == .requested
+            || syncMarker == .cleanStop
     }
 
     /// Whether the idle log should append a sync marker: an empty frame that proves that the last write was synced.
@@ -114,14 +115,14 @@ package struct NodeLog<D: Disk>: Sendable {
         invariant(syncMarker != .cleanStop, "no records are staged after the clean-shutdown marker")
         stagedBytes += submission.byteCount
         stagedCount += 1
-        if submission.hasVote { elections.stagedVote(submission: stagedCount) }
-        staged.append(submission)
+        if submission.hasVote { electionPacer.stagedVote(submission: stagedCount) }
+        stagedSubmissions.append(submission)
     }
 
     /// How long to delay the next write after its first submission, so that an election's records share one sync.
     ///
     /// - Parameter addsVote: Whether a submission that has not been staged yet contains a vote.
-    package func gatheringTime(addsVote: Bool = false) -> Interval { elections.wait(addsVote: addsVote) }
+    package func electionBatchingDelay(addsVote: Bool = false) -> Interval { electionPacer.wait(addsVote: addsVote) }
 
     /// Queues an empty batch, because recovery knows that a write was synced only if another follows it. With
     /// `cleanStop`, the batch also marks a clean shutdown, and no records may be queued afterwards.
@@ -151,7 +152,7 @@ package struct NodeLog<D: Disk>: Sendable {
                 if isPreparing { return nil }
                 try prepareSegments(atLeast: 1)
             }
-            if let next = ready.first { return seal(next: next.header.segment) }
+            if let next = ready.first { return makeFooterWrite(next: next.header.segment) }
         }
         try extend(to: active.lengthNeeded(for: frameLength, directoryLength: draft.directory.count))
         self.draft = nil
@@ -162,11 +163,12 @@ package struct NodeLog<D: Disk>: Sendable {
     /// Records that a write was synced. Returns, in order, a completion for each request that was batched into it.
     /// - Parameter time: How long the write and its sync took; see ``FrameSizer``. Without it, frames do not grow.
     package mutating func frameDurable(_ write: FrameWrite<D.File>, after time: Interval? = nil) -> [LogCompletion] {
-        guard let done = inFlight, done.offset == write.offset, done.segment == write.segment else {
+        guard let finishedWrite = inFlight, finishedWrite.offset == write.offset, finishedWrite.segment == write.segment
+        else {
             preconditionFailure("not the write under way")
         }
         inFlight = nil
-        guard let header = done.header, let draft = done.draft else {
+        guard let header = finishedWrite.header, let draft = finishedWrite.draft else {
             accounts.seal(write.segment, size: write.offset + write.byteCount, lastFrame: chain.number)
             switchSegment()
             accounts.open(active.header.segment, size: active.fileLength, firstFrame: chain.number + 1)
@@ -174,7 +176,7 @@ package struct NodeLog<D: Disk>: Sendable {
         }
         precondition(header.number == chain.number + 1, "gap in the frame numbers")
         invariant(header.offset == active.position, "the write position does not move during a write")
-        chain = FrameChain(number: header.number, checksum: done.checksum, directory: draft.directory)
+        chain = FrameChain(number: header.number, checksum: finishedWrite.checksum, directory: draft.directory)
         active.append(
             FrameSummary(
                 number: header.number, recordsOffset: header.offset + header.headLength,
@@ -187,7 +189,7 @@ package struct NodeLog<D: Disk>: Sendable {
         account(for: draft, in: header.segment, recordsOffset: header.offset + header.headLength)
         if let time {
             sizer.synced(bytes: draft.recordsLength, in: time)
-            elections.synced(through: durableCount, in: time)
+            electionPacer.synced(through: durableCount, in: time)
         }
         return draft.completions
     }
@@ -206,8 +208,8 @@ package struct NodeLog<D: Disk>: Sendable {
             }
         } catch {
             // The failed write may have grown the segment file. Track its length, because the footer goes at its end.
-            if let grown = try? disk.length(of: active.file) {
-                active.extended(to: align(grown, to: SegmentHeader.alignment))
+            if let grownLength = try? disk.length(of: active.file) {
+                active.extended(to: align(grownLength, to: SegmentHeader.alignment))
             }
             throw .disk(error)
         }
@@ -215,19 +217,20 @@ package struct NodeLog<D: Disk>: Sendable {
     }
 
     private mutating func makeDraft() -> FrameDraft? {
-        invariant(stagedCount == durableCount + UInt64(staged.count), "each submission is durable or still staged")
+        invariant(
+            stagedCount == durableCount + UInt64(stagedSubmissions.count), "each submission is durable or still staged")
         var flags: FrameHeader.Flags = [.previousWasSynced]
         var batch: [Submission] = []
         var bytes = 0
         // Keep frames small on a full disk: a frame that does not fit wastes the rest of the preallocated segment.
         let limit = isShortOfSpace ? min(sizer.limit, FrameSizer.smallFrame) : sizer.limit
-        while let next = staged.first, batch.isEmpty || bytes + next.byteCount <= limit {
+        while let next = stagedSubmissions.first, batch.isEmpty || bytes + next.byteCount <= limit {
             bytes += next.byteCount
             batch.append(next)
-            staged.popFirst()
+            stagedSubmissions.popFirst()
         }
         stagedBytes -= bytes
-        precondition(staged.isEmpty ? stagedBytes == 0 : stagedBytes >= 0, "staged bytes miscounted")
+        precondition(stagedSubmissions.isEmpty ? stagedBytes == 0 : stagedBytes >= 0, "staged bytes miscounted")
         // During shutdown, skip the records that compaction has queued for copying. The originals remain valid.
         let copies = syncMarker == .cleanStop ? nil : stagedCopies
         stagedCopies = nil
@@ -238,8 +241,8 @@ package struct NodeLog<D: Disk>: Sendable {
         return FrameDraft(batch, copies: copies, flags: flags, sequence: &nextSequence)
     }
 
-    private mutating func makeWrite(_ unplaced: consuming FrameDraft) -> FrameWrite<D.File> {
-        var draft = unplaced
+    private mutating func makeWrite(_ unplacedDraft: consuming FrameDraft) -> FrameWrite<D.File> {
+        var draft = unplacedDraft
         let header = FrameHeader(
             flags: draft.flags, segment: active.header.segment, generation: active.header.generation,
             offset: active.position, number: chain.number + 1, previousChecksum: chain.checksum,
@@ -265,7 +268,7 @@ package struct NodeLog<D: Disk>: Sendable {
         let end = min(align(header.end, to: SegmentHeader.pageSize), max(header.end, active.fileLength))
         parts.append(zeros[0..<(end - header.offset - header.length)])
         draft.payloads = []
-        draft.settle(segment: header.segment, recordsOffset: header.offset + header.headLength)
+        draft.assignPosition(segment: header.segment, recordsOffset: header.offset + header.headLength)
         let write = FrameWrite(
             file: active.file, segment: header.segment, offset: header.offset, parts: parts,
             byteCount: header.end - header.offset,
@@ -283,7 +286,7 @@ package struct NodeLog<D: Disk>: Sendable {
 
     // MARK: Segments
 
-    private mutating func seal(next: UInt32) -> FrameWrite<D.File> {
+    private mutating func makeFooterWrite(next: UInt32) -> FrameWrite<D.File> {
         invariant(next > active.header.segment, "the log continues in a segment with a higher number")
         let footer = SegmentFooter(
             segment: active.header.segment, generation: active.header.generation, lastChecksum: chain.checksum,
@@ -313,7 +316,7 @@ package struct NodeLog<D: Disk>: Sendable {
         isPreparing = true
         let spare = spares.popLast()
         let header = SegmentHeader(
-            segment: nextSegment, generation: spare.map { $0.generation + 1 } ?? 0, storeID: storeID,
+            segment: nextSegment, generation: spare.map { $0.generation + 1 } ?? 0, directoryID: directoryID,
             salt: salts.next(), incarnation: incarnation)
         nextSegment += 1
         return SegmentPreparation(disk: disk, header: header, size: configuration.segmentSize, spare: spare)
@@ -353,10 +356,10 @@ package struct NodeLog<D: Disk>: Sendable {
         guard identity.lastSegment >= segment else { return true }
         // Compaction is writing its own copy of the identity on another thread.
         if case .retiring = reclaimer.phase { return false }
-        var lowered = identity
-        lowered.lastSegment = ready.dropLast().last?.header.segment ?? active.header.segment
-        guard (try? lowered.write(to: disk)) != nil else { return false }
-        identity = lowered
+        var loweredIdentity = identity
+        loweredIdentity.lastSegment = ready.dropLast().last?.header.segment ?? active.header.segment
+        guard (try? loweredIdentity.write(to: disk)) != nil else { return false }
+        identity = loweredIdentity
         return true
     }
 
@@ -389,7 +392,7 @@ private struct InFlight: Sendable {
 
 extension FrameDraft {
     /// Converts the entries' offsets within the frame to file offsets, once the frame's position on disk is known.
-    mutating func settle(segment: UInt32, recordsOffset: Int) {
+    mutating func assignPosition(segment: UInt32, recordsOffset: Int) {
         for completion in completions.indices {
             for location in completions[completion].locations.indices {
                 completions[completion].locations[location].segment = segment

@@ -5,7 +5,7 @@ import Primitives
 /// the session's queue no longer holds it.
 final class DeliveryCursor {
     /// The limit on the bytes of a session's unfinished deliveries.
-    private static let fullWindow = 2 << 20
+    private static let maximumWindow = 2 << 20
     /// The limit while the session's gateway is full. It grows with the bytes that the session has recently finished.
     private static let minimumWindow = 64 << 10
     /// The half-life of `progressBytes`.
@@ -20,9 +20,9 @@ final class DeliveryCursor {
     var hasEnded = false
     /// The sizes of the deliveries just below `next`; 0 for those that are finished.
     private var sizes = Ring<UInt32>()
-    private var bytes = 0
-    /// The IDs of the large messages that the gateway caches (`KeptMessages`), by delivery number.
-    private var kept: [UInt64: UInt64] = [:]
+    private var unfinishedByteCount = 0
+    /// The IDs of the large messages that the gateway caches (`GatewayMessageCache`), by delivery number.
+    private var cachedMessageIDs: [UInt64: UInt64] = [:]
     /// A decaying sum of the bytes of recently finished deliveries.
     private var progressBytes = 0
     private var progressSince = Instant.zero
@@ -35,22 +35,22 @@ final class DeliveryCursor {
 
     /// Whether more may be sent. Sessions that do not read can fill a gateway, but must not slow down those that do.
     var hasCapacity: Bool {
-        bytes < DeliveryCursor.fullWindow
-            && (!attachment.isFull || bytes < max(DeliveryCursor.minimumWindow, progressBytes))
+        unfinishedByteCount < DeliveryCursor.maximumWindow
+            && (!attachment.isFull || unfinishedByteCount < max(DeliveryCursor.minimumWindow, progressBytes))
     }
 
     /// - Parameter message: nil for a delivery that carries no message.
-    func noteSent(_ message: StoredMessage?, isKept: Bool = false) {
+    func noteSent(_ message: StoredMessage?, isCachedByGateway: Bool = false) {
         let size = message?.length ?? 0
-        if isKept, let message {
-            kept[next] = message.id
+        if isCachedByGateway, let message {
+            cachedMessageIDs[next] = message.id
             attachment.hold(message.id)
         } else {
             attachment.unfinishedBytes += size
         }
         sizes.append(UInt32(size))
         next += 1
-        bytes += size
+        unfinishedByteCount += size
     }
 
     /// Removes all finished deliveries from the window, including those after an unfinished one.
@@ -77,9 +77,9 @@ final class DeliveryCursor {
     }
 
     private func release(_ number: UInt64, size: Int) {
-        bytes -= size
+        unfinishedByteCount -= size
         progressBytes += size
-        if !kept.isEmpty, let id = kept.removeValue(forKey: number) {
+        if !cachedMessageIDs.isEmpty, let id = cachedMessageIDs.removeValue(forKey: number) {
             attachment.release(id)
         } else {
             attachment.unfinishedBytes -= size

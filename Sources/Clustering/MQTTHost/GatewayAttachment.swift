@@ -28,7 +28,7 @@ final class GatewayAttachment {
     var queries = Ring<(id: UInt64, query: MQTTStoreQuery)>()
     /// A `retained` query that takes several ticks. Later queries wait for it.
     var search: (id: UInt64, search: RetainedSearch)?
-    private(set) var kept = KeptMessages()
+    private(set) var kept = GatewayMessageCache()
     /// The bytes that have been sent in this tick.
     private(set) var sentBytes = 0
 
@@ -59,17 +59,19 @@ final class GatewayAttachment {
     /// the message must be added but `content` returns nil.
     ///
     /// - Parameter isKept: Whether the gateway should cache the message. The caller must then call `hold`.
-    func position(of id: UInt64, isKept: Bool, content: () -> MQTTMessage?) -> Int? {
-        guard !isKept || keep(id, content) else { return nil }
-        if let known = positions[id] { return known }
-        guard let event = isKept ? MQTTStoreEvent.kept(id: id) : content().map({ .message($0) }) else { return nil }
+    func position(of id: UInt64, isCachedByGateway: Bool, content: () -> MQTTMessage?) -> Int? {
+        guard !isCachedByGateway || keep(id, content) else { return nil }
+        if let knownPosition = positions[id] { return knownPosition }
+        guard let event = isCachedByGateway ? MQTTStoreEvent.kept(id: id) : content().map({ .message($0) }) else {
+            return nil
+        }
         append(event)
         positions[id] = positions.count
         return positions.count - 1
     }
 
     /// Makes the gateway cache a retained message. Returns false if it must be sent but `content` returns nil.
-    func keepFetched(_ id: UInt64, content: () -> MQTTMessage?) -> Bool {
+    func cacheRetained(_ id: UInt64, content: () -> MQTTMessage?) -> Bool {
         guard keep(id, content) else { return false }
         kept.noteFetch(of: id, now: service.host.now)
         return true

@@ -15,18 +15,18 @@ final class MQTTStoreEntryCache {
 
     private let replica: ReplicaHandle
     private var cache: [LogIndex: Entry] = [:]
-    private var cached = Ring<LogIndex>()
+    private var evictionOrder = Ring<LogIndex>()
     private var cachedBytes = 0
     /// The callbacks that wait for each requested entry.
     private var waiters: [LogIndex: [() -> Void]] = [:]
-    private var wanted = Ring<LogIndex>()
-    private var reading: (id: UInt64, indices: [LogIndex])?
-    private var failed: [LogIndex] = []
+    private var wantedIndices = Ring<LogIndex>()
+    private var pendingRead: (id: UInt64, indices: [LogIndex])?
+    private var failedIndices: [LogIndex] = []
 
     init(_ replica: ReplicaHandle) { self.replica = replica }
 
     /// Whether there are cached entries to release or failed reads to retry.
-    var needsTimer: Bool { !cache.isEmpty || !failed.isEmpty }
+    var needsTimer: Bool { !cache.isEmpty || !failedIndices.isEmpty }
 
     /// Returns nil if the message's entry is not in memory.
     func content(of message: StoredMessage) -> MQTTMessage? { entry(at: message.index).flatMap(message.content(in:)) }
@@ -42,7 +42,7 @@ final class MQTTStoreEntryCache {
             guard position == 0 || size <= MQTTStoreEntryCache.limit / 2 else { break }
             if waiters[index] == nil {
                 waiters[index] = []
-                wanted.append(index)
+                wantedIndices.append(index)
             }
             if position == 0 { waiters[index]?.append(resume) }
         }
@@ -50,31 +50,31 @@ final class MQTTStoreEntryCache {
 
     /// Starts the next read, unless one is in progress.
     func start() {
-        guard reading == nil else { return }
+        guard pendingRead == nil else { return }
         var locations: [EntryLocation] = []
         var size = 0
-        while size < MQTTStoreEntryCache.limit, let index = wanted.popFirst() {
+        while size < MQTTStoreEntryCache.limit, let index = wantedIndices.popFirst() {
             guard let location = replica.location(of: index) else {
-                failed.append(index)
+                failedIndices.append(index)
                 continue
             }
             locations.append(location)
             size += Int(location.length)
         }
         locations.sort { $0.index < $1.index }
-        if !locations.isEmpty { reading = (replica.read(locations), locations.map(\.index)) }
+        if !locations.isEmpty { pendingRead = (replica.read(locations), locations.map(\.index)) }
     }
 
     func finish(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) {
-        guard let indices = reading?.indices, reading?.id == id else { return }
-        reading = nil
+        guard let indices = pendingRead?.indices, pendingRead?.id == id else { return }
+        pendingRead = nil
         switch result {
         case .success(let entries):
-            while cachedBytes > MQTTStoreEntryCache.limit, let oldest = cached.popFirst() {
+            while cachedBytes > MQTTStoreEntryCache.limit, let oldest = evictionOrder.popFirst() {
                 cachedBytes -= cache.removeValue(forKey: oldest)?.bytes.count ?? 0
             }
             for entry in entries where cache.updateValue(entry, forKey: entry.index) == nil {
-                cached.append(entry.index)
+                evictionOrder.append(entry.index)
                 cachedBytes += entry.bytes.count
             }
             resume(indices)
@@ -82,19 +82,19 @@ final class MQTTStoreEntryCache {
             // One damaged entry must not hold up the sessions that need the others.
             replica.reportDamage(at: location)
             for index in indices {
-                if index == location.index { failed.append(index) } else { wanted.append(index) }
+                if index == location.index { failedIndices.append(index) } else { wantedIndices.append(index) }
             }
-        case .failure: failed += indices
+        case .failure: failedIndices += indices
         }
     }
 
     /// Empties the cache, and lets the waiters for failed entries try again.
     func timerFired() {
         cache = [:]
-        cached = Ring()
+        evictionOrder = Ring()
         cachedBytes = 0
-        let indices = failed
-        failed = []
+        let indices = failedIndices
+        failedIndices = []
         resume(indices)
     }
 

@@ -14,16 +14,16 @@ final class MQTTStoreLeader {
 
     private typealias Query = (attachment: GatewayAttachment, id: UInt64, query: MQTTStoreQuery)
 
-    private unowned let store: HostedMQTTStore
+    private unowned let mqttStore: HostedMQTTStore
     private let replica: ReplicaHandle
     private let host: MachineHost
-    private let entries: MQTTStoreEntryCache
+    private let entryCache: MQTTStoreEntryCache
     private var compactor = LogCompactor()
     private var pacer = ProposalPacer()
     private let sender: DeliverySender
     /// Interrupts queries and deliveries. Applying entries has its own pause, so that neither starves the other.
-    private var pause = WorkPause()
-    /// The work of queries that has not been charged to `pause` yet.
+    private var workPause = WorkPause()
+    /// The work of queries that has not been charged to `workPause` yet.
     private var queryWork = 0
     /// The attached gateways, by ascending ID.
     private var attachments: [GatewayAttachment] = []
@@ -35,19 +35,19 @@ final class MQTTStoreLeader {
     private var hasProposedUpgrade = false
     private var nextReport = Instant.zero
 
-    init(_ store: HostedMQTTStore) {
-        self.store = store
-        replica = store.replica
-        host = store.service.host
-        entries = MQTTStoreEntryCache(replica)
-        sender = DeliverySender(store, entries)
+    init(_ mqttStore: HostedMQTTStore) {
+        self.mqttStore = mqttStore
+        replica = mqttStore.replica
+        host = mqttStore.service.host
+        entryCache = MQTTStoreEntryCache(replica)
+        sender = DeliverySender(mqttStore, entryCache)
     }
 
     private func attachment(of gateway: GatewayID) -> GatewayAttachment? { attachments.first { $0.gateway == gateway } }
 
     private func countGateways(of node: NodeID) {
-        let siblings = attachments.filter { $0.gateway.node == node }
-        for sibling in siblings { sibling.gatewaysOfNode = siblings.count }
+        let nodeGateways = attachments.filter { $0.gateway.node == node }
+        for sibling in nodeGateways { sibling.gatewaysOfNode = nodeGateways.count }
     }
 
     // MARK: Attachments
@@ -59,7 +59,7 @@ final class MQTTStoreLeader {
                 guard current.header.gateway != header.gateway || current.header.epoch < header.epoch else { return }
                 remove(current)
             }
-            let attachment = GatewayAttachment(header, of: replica.group, store.service)
+            let attachment = GatewayAttachment(header, of: replica.group, mqttStore.service)
             attachment.request = (answeredThrough, filterVersion)
             attachments.insert(attachment, at: attachments.partitioningIndex { $0.gateway > attachment.gateway })
             countGateways(of: attachment.gateway.node)
@@ -67,29 +67,32 @@ final class MQTTStoreLeader {
             return
         }
         if current?.header.gateway != header.gateway || current?.header.epoch != header.epoch { current = nil }
-        guard let current else { return store.service.detach(header, from: replica.group) }
+        guard let current else { return mqttStore.service.detach(header, from: replica.group) }
         guard current.isOpen, header.number == current.header.number + 1 else { return detach(current) }
         current.header.number = header.number
         for request in requests {
             switch request {
             case .attach: return detach(current)
-            case .commands(let first, let answered, let commands):
+            case .commands(let first, let answeredGateways, let commands):
                 pacer.append(
-                    MQTTStoreBatch(from: header.gateway, firstSequence: first, answeredThrough: answered, commands))
+                    MQTTStoreBatch(
+                        from: header.gateway, firstSequence: first, answeredThrough: answeredGateways, commands))
             case .query(let id, let query): newQueries.append((current, id, query))
             }
         }
-        proposeWaiting()
+        proposeWaitingBatches()
         replica.setNeedsFlush()
     }
 
-    private func proposeWaiting() {
-        if isServing && !hasProposedUpgrade && !store.machine.rules.isVersion2 && host.topology.isEnabled(.mqttStore2) {
+    private func proposeWaitingBatches() {
+        if isServing && !hasProposedUpgrade && !mqttStore.machine.rules.isVersion2
+            && host.topology.isEnabled(.mqttStore2)
+        {
             hasProposedUpgrade = true
-            propose(MQTTStoreBatch([.upgrade(.second(workPerStep: store.service.workLimit))]))
+            propose(MQTTStoreBatch([.upgrade(.second(workPerStep: mqttStore.service.workLimit))]))
         }
         if !replica.hasUnapplied { pacer.noteApplied(work: 0, isIdle: true) }
-        while let batch = pacer.next(for: store.machine, limit: store.service.workLimit) { propose(batch) }
+        while let batch = pacer.next(for: mqttStore.machine, limit: mqttStore.service.workLimit) { propose(batch) }
     }
 
     private func propose(_ batch: MQTTStoreBatch) {
@@ -99,13 +102,13 @@ final class MQTTStoreLeader {
     func startServing() {
         isServing = true
         for attachment in attachments where !attachment.isBroken { open(attachment) }
-        reviewNodes()
+        disconnectClientsOfLostNodes()
     }
 
     /// Completes a gateway's attach request, and sends it everything that it may have missed.
     private func open(_ attachment: GatewayAttachment) {
         guard let request = attachment.request.take() else { return }
-        let machine = store.machine
+        let machine = mqttStore.machine
         let record = machine.gateways[attachment.header.gateway]
         // If the gateway has outcomes that this replica has not applied, a newer leader exists.
         guard record.applied >= request.answeredThrough else { return detach(attachment) }
@@ -118,16 +121,16 @@ final class MQTTStoreLeader {
         reportOutcomes(to: attachment)
         let connections = record.sessions.sorted { $0.key < $1.key }
         attachment.write(.attached(lastStamp: machine.lastStamp, connections: connections.map(\.key)))
-        for (connection, session) in connections { sender.follow(session, connection: connection, attachment) }
+        for (connection, session) in connections { sender.startDelivering(session, connection: connection, attachment) }
         if attachment.gateway == GatewayID(node: host.node, loop: 0) {
-            sender.follow(StoredSession.wills, connection: MQTTStoreCommand.noConnection, attachment)
+            sender.startDelivering(StoredSession.wills, connection: MQTTStoreCommand.noConnection, attachment)
         }
         replica.setNeedsFlush()
     }
 
     private func detach(_ attachment: GatewayAttachment) {
         remove(attachment)
-        store.service.detach(attachment.header, from: replica.group)
+        mqttStore.service.detach(attachment.header, from: replica.group)
     }
 
     private func remove(_ attachment: GatewayAttachment) {
@@ -141,7 +144,7 @@ final class MQTTStoreLeader {
         attachment.ready = Ring()
         attachment.queries = Ring()
         attachment.search = nil
-        sender.unfollowSessions(of: attachment)
+        sender.stopDeliveries(of: attachment)
         pacer.removeBatches(of: attachment.gateway)
     }
 
@@ -152,21 +155,21 @@ final class MQTTStoreLeader {
     // MARK: Effects
 
     func perform(_ effects: [MQTTStoreEffect]) {
-        pacer.noteApplied(work: store.machine.work, isIdle: !replica.hasUnapplied)
+        pacer.noteApplied(work: mqttStore.machine.work, isIdle: !replica.hasUnapplied)
         if !pacer.isEmpty { replica.setNeedsFlush() }
         guard isServing, !effects.isEmpty else { return }
         var haveFiltersChanged = false
-        var answered: [GatewayID] = []
+        var answeredGateways: [GatewayID] = []
         for effect in effects {
             switch effect {
-            case .applied(let gateway): if !answered.contains(gateway) { answered.append(gateway) }
+            case .applied(let gateway): if !answeredGateways.contains(gateway) { answeredGateways.append(gateway) }
             case .opened(let connection, let session):
                 if let attachment = owner(of: connection) {
-                    sender.follow(session, connection: connection.number, attachment)
+                    sender.startDelivering(session, connection: connection.number, attachment)
                 }
                 if !host.isUp(connection.gateway.node) { setTimer(host.now) }
             case .closed(let connection, let session, let reason):
-                sender.unfollow(session)
+                sender.stopDelivering(session)
                 if let reason { owner(of: connection)?.write(.closed(connection: connection.number, reason)) }
             case .ready(let session): sender.schedule(session)
             case .notRetained(let topic): reportNotRetained(topic)
@@ -176,8 +179,10 @@ final class MQTTStoreLeader {
             }
         }
         for attachment in attachments where attachment.isOpen {
-            if haveFiltersChanged { attachment.write(.filtersAreCurrent(version: store.machine.queues.index.version)) }
-            if answered.contains(attachment.gateway) { reportOutcomes(to: attachment) }
+            if haveFiltersChanged {
+                attachment.write(.filtersAreCurrent(version: mqttStore.machine.queues.index.version))
+            }
+            if answeredGateways.contains(attachment.gateway) { reportOutcomes(to: attachment) }
         }
         replica.setNeedsFlush()
     }
@@ -190,13 +195,13 @@ final class MQTTStoreLeader {
     }
 
     private func reportOutcomes(to attachment: GatewayAttachment) {
-        let record = store.machine.gateways[attachment.header.gateway]
+        let record = mqttStore.machine.gateways[attachment.header.gateway]
         let outcomes = record.outcomes
         let first = (0..<outcomes.count).partitioningIndex { outcomes[$0].sequence > attachment.reported }
         for position in first..<outcomes.count {
             let (sequence, outcome) = outcomes[position]
             if case .connected(let connection, isPresent: true) = outcome,
-                let session = record.sessions[connection].flatMap({ store.machine.queues.sessions[$0] })
+                let session = record.sessions[connection].flatMap({ mqttStore.machine.queues.sessions[$0] })
             {
                 attachment.write(.resumed(connection: connection, session.sortedSubscriptions))
             }
@@ -244,7 +249,7 @@ final class MQTTStoreLeader {
                 respond(to: id, attachment) { $0.answer(search) }
             } else if let (id, query) = attachment.queries.popFirst() {
                 if case .retained(let filters) = query, !filters.isEmpty {
-                    attachment.search = (id, RetainedSearch(filters, in: store.machine))
+                    attachment.search = (id, RetainedSearch(filters, in: mqttStore.machine))
                 } else {
                     respond(to: id, attachment) { $0.answer(query) }
                 }
@@ -259,12 +264,13 @@ final class MQTTStoreLeader {
         to id: UInt64, _ attachment: GatewayAttachment, _ answer: @escaping (inout MQTTStoreReader) -> MQTTStoreAnswer?
     ) {
         guard attachment.isOpen else { return }
-        var reader = MQTTStoreReader(store.machine, time: replica.time, content: entries.content) { [self] message in
-            sender.isLarge(message) && attachment.keepFetched(message.id) { entries.content(of: message) }
+        var reader = MQTTStoreReader(mqttStore.machine, time: replica.time, content: entryCache.content) {
+            [self] message in
+            sender.isLarge(message) && attachment.cacheRetained(message.id) { entryCache.content(of: message) }
         }
         defer { queryWork += reader.work }
         guard let found = answer(&reader) else {
-            return entries.read(reader.missing) { [unowned self] in respond(to: id, attachment, answer) }
+            return entryCache.read(reader.missing) { [unowned self] in respond(to: id, attachment, answer) }
         }
         attachment.write(.answer(id: id, found))
     }
@@ -277,7 +283,7 @@ final class MQTTStoreLeader {
 
     /// Returns whether work is left for the next tick.
     func flush() -> Bool {
-        proposeWaiting()
+        proposeWaitingBatches()
         if !newQueries.isEmpty {
             let id = host.nextRequestID()
             reads[id] = newQueries
@@ -287,10 +293,10 @@ final class MQTTStoreLeader {
         var isWorkLeft = false
         var needsTimer = false
         // Give each gateway an equal quota of work, so that a busy one cannot starve the others.
-        let quota = max(1, store.service.workLimit / max(1, attachments.count { $0.hasWork }))
+        let quota = max(1, mqttStore.service.workLimit / max(1, attachments.count { $0.hasWork }))
         for attachment in attachments where attachment.isOpen {
             let node = attachment.gateway.node
-            if !pause.isPaused && (node == host.node || !host.isBackedUp(node)) {
+            if !workPause.isPaused && (node == host.node || !host.isBackedUp(node)) {
                 answerQueries(of: attachment, quota: quota)
                 let limit = sender.work + quota
                 while sender.work < limit, hasCapacity(attachment), let cursor = attachment.ready.popFirst() {
@@ -301,27 +307,27 @@ final class MQTTStoreLeader {
             attachment.endTick()
             if attachment.kept.needsTimer { needsTimer = true }
         }
-        if let timer = pause.charge(queryWork + sender.work, limit: store.service.workLimit, now: host.now) {
-            store.service.timers.insert(replica.group, at: timer)
+        if let timer = workPause.charge(queryWork + sender.work, limit: mqttStore.service.workLimit, now: host.now) {
+            mqttStore.service.timers.insert(replica.group, at: timer)
         }
         queryWork = 0
         sender.work = 0
-        entries.start()
-        if needsTimer || sender.needsTimer || entries.needsTimer || needsCompaction {
+        entryCache.start()
+        if needsTimer || sender.needsTimer || entryCache.needsTimer || needsCompaction {
             setTimer(host.now + MQTTStoreEntryCache.pause)
         }
-        return isWorkLeft && !pause.isPaused
+        return isWorkLeft && !workPause.isPaused
     }
 
     private var needsCompaction: Bool {
-        isServing && LogCompactor.isDue(store.machine.queues.messages, store.service)
+        isServing && LogCompactor.isDue(mqttStore.machine.queues.messages, mqttStore.service)
     }
 
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) {
-        entries.finish(id, result)
-        if let batch = compactor.finish(id, result, store.machine.queues.messages, replica) {
+        entryCache.finish(id, result)
+        if let batch = compactor.finish(id, result, mqttStore.machine.queues.messages, replica) {
             propose(batch)
-            if needsCompaction { compactor.start(store.machine.queues.messages, replica) }
+            if needsCompaction { compactor.start(mqttStore.machine.queues.messages, replica) }
         }
         replica.setNeedsFlush()
     }
@@ -329,20 +335,22 @@ final class MQTTStoreLeader {
     private func setTimer(_ deadline: Instant) {
         guard deadline < timerAt else { return }
         timerAt = deadline
-        store.service.timers.insert(replica.group, at: deadline)
+        mqttStore.service.timers.insert(replica.group, at: deadline)
     }
 
     func timerFired() {
-        if pause.isPaused {
-            if let timer = pause.timerFired(now: host.now) { store.service.timers.insert(replica.group, at: timer) }
-            if !pause.isPaused { replica.setNeedsFlush() }
+        if workPause.isPaused {
+            if let timer = workPause.timerFired(now: host.now) {
+                mqttStore.service.timers.insert(replica.group, at: timer)
+            }
+            if !workPause.isPaused { replica.setNeedsFlush() }
         }
         guard timerAt <= host.now else { return }
         timerAt = .distantFuture
         sender.closeBlocked(now: host.now)
-        entries.timerFired()
-        if needsCompaction { compactor.start(store.machine.queues.messages, replica) }
-        reviewNodes()
+        entryCache.timerFired()
+        if needsCompaction { compactor.start(mqttStore.machine.queues.messages, replica) }
+        disconnectClientsOfLostNodes()
         replica.setNeedsFlush()
     }
 
@@ -353,14 +361,14 @@ final class MQTTStoreLeader {
             if change == .peerLinkLost { close(attachment) }
             if change == .returned && attachment.isBroken { detach(attachment) }
         }
-        reviewNodes()
+        disconnectClientsOfLostNodes()
         replica.setNeedsFlush()
     }
 
     /// Disconnects the clients of nodes that have restarted or are lost, which publishes their wills.
-    private func reviewNodes() {
+    private func disconnectClientsOfLostNodes() {
         guard isServing else { return }
-        let gateways = store.machine.gateways
+        let gateways = mqttStore.machine.gateways
         for node in gateways.nodesWithClients {
             if host.isUp(node) {
                 guard let current = host.incarnation(of: node), current > gateways.incarnations[node] ?? current else {

@@ -5,34 +5,37 @@ import Primitives
 ///
 /// The size of a batch does not bound its work: one small message may go to a hundred thousand sessions.
 struct ProposalPacer {
-    private var waiting = Ring<MQTTStoreBatch>()
+    private var waitingBatches = Ring<MQTTStoreBatch>()
     /// The estimated work of the proposed commands that may not have been applied yet.
-    private var unapplied = 0
+    private var unappliedWork = 0
 
-    var isEmpty: Bool { waiting.isEmpty }
+    var isEmpty: Bool { waitingBatches.isEmpty }
 
-    mutating func append(_ batch: MQTTStoreBatch) { waiting.append(batch) }
+    mutating func append(_ batch: MQTTStoreBatch) { waitingBatches.append(batch) }
 
     /// Drops a detached gateway's waiting batches. The gateway resends them when it attaches again.
     mutating func removeBatches(of gateway: GatewayID) {
-        for _ in 0..<waiting.count {
-            if let batch = waiting.popFirst(), batch.sender?.gateway != gateway { waiting.append(batch) }
+        for _ in 0..<waitingBatches.count {
+            if let batch = waitingBatches.popFirst(), batch.sender?.gateway != gateway { waitingBatches.append(batch) }
         }
     }
 
     /// - Parameter isIdle: whether everything that has been proposed is applied now.
-    mutating func noteApplied(work: Int, isIdle: Bool) { unapplied = isIdle ? 0 : max(0, unapplied - work) }
+    mutating func noteApplied(work: Int, isIdle: Bool) { unappliedWork = isIdle ? 0 : max(0, unappliedWork - work) }
 
     /// Returns the next commands to propose, or nil until earlier ones have been applied.
     mutating func next(for machine: borrowing MQTTStoreMachine, limit: Int) -> MQTTStoreBatch? {
-        guard unapplied < limit, var batch = waiting.first, let gateway = batch.sender?.gateway else { return nil }
+        guard unappliedWork < limit, var batch = waitingBatches.first, let gateway = batch.sender?.gateway else {
+            return nil
+        }
         let commands = batch.commands
         var count: UInt64 = 0
         var end: Int = 0
         do throws(DecodingFailure) {
             try commands.decode { reader throws(DecodingFailure) in
-                while !reader.isAtEnd && unapplied < limit {
-                    unapplied += machine.work(of: try MQTTStoreCommand(decoding: &reader, in: commands), from: gateway)
+                while !reader.isAtEnd && unappliedWork < limit {
+                    unappliedWork += machine.work(
+                        of: try MQTTStoreCommand(decoding: &reader, in: commands), from: gateway)
                     count += 1
                     end = reader.offset
                 }
@@ -41,9 +44,9 @@ struct ProposalPacer {
             // Propose a malformed batch as it is. The state machine counts it as malformed.
             end = commands.count
         }
-        guard end < commands.count else { return waiting.popFirst() }
-        waiting[0].commands = commands[end..<commands.count]
-        waiting[0].firstSequence += count
+        guard end < commands.count else { return waitingBatches.popFirst() }
+        waitingBatches[0].commands = commands[end..<commands.count]
+        waitingBatches[0].firstSequence += count
         batch.commands = commands[0..<end]
         return batch
     }

@@ -13,7 +13,7 @@ struct WorkPause {
 
     private static let length = Interval.microseconds(300)
     /// Work that is spread over more than this time needs no pause.
-    private static let horizon = Interval.milliseconds(200)
+    private static let accountingPeriod = Interval.milliseconds(200)
 
     private var state = State.working
     private var work = 0
@@ -24,7 +24,7 @@ struct WorkPause {
     /// Adds work. If that starts a pause, returns when to call `timerFired`.
     mutating func charge(_ added: Int, limit: Int, now: Instant) -> Instant? {
         guard added > 0, !isPaused else { return nil }
-        if now > since + WorkPause.horizon {
+        if now > since + WorkPause.accountingPeriod {
             work = 0
             since = now
         }

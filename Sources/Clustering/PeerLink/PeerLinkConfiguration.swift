@@ -2,7 +2,7 @@ package import Primitives
 
 /// The limits of the peer links. Every buffer of this module is bounded by one of them.
 package struct PeerLinkLimits: Sendable {
-    /// The largest message to or from a peer, in bytes. Above `PeerFrame.wholeMessage` it is sent in chunks.
+    /// The largest message to or from a peer, in bytes. Above `PeerFrame.unchunkedMessageLimit` it is sent in chunks.
     package var messageBytes = 128 << 20
     /// The unsent bytes for a peer above which `PeerLinks.isBackedUp` is true.
     package var backedUpBytes = 8 << 20
@@ -37,7 +37,7 @@ package struct PeerLinkConfiguration: Sendable {
     /// The port to bind if a proxy forwards the advertised port to it. Peers are not told this port.
     package var bindPort: UInt16?
     /// How far the data directory had advanced at startup, so that peers can detect a rollback; nil if unknown.
-    package var found: StartupLogPosition?
+    package var positionAtStartup: StartupLogPosition?
     /// The other nodes; this node itself is ignored when listed.
     package var peers: [PeerEndpoint]
     /// The cluster's secrets. This node authenticates with the first and accepts any, which allows rolling changes.
@@ -82,8 +82,8 @@ package struct PeerLinkConfiguration: Sendable {
         var parameters = PeerHandshake.Parameters(
             identity: identity, cluster: cluster, kind: kind, secrets: secrets, listen: listen, nonce: nonce.take())
         parameters.features = features
-        parameters.found = found
-        if kind == .data { parameters.lane = layout }
+        parameters.positionAtStartup = positionAtStartup
+        if kind == .data { parameters.workerCode = layout }
         parameters.attempt = attempt
         return parameters
     }

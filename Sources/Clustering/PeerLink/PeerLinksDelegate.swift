@@ -56,7 +56,7 @@ extension PeerLinkDownReason: CustomStringConvertible {
 package protocol PeerLinksDelegate: AnyObject {
     /// Returns why an authenticated peer may not connect, or nil to admit it. Implementations check its data
     /// directory's ID against the membership, and its features against those that the cluster needs.
-    /// - Returns: `.notAdmitted` or `.retired`; `.wentBack` or `.older` only if `peer.found` is set.
+    /// - Returns: `.notAdmitted` or `.retired`; `.wentBack` or `.older` only if `peer.positionAtStartup` is set.
     func refusal(of peer: AuthenticatedPeer) -> PeerRefusal?
 
     /// Returns whether to add an authenticated but unknown node as a peer. If not, it is refused and retries.

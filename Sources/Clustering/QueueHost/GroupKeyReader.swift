@@ -26,7 +26,7 @@ final class GroupKeyReader {
     }
 
     private var answers: [Request: GroupKeyLookup] = [:]
-    private var awaited: (read: UInt64, request: Request)?
+    private var pendingRead: (read: UInt64, request: Request)?
 
     fileprivate func key(of message: MessageID, by source: GroupKeySource, in replica: ReplicaHandle) -> GroupKeyLookup
     {
@@ -34,14 +34,14 @@ final class GroupKeyReader {
         if let answer = answers[request] { return answer }
         if let entry = replica.entry(at: message.index) { return answer(request, from: entry) }
         guard let location = replica.location(of: message.index) else { return .missing }
-        if awaited == nil { awaited = (replica.read([location]), request) }
+        if pendingRead == nil { pendingRead = (replica.read([location]), request) }
         return .reading
     }
 
     /// Completes a disk read, and returns false if it is not this reader's. `entry` is nil if the read failed.
     func finishRead(_ id: UInt64, _ entry: Entry?) -> Bool {
-        guard let (read, request) = awaited, read == id else { return false }
-        awaited = nil
+        guard let (read, request) = pendingRead, read == id else { return false }
+        pendingRead = nil
         if answers.count >= GroupKeyReader.capacity { answers.removeAll() }
         let result = entry.map { answer(request, from: $0) }
         answers[request] = result ?? .missing

@@ -52,7 +52,7 @@ extension QueueService {
         let sample = queue?.sample ?? QueueSample()
         return GroupStatus(
             group: group, leader: log.leader, members: log.members, term: log.term, lastIndex: log.lastIndex,
-            commit: log.commit, applied: log.applied, messagesReady: queue?.machine.listedMessages ?? 0,
+            commit: log.commit, applied: log.applied, messagesReady: queue?.machine.reportedReadyCount ?? 0,
             messagesUnacknowledged: (queue?.machine.messagesUnacknowledged ?? 0) - deadLettered,
             messagesDelayed: queue?.machine.messagesDelayed ?? 0,
             messagesDead: (queue?.machine.messagesDead ?? 0) + deadLettered,

@@ -131,9 +131,9 @@ extension HostedQueue {
             }
             position += 1
         }
-        let isStuck = position == reading.ranges.lowerBound && position < image.ranges.count
+        let madeNoProgress = position == reading.ranges.lowerBound && position < image.ranges.count
         if position < image.ranges.count { part.next = position }
-        service.output.images.append((reading.requestID, isStuck ? .unreadable : .part(part)))
+        service.output.images.append((reading.requestID, madeNoProgress ? .unreadable : .part(part)))
     }
 
     /// Whether snapshots must keep the log's entries: an image is being read, or the stream's files were just synced.

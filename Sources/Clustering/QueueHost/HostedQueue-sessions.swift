@@ -39,8 +39,10 @@ extension HostedQueue {
         leadership?.port.nodeUp(gateway, into: &requests)
         service.deliver(requests, group: replica.group)
         guard let current = host.incarnation(of: gateway) else { return }
-        let known = machine.gatewayNodes.first { $0.node == gateway }?.incarnation
-        let hasChanged = known.map { current > $0 || machine.suspendedNodes.contains(gateway) } ?? mayBeOpening(gateway)
+        let knownIncarnation = machine.gatewayNodes.first { $0.node == gateway }?.incarnation
+        let hasChanged =
+            knownIncarnation.map { current > $0 || machine.suspendedNodes.contains(gateway) }
+            ?? mayBeOpeningSession(gateway)
         if hasChanged { propose { $0.gatewayUp(gateway, current) } }
     }
 
@@ -55,7 +57,7 @@ extension HostedQueue {
             !replica.hasUnapplied && machine.suspendedNodes.contains(gateway)
             && host.downSince(gateway).map { host.now - $0 >= Takeover.delay } ?? true
         // Delay only from feature level 12: older gateways refuse a reconnected client instead of making it wait.
-        if leadership.takeovers[gateway] == nil, !consumers.isEmpty || mayBeOpening(gateway), !isOverdue,
+        if leadership.takeovers[gateway] == nil, !consumers.isEmpty || mayBeOpeningSession(gateway), !isOverdue,
             !host.hasEnded(gateway), host.topology.isEnabled(.fencedDeletions)
         {
             let time = host.now + Takeover.delay
@@ -105,21 +107,22 @@ extension HostedQueue {
     }
 
     /// Whether unapplied commands of a node may open or resume sessions.
-    private func mayBeOpening(_ gateway: NodeID) -> Bool {
+    private func mayBeOpeningSession(_ gateway: NodeID) -> Bool {
         replica.hasUnapplied && leadership?.port.hasResumed(gateway) ?? false
     }
 
     private func mayHaveSession(_ gateway: NodeID) -> Bool {
-        mayBeOpening(gateway) || machine.gatewayNodes.contains { $0.node == gateway }
+        mayBeOpeningSession(gateway) || machine.gatewayNodes.contains { $0.node == gateway }
     }
 
     /// How long the consumers on an unreachable node keep their unsettled messages.
     private func disconnectedTimeout(of gateway: NodeID) -> Interval {
         if host.hasEnded(gateway) { return .zero }
         guard let record,
-            case .int(let own)? = host.topology.effectiveArguments(of: record)["consumer-disconnected-timeout"]
+            case .int(let timeoutMilliseconds)? = host.topology.effectiveArguments(of: record)[
+                "consumer-disconnected-timeout"]
         else { return service.configuration.sessionExpiry }
-        return .milliseconds(UInt64(clamping: min(own, 1 << 40)))
+        return .milliseconds(UInt64(clamping: min(timeoutMilliseconds, 1 << 40)))
     }
 }
 

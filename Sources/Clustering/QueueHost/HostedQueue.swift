@@ -20,7 +20,7 @@ final class HostedQueue: HostedMachine {
     /// Set from `noteChange` until the queue's activity is sampled.
     var isChanged = false
     /// The number of messages that this replica confirmed during its earlier terms as leader.
-    private var confirmedEarlier: UInt64 = 0
+    private var confirmedInEarlierTerms: UInt64 = 0
     var head = QueueHead()
     /// The disk reads for `head` that have not completed.
     var headReads: Set<UInt64> = []
@@ -70,8 +70,8 @@ final class HostedQueue: HostedMachine {
     /// Passes a copy, because the cached machine is freed if `read` reads another dormant queue.
     @inline(never)
     private func readDormantMachine<Value>(_ read: (inout QueueMachine) -> Value) -> Value {
-        var copied = machine
-        return read(&copied)
+        var machineCopy = machine
+        return read(&machineCopy)
     }
 
     /// Expands the dormant machine for reading. The pointer is valid until another dormant queue of the shard is read.
@@ -100,11 +100,13 @@ final class HostedQueue: HostedMachine {
     var isBacklogged: Bool { !storage.isDormant && readMachine { $0.consumerCount > 0 && $0.messagesReady > 0 } }
 
     /// The number of messages that this replica has confirmed as leader. Entries applied as a follower do not count.
-    var confirmed: UInt64 { confirmedEarlier &+ (leadership?.storedAtStart.map { machine.traffic.stored &- $0 } ?? 0) }
+    var confirmed: UInt64 {
+        confirmedInEarlierTerms &+ (leadership?.storedCountAtStart.map { machine.traffic.stored &- $0 } ?? 0)
+    }
 
     var sample: QueueSample {
         QueueSample(
-            traffic: machine.traffic, ready: machine.listedMessages, unacknowledged: machine.messagesUnacknowledged)
+            traffic: machine.traffic, ready: machine.reportedReadyCount, unacknowledged: machine.messagesUnacknowledged)
     }
 
     func apply(_ entry: Entry, now: Instant) {
@@ -120,13 +122,15 @@ final class HostedQueue: HostedMachine {
         // Followers drop the effects.
         if let leadership {
             leadership.port.perform(service.effects)
-            if !leadership.hasConfirmed && confirmed != confirmedEarlier {
+            if !leadership.hasConfirmed && confirmed != confirmedInEarlierTerms {
                 leadership.hasConfirmed = true
                 replica.noteFirstConfirm()
             }
-            if machine.traffic.removalsRevision != leadership.counted.removalsRevision { countDepartures(leadership) }
+            if machine.traffic.removalsRevision != leadership.countedTraffic.removalsRevision {
+                countRemovals(leadership)
+            }
             proposePortCommands(leadership)
-            if leadership.lease != nil || machine.isSealed { noteUse(service.effects) }
+            if leadership.autoDeletion != nil || machine.isSealed { noteUse(service.effects) }
         }
         if lastTable != nil && hasNoLiveEntries { lastTable = nil }
     }
@@ -148,10 +152,10 @@ final class HostedQueue: HostedMachine {
 
     private func hostedStream() -> StreamReplica {
         if let stream { return stream }
-        let hosted = service.streams.replica(of: replica.group)
-        stream = hosted
-        hosted.attach(to: self)
-        return hosted
+        let streamReplica = service.streams.replica(of: replica.group)
+        stream = streamReplica
+        streamReplica.attach(to: self)
+        return streamReplica
     }
 
     func persist(then done: @escaping () -> Void) {
@@ -161,8 +165,8 @@ final class HostedQueue: HostedMachine {
     func willBeRemoved() {
         if replica.isServing {
             let waiting = machine.messagesReady + machine.messagesDelayed + machine.messagesDead
-            let left = waiting + machine.messagesUnacknowledged
-            service.countDepartures(of: replica) { $0.deleted += UInt64(left) }
+            let remainingMessages = waiting + machine.messagesUnacknowledged
+            service.countRemovals(of: replica) { $0.deleted += UInt64(remainingMessages) }
         }
         dropImage()
         service.refuseScanChunkReads(of: replica.group)
@@ -174,15 +178,15 @@ final class HostedQueue: HostedMachine {
     }
 
     /// Adds the messages that were dropped, dead-lettered or purged since the last call to the node's metrics.
-    private func countDepartures(_ leadership: QueueLeadership) {
+    private func countRemovals(_ leadership: QueueLeadership) {
         let traffic = machine.traffic
         if replica.isServing {
-            service.countDepartures(of: replica) { $0.add(traffic.removals, since: leadership.counted.removals) }
+            service.countRemovals(of: replica) { $0.add(traffic.removals, since: leadership.countedTraffic.removals) }
         } else if !replica.isReplaying {
             return
         }
         // Skip removals in replayed entries, which were counted before the restart.
-        leadership.counted = traffic
+        leadership.countedTraffic = traffic
     }
 
     // MARK: Leading
@@ -197,10 +201,10 @@ final class HostedQueue: HostedMachine {
         guard let leadership else { return }
         proposeVersionAndRules()
         noteChange()
-        leadership.storedAtStart = machine.traffic.stored
+        leadership.storedCountAtStart = machine.traffic.stored
         leadership.port.caughtUp(machine: machine)
         proposePortCommands(leadership)
-        renewLease()
+        refreshAutoDeletion()
         replica.announceLeadership()
         if replica.isVolatile { replaySpools() }
         let gateways = machine.gatewayNodes.map(\.node)
@@ -215,14 +219,14 @@ final class HostedQueue: HostedMachine {
         var notices: [(GatewayID, LeaderMessage)] = []
         leadership?.port.stepDown(term: replica.term, hint: replica.leader, into: &notices)
         service.deliver(notices, group: replica.group)
-        confirmedEarlier = confirmed
+        confirmedInEarlierTerms = confirmed
         leadership = nil
     }
 
     func receive(_ message: ClientMessage, _ leadership: QueueLeadership) {
         if case .status(let gateway, let requestID) = message {
             // Every `queue.declare` asks for the counts, and resets the queue's expiry timer.
-            leadership.lease?.lastUse = host.now
+            leadership.autoDeletion?.lastUse = host.now
             beginRead(.counts(gateway, requestID: requestID))
             return
         }
@@ -267,19 +271,19 @@ final class HostedQueue: HostedMachine {
     private func sendAhead(_ leadership: QueueLeadership) {
         var isAhead = false
         if isBacklogged, var forecast = readMachine({ DeliveryForecast(&$0) }), replica.isServing {
-            isAhead = replica.scanUnapplied { forecast.add($0) } && forecast.hasSlack
+            isAhead = replica.scanUnapplied { forecast.add($0) } && forecast.hasSpareLookahead
             leadership.port.sendAhead(forecast)
         }
         // The lookahead (speculative delivery) is running out, so propose the deferred settlements now.
-        if leadership.isAheadOfSettlements && !isAhead { replica.setNeedsFlush() }
-        leadership.isAheadOfSettlements = isAhead
+        if leadership.isDeliveringSpeculatively && !isAhead { replica.setNeedsFlush() }
+        leadership.isDeliveringSpeculatively = isAhead
     }
 
     /// Whether a batch of only settlements may wait for a later entry. It may while the consumer is served
     /// speculatively, or while no message needs the credit that it frees, including messages in unapplied entries.
     func mayDefer(_ proposal: Proposal) -> Bool {
         guard proposal.hasOnlySettlements else { return false }
-        if leadership?.isAheadOfSettlements == true { return true }
+        if leadership?.isDeliveringSpeculatively == true { return true }
         let isIdle = !replica.hasUnappliedEntries
         return readMachine { $0.messagesReady == 0 && $0.messagesDead == 0 && (isIdle || $0.hasEligibleConsumer) }
     }
@@ -299,7 +303,7 @@ final class HostedQueue: HostedMachine {
 
     private func proposePortCommands(_ leadership: QueueLeadership) {
         var encoder = CommandEncoder()
-        readMachine { leadership.port.ownCommands(machine: $0, into: &encoder) }
+        readMachine { leadership.port.encodeGatewayUpCommands(machine: $0, into: &encoder) }
         if !encoder.isEmpty { replica.propose(Proposal(encoder.take())) }
     }
 
@@ -311,15 +315,15 @@ final class HostedQueue: HostedMachine {
         guard let leadership else { return }
         let topology = host.topology
         if topology.isEnabled(.orderedQueueCommands) {
-            var newest: UInt32 =
+            var newestVersion: UInt32 =
                 topology.isEnabled(.deadLettersBeforeDeletion) ? 4 : topology.isEnabled(.sealedAutoDeletion) ? 3 : 2
-            if topology.isEnabled(.queueBacklogBytes) { newest = 5 }
-            if topology.isEnabled(.orderedRetries) { newest = 6 }
-            if topology.isEnabled(.numberedDeadLetters) { newest = 7 }
-            if topology.isEnabled(.deadLetterFloors) { newest = 8 }
-            if max(machine.version, leadership.proposedVersion) < newest {
-                leadership.proposedVersion = newest
-                propose { $0.upgrade(to: newest) }
+            if topology.isEnabled(.queueBacklogBytes) { newestVersion = 5 }
+            if topology.isEnabled(.orderedRetries) { newestVersion = 6 }
+            if topology.isEnabled(.numberedDeadLetters) { newestVersion = 7 }
+            if topology.isEnabled(.deadLetterFloors) { newestVersion = 8 }
+            if max(machine.version, leadership.proposedVersion) < newestVersion {
+                leadership.proposedVersion = newestVersion
+                propose { $0.upgrade(to: newestVersion) }
             }
         }
         guard host.isMetadataCurrent, let record else { return }
@@ -333,14 +337,14 @@ final class HostedQueue: HostedMachine {
     /// Makes the machine a stream, or turns its archive on or off, as the queue's record and policies require.
     private func proposeStreamRole(of record: QueueRecord, _ leadership: QueueLeadership) {
         guard host.topology.isEnabled(.streams) else { return }
-        stream?.setNeedsReview()
-        let wanted = StreamSettings(of: record, in: host.topology).role
+        stream?.scheduleDueWork()
+        let wantedRole = StreamSettings(of: record, in: host.topology).role
         // Until the leader serves, unapplied entries may change the role.
-        guard replica.isServing, wanted != leadership.proposedStreamRole ?? machine.stream?.role ?? .formerHistory
+        guard replica.isServing, wantedRole != leadership.proposedStreamRole ?? machine.stream?.role ?? .formerHistory
         else { return }
-        leadership.proposedStreamRole = wanted
+        leadership.proposedStreamRole = wantedRole
         let command: StreamCommand =
-            wanted == .stream ? .create(initialOffset: record.initialOffset) : .keepHistory(wanted == .history)
+            wantedRole == .stream ? .create(initialOffset: record.initialOffset) : .keepHistory(wantedRole == .history)
         propose { $0.stream(command, isLeaderOnly: true) }
     }
 
@@ -349,11 +353,11 @@ final class HostedQueue: HostedMachine {
     /// How often the leader requests a dead-letter publisher while it has none.
     private static let deadLetterRequestInterval = Interval.seconds(1)
 
-    func checkIn(now: Instant) -> Instant {
+    func runPeriodicWork(now: Instant) -> Instant {
         let next = min(requestDeadLetterPublisher(now: now), leadership?.spoolReplay.retryTime ?? .distantFuture)
         guard let leadership, readMachine({ $0.backlog.reservedCount > 0 }) else { return next }
-        let watch = leadership.moveWatch ?? MoveWatch(now: now)
-        leadership.moveWatch = watch
+        let watch = leadership.overdueMoveChecker ?? OverdueMoveChecker(now: now)
+        leadership.overdueMoveChecker = watch
         return min(next, watch.nextCheck)
     }
 
@@ -374,7 +378,7 @@ final class HostedQueue: HostedMachine {
     func timerFired() {
         service.refreshRules(of: self)
         if let due = leadership?.spoolReplay.retryTime, due <= host.now { replaySpools() }
-        leadership?.moveWatch?.check(self)
+        leadership?.overdueMoveChecker?.check(self)
     }
 
     // MARK: Reads
@@ -404,7 +408,7 @@ final class HostedQueue: HostedMachine {
         switch reads[id] {
         case .counts(let gateway, let requestID)?:
             // Postpone the answer while the queue may be deleted. If it is, the client gets `groupGone` instead.
-            guard !isAbandoned, leadership?.lease?.end ?? .open == .open else { return false }
+            guard !isAbandoned, leadership?.autoDeletion?.end ?? .open == .open else { return false }
             service.deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)
         case .image?: takeImage(id: id)
         case .chunk(let request, let ticket)?: readScanChunk(request, ticket: ticket)

@@ -47,19 +47,19 @@ extension QueueService {
 
     /// Returns the activity of a queue that has changed, or that this node leads.
     ///
-    /// - Parameter moment: When this sampling round began. A queue elected after it is also sampled in the next round.
-    package func takeActivity(of group: GroupID, asOf moment: Instant) -> QueueActivity? {
+    /// - Parameter roundStart: When this sampling round began. A queue elected later is sampled in the next one too.
+    package func takeActivity(of group: GroupID, asOf roundStart: Instant) -> QueueActivity? {
         guard let queue = queues[group] else { return nil }
-        let elected = queue.replica.isServing ? queue.replica.leaderSince : nil
-        guard queue.isChanged || elected != nil else { return nil }
+        let electedAt = queue.replica.isServing ? queue.replica.leaderSince : nil
+        guard queue.isChanged || electedAt != nil else { return nil }
         queue.isChanged = false
-        if queue.replica.isReplaying || elected.map({ $0 >= moment }) ?? false { queue.noteChange() }
+        if queue.replica.isReplaying || electedAt.map({ $0 >= roundStart }) ?? false { queue.noteChange() }
         guard !queue.replica.isReplaying else { return nil }
         let earlier = queue.samples.lastActivity == .zero ? nil : queue.samples.earlier.traffic
         return queue.readMachine { machine in
             QueueActivity(
-                group: group, role: elected == nil ? .follower : .leader, traffic: machine.traffic,
-                earlierTraffic: earlier, ready: machine.listedMessages,
+                group: group, role: electedAt == nil ? .follower : .leader, traffic: machine.traffic,
+                earlierTraffic: earlier, ready: machine.reportedReadyCount,
                 unacknowledged: machine.messagesUnacknowledged - machine.deadLettersInFlight,
                 consumers: machine.consumerCount)
         }

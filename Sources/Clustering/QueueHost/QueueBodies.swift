@@ -10,14 +10,14 @@ struct QueueBodies: MessageBodySource {
     /// The number of waiting deliveries that one read of single bodies may serve.
     private static let batchLimit = 512
     /// Command headers up to this length are cheaper to parse again than to cache.
-    private static let shortHeaders = 256
+    private static let uncachedHeadersLimit = 256
 
     let queue: HostedQueue
     let leadership: QueueLeadership
 
     mutating func bodies(of delivery: Delivery) -> MessageBodies? {
         let cached = queue.replica.cachedEntry(at: delivery.index)
-        let bodies = if let cached { slice(delivery, of: cached) } else { prefetched(delivery) }
+        let bodies = if let cached { slice(delivery, of: cached) } else { prefetchedBodies(delivery) }
         guard !queue.machine.backlog.annotations.isEmpty, let bodies else { return bodies }
         return annotated(bodies, from: Position(index: delivery.index, ordinal: Int(delivery.firstOrdinal)))
     }
@@ -28,31 +28,32 @@ struct QueueBodies: MessageBodySource {
         let replica = queue.replica
         guard let first = waiting.first, !replica.isPrefetching(for: gateway), replica.entry(at: first.index) == nil
         else { return }
-        if leadership.waste.prefersWholeEntries(queue.service.configuration) {
-            return leadership.waste.readEntries(bytes: replica.prefetch(from: first.index))
+        if leadership.readAheadWaste.prefersWholeEntries(queue.service.configuration) {
+            return leadership.readAheadWaste.readEntries(bytes: replica.prefetch(from: first.index))
         }
-        let missing = waiting.prefix(Self.batchLimit).filter { replica.entry(at: $0.index) == nil }
-        replica.prefetch(missing.map(\.bodyRange), for: gateway, parser: Self.layout)
+        let uncachedDeliveries = waiting.prefix(Self.batchLimit).filter { replica.entry(at: $0.index) == nil }
+        replica.prefetch(uncachedDeliveries.map(\.bodyRange), for: gateway, parser: Self.layout)
     }
 
-    private func prefetched(_ delivery: Delivery) -> MessageBodies? {
+    private func prefetchedBodies(_ delivery: Delivery) -> MessageBodies? {
         if let entry = queue.replica.entry(at: delivery.index) {
             let bodies = slice(delivery, of: entry)
-            leadership.waste.deliveredFromEntry(messages: Int(delivery.count), bytes: bodies?.bytes.count ?? 0)
+            leadership.readAheadWaste.recordEntryDelivery(
+                messages: Int(delivery.count), bytes: bodies?.bytes.count ?? 0)
             return bodies
         }
         let gateway = delivery.consumer.session.gateway
         guard let run = queue.replica.bodies(delivery.bodyRange, for: gateway) else { return nil }
-        leadership.waste.deliveredSingly(bytes: run.bytes.count)
+        leadership.readAheadWaste.recordSingleBodyDelivery(bytes: run.bytes.count)
         return run.messageBodies
     }
 
     @inline(__always)
     private func slice(_ delivery: Delivery, of entry: Entry) -> MessageBodies? {
-        if entry.header.headersLength > Self.shortHeaders {
+        if entry.header.headersLength > Self.uncachedHeadersLimit {
             // The queue caches only one entry's message table, so use the layout cache for out-of-order deliveries.
-            guard entry.index >= leadership.newestDelivered else { return slice(delivery, ofEarlier: entry) }
-            leadership.newestDelivered = entry.index
+            guard entry.index >= leadership.newestDeliveredIndex else { return slice(delivery, ofEarlier: entry) }
+            leadership.newestDeliveredIndex = entry.index
         }
         return MessageBodies(delivery.ordinals, of: queue.table(of: entry), in: entry.bodies)
     }

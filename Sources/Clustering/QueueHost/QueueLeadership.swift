@@ -7,29 +7,29 @@ import StreamLog
 final class QueueLeadership {
     var port = LeaderPort()
     /// Nil for a queue that is never deleted automatically.
-    var lease: QueueLease?
+    var autoDeletion: AutoDeletion?
     /// The rules and the machine version that this leader proposed last.
     var proposedRules: QueueRules?
     var proposedVersion: UInt32 = 0
     var proposedStreamRole: StreamState.Role?
     /// The counters up to which removed messages have been added to the metrics, by this leader or an earlier one.
-    var counted: QueueTraffic
+    var countedTraffic: QueueTraffic
     /// `QueueTraffic.stored` when this leader began to serve; nil until then.
-    var storedAtStart: UInt64?
+    var storedCountAtStart: UInt64?
     var hasConfirmed = false
     /// Whether a consumer is being served speculatively (`Lookahead`), and its limit allows more deliveries.
-    var isAheadOfSettlements = false
+    var isDeliveringSpeculatively = false
     /// For each unreachable node with consumers, the time from which other consumers may replace them.
     var takeovers: [NodeID: Instant] = [:]
-    var waste = ReadAheadWaste()
+    var readAheadWaste = ReadAheadWaste()
     var spoolReplay = SpoolReplay()
     /// Nil until messages are moved.
-    var moveWatch: MoveWatch?
+    var overdueMoveChecker: OverdueMoveChecker?
     /// The newest entry with long command headers from which a message was delivered.
-    var newestDelivered = LogIndex.zero
+    var newestDeliveredIndex = LogIndex.zero
 
     init(term: Term, traffic: QueueTraffic) {
-        counted = traffic
+        countedTraffic = traffic
         port.lead(term: term)
     }
 }

@@ -26,7 +26,7 @@ extension QueueRules {
             deliveryLimit = nil
             delayedRetry = .disabled
             // Older releases do not support `isClassic`, so set it only if the queue's record allows it.
-            isClassic = queue.followsType
+            isClassic = queue.followsTypeRules
             let highest = UInt8(clamping: number("max-priority") ?? 0)
             maxPriority = isClassic && highest == 0 ? nil : highest
         } else if topology.hasClassicDefaults(queue) {
@@ -37,12 +37,12 @@ extension QueueRules {
         }
         if case .int(let limit)? = arguments["delivery-limit"] {
             deliveryLimit = limit < 0 ? nil : UInt32(clamping: limit)
-            hasChosenDefaultLimit =
+            hasExplicitDefaultLimit =
                 deliveryLimit == QueueRules.defaultLimit && topology.isEnabled(.extendedDeliveryLimit)
             // A queue with unlimited retries redelivers without a delay by default.
             if limit < 0 { delayedRetry = .disabled }
         }
-        dropsFailed = text("delivery-limit-action") == "drop"
+        dropsAtDeliveryLimit = text("delivery-limit-action") == "drop"
         hasDeadLetterExchange = text("dead-letter-exchange") != nil
         if case .bool(true)? = arguments["single-active-consumer"] { singleActiveConsumer = true }
         switch text("delayed-retry-type") {

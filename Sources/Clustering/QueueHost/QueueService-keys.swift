@@ -20,19 +20,19 @@ extension QueueService {
     /// - Returns: how many keys will be forgotten.
     package func forgetKeys(above ceiling: Int, for node: NodeID) -> Int {
         guard host.isMetadataCurrent else { return 0 }
-        var forgotten = 0
+        var forgottenCount = 0
         for (group, queue) in queues.filter({ $0.value.rememberedKeyCount > 0 }).sorted(by: { $0.key < $1.key }) {
             guard queue.replica.isServing, queue.machine.behaviour.forgetsKeys, let record = queue.record,
                 node == host.node || host.peers(in: group).contains(node)
             else { continue }
             let count = queue.rememberedKeyCount
-            var kept = host.topology.deduplication(of: record).isActive ? ceiling : 0
-            if planted(.cutsAllKeysAlike) && kept < .max { kept = min(kept, count / 4 * 3) }
-            guard kept < count else { continue }
+            var keptCount = host.topology.deduplication(of: record).isActive ? ceiling : 0
+            if planted(.cutsAllKeysAlike) && keptCount < .max { keptCount = min(keptCount, count / 4 * 3) }
+            guard keptCount < count else { continue }
             queue.replica.wake()
-            queue.propose { $0.forgetKeys(keeping: UInt32(clamping: kept)) }
-            forgotten += min(count - kept, QueueMachine.forgottenKeyLimit)
+            queue.propose { $0.forgetKeys(keeping: UInt32(clamping: keptCount)) }
+            forgottenCount += min(count - keptCount, QueueMachine.keyEvictionLimit)
         }
-        return forgotten
+        return forgottenCount
     }
 }

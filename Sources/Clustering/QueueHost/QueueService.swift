@@ -25,14 +25,14 @@ package final class QueueService: MachineService {
     var effects: [QueueEffect] = []
     /// The chunks of message scans that are waiting for the disk, by the ID of the read.
     var scanChunkReads: [UInt64: ScanChunkRead] = [:]
-    private var rules = RulePass()
+    private var rulePass = PolicyRefreshPass()
     /// The event loops of this node that are behind on their deliveries, and the queues that wait for each.
     private var backedUpLoops: [UInt16: Set<GroupID>] = [:]
     package private(set) lazy var streams = StreamService(self)
     /// Counts of the messages that left the queues led by this node without being acknowledged.
-    package private(set) var departures = Departures()
+    package private(set) var departures = RemovalsByQueueType()
 
-    package struct Departures: Sendable {
+    package struct RemovalsByQueueType: Sendable {
         package var quorum = RemovalCounts()
         package var classic = RemovalCounts()
     }
@@ -159,18 +159,18 @@ package final class QueueService: MachineService {
             if gateway.node == host.node {
                 output.leaderMessages.append((group, gateway.node, gateway.loop, message))
             } else {
-                let isFirst = gateway.loop == 0
+                let isFirstLoop = gateway.loop == 0
                 host.send(
-                    isFirst ? .leader : .leaderToLoop, group: group, to: gateway.node, sizeHint: message.sizeHint
+                    isFirstLoop ? .leader : .leaderToLoop, group: group, to: gateway.node, sizeHint: message.sizeHint
                 ) {
-                    if !isFirst { $0.write(gateway.loop) }
+                    if !isFirstLoop { $0.write(gateway.loop) }
                     message.encode(into: &$0)
                 }
             }
         }
     }
 
-    func countDepartures(of replica: ReplicaHandle, _ change: (inout RemovalCounts) -> Void) {
+    func countRemovals(of replica: ReplicaHandle, _ change: (inout RemovalCounts) -> Void) {
         // Skip archives and delay queues: they hold copies, which are counted in the queues that receive them.
         if let record = host.topology.queue(group: replica.group), record.isHistory || record.isDelayQueue { return }
         if replica.isVolatile { change(&departures.classic) } else { change(&departures.quorum) }
@@ -182,7 +182,7 @@ package final class QueueService: MachineService {
         streams.startScrub()
         switch change {
         // After a start, a queue may have a leader before the metadata has replayed its declaration.
-        case .queueCreated(let record): queues[record.group]?.renewLease()
+        case .queueCreated(let record): queues[record.group]?.refreshAutoDeletion()
         // The main shard notifies the gateways, so that `groupGone` reaches them together with the metadata change.
         case .queueDeleted(let record) where host.hosts(.topology):
             output.leaderMessages.append((record.group, host.node, nil, .groupGone))
@@ -190,7 +190,7 @@ package final class QueueService: MachineService {
         case .queueDefaultsChanged(let record):
             guard let queue = queues[record.group], queue.replica.isServing else { break }
             queue.proposeVersionAndRules()
-            queue.renewLease()
+            queue.refreshAutoDeletion()
         case .featureLevelRaised: policiesChanged()
         case .spoolOrphaned(let group): queues[group]?.replaySpools()
         case .replaced:
@@ -207,38 +207,38 @@ package final class QueueService: MachineService {
     ///
     /// - Parameter vhost: the virtual host whose policies have changed; nil when any queue may be affected.
     private func policiesChanged(in vhost: String? = nil) {
-        let wasUnderWay = rules.isUnderWay
-        rules.noteChange(in: vhost)
-        if !wasUnderWay { continueRulePass() }
+        let wasUnderWay = rulePass.isUnderWay
+        rulePass.noteChange(in: vhost)
+        if !wasUnderWay { continuePolicyPass() }
     }
 
-    private func continueRulePass() {
-        while let cursor = rules.cursor, rules.hasWorkLeft(at: host.now) {
+    private func continuePolicyPass() {
+        while let cursor = rulePass.cursor, rulePass.hasWorkLeft(at: host.now) {
             guard let group = host.firstGroup(from: cursor) else {
-                rules.endRound()
+                rulePass.endRound()
                 continue
             }
             let work = queues[group].map { refreshRules(of: $0) } ?? 0
-            rules.advance(past: group, work: 1 + work)
+            rulePass.advance(past: group, work: 1 + work)
         }
     }
 
-    /// Applies changed policies to a queue, if the current `RulePass` has not reached it yet.
+    /// Applies changed policies to a queue, if the current `PolicyRefreshPass` has not reached it yet.
     ///
-    /// - Returns: the work done, in the units of `RulePass`.
+    /// - Returns: the work done, in the units of `PolicyRefreshPass`.
     @discardableResult
     func refreshRules(of queue: HostedQueue) -> Int {
-        guard rules.isUnderWay, queue.replica.isServing, let record = queue.record,
-            rules.takeStale(queue.replica.group, in: record.vhost)
+        guard rulePass.isUnderWay, queue.replica.isServing, let record = queue.record,
+            rulePass.takeStale(queue.replica.group, in: record.vhost)
         else { return 0 }
         queue.proposeVersionAndRules()
-        queue.renewLease()
-        return RulePass.refreshCost + host.topology.policyCount(vhost: record.vhost)
+        queue.refreshAutoDeletion()
+        return PolicyRefreshPass.refreshCost + host.topology.policyCount(vhost: record.vhost)
     }
 
     // MARK: Timers
 
-    package var nextDeadline: Instant { min(timers.next, rules.next) }
+    package var nextDeadline: Instant { min(timers.next, rulePass.next) }
 
     package func runTimers() {
         let now = host.now
@@ -247,15 +247,15 @@ package final class QueueService: MachineService {
         }
         while timers.next <= now, let group = timers.images.pop(due: now) { queues[group]?.imageTimerFired() }
         while timers.next <= now, let group = timers.streams.pop(due: now) { streams.timerFired(group) }
-        continueRulePass()
+        continuePolicyPass()
     }
 
     package func runLateTimers() {
         let now = host.now
-        while timers.next <= now, let group = timers.leases.pop(due: now) {
+        while timers.next <= now, let group = timers.autoDeletions.pop(due: now) {
             guard let queue = queues[group] else { continue }
             refreshRules(of: queue)
-            queue.leaseTimerFired()
+            queue.deletionTimerFired()
         }
     }
 }

@@ -5,7 +5,7 @@ import Replication
 /// Delivery in log order uses everything that is read, so it never causes the switch.
 struct ReadAheadWaste {
     /// The overhead per delivered message that does not count as waste, for headers and entries without messages.
-    private static let allowance = 256
+    private static let overheadPerMessage = 256
     /// Delivering this many bytes as individual bodies cancels one byte of waste, so whole entries are retried later.
     private static let retryFactor = 16
 
@@ -17,9 +17,9 @@ struct ReadAheadWaste {
 
     mutating func readEntries(bytes size: Int) { bytes += size }
 
-    mutating func deliveredFromEntry(messages: Int, bytes size: Int) {
-        bytes = max(0, bytes - size - size / 4 - messages * Self.allowance)
+    mutating func recordEntryDelivery(messages: Int, bytes size: Int) {
+        bytes = max(0, bytes - size - size / 4 - messages * Self.overheadPerMessage)
     }
 
-    mutating func deliveredSingly(bytes size: Int) { bytes = max(0, bytes - 1 - size / Self.retryFactor) }
+    mutating func recordSingleBodyDelivery(bytes size: Int) { bytes = max(0, bytes - 1 - size / Self.retryFactor) }
 }

@@ -10,25 +10,25 @@ extension ReplicaHandle {
     /// Reads about `byteLimit` bytes of bodies from memory and as many from disk, omitting unreadable ones. `done` may
     /// be called at once, or after the replica has been removed.
     func readBodies(of ids: [MessageID], byteLimit: Int, done: @escaping (ScatteredBodies) -> Void) {
-        var found = ScatteredBodies()
-        var stored: [BodyRange] = []
+        var foundBodies = ScatteredBodies()
+        var rangesOnDisk: [BodyRange] = []
         var size = 0
         for id in ids where size < byteLimit {
             let ordinals = Int(id.ordinal)..<Int(id.ordinal) + 1
             guard let entry = cachedEntry(at: id.index) else {
-                stored.append(BodyRange(index: id.index, ordinals: ordinals))
+                rangesOnDisk.append(BodyRange(index: id.index, ordinals: ordinals))
                 continue
             }
             let layout = layout(of: entry, parser: QueueBodies.layout)
             guard let range = layout.range(of: ordinals), range.upperBound <= entry.bytes.count else { break }
-            found[id] = layout.run(ordinals, bytes: entry.bytes[range].compacted())
+            foundBodies[id] = layout.run(ordinals, bytes: entry.bytes[range].compacted())
             size += range.count
         }
-        read(stored, byteLimit: byteLimit, parser: QueueBodies.layout) { bodies in
+        read(rangesOnDisk, byteLimit: byteLimit, parser: QueueBodies.layout) { bodies in
             for (range, body) in bodies {
-                found[MessageID(index: range.index, ordinal: UInt16(range.ordinals.lowerBound))] = body
+                foundBodies[MessageID(index: range.index, ordinal: UInt16(range.ordinals.lowerBound))] = body
             }
-            done(found)
+            done(foundBodies)
         }
     }
 }

@@ -11,7 +11,7 @@ struct SpoolReplay {
     private static let retryInterval = Interval.seconds(1)
 
     /// The spools that were replayed, and that the metadata still has.
-    private var replayed: [SpoolID] = []
+    private var replayedSpools: [SpoolID] = []
     /// When to propose again that the metadata remove the replayed spools.
     private(set) var retryTime = Instant.distantFuture
 
@@ -21,7 +21,7 @@ struct SpoolReplay {
         let orphans = spools.orphans(of: group)
         var batches: [CommandBatch] = []
         for id in orphans {
-            if !replayed.contains(id) {
+            if !replayedSpools.contains(id) {
                 let session = SessionID(
                     gateway: GatewayID(node: host.node, loop: SpoolReplay.loop), incarnation: host.ownIncarnation,
                     number: host.nextRequestID())
@@ -29,7 +29,7 @@ struct SpoolReplay {
             }
             host.propose(.endSpool(id, isDelivered: true))
         }
-        replayed = orphans
+        replayedSpools = orphans
         retryTime = orphans.isEmpty ? .distantFuture : host.now + SpoolReplay.retryInterval
         return batches
     }

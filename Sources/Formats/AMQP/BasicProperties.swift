@@ -95,27 +95,27 @@ public struct BasicProperties: Hashable, Sendable {
         let flags = PropertyFlags(rawValue: try reader.readBigEndian(UInt16.self))
         guard flags.isDisjoint(with: .undefined) else { throw .invalid("property flags") }
         var originals: [PropertyFlags: Bytes] = [:]
-        func short(_ flag: PropertyFlags) throws(DecodingFailure) -> String? {
+        func readShortProperty(_ flag: PropertyFlags) throws(DecodingFailure) -> String? {
             guard flags.contains(flag) else { return nil }
             let bytes = try reader.readShortBytes()
             if let text = String(validating: bytes, as: UTF8.self) { return text }
             originals[flag] = Bytes(copying: bytes)
             return String(decoding: bytes, as: UTF8.self)
         }
-        contentType = try short(.contentType)
-        contentEncoding = try short(.contentEncoding)
+        contentType = try readShortProperty(.contentType)
+        contentEncoding = try readShortProperty(.contentEncoding)
         headers = flags.contains(.headers) ? try reader.readFieldTable() : nil
         deliveryMode = flags.contains(.deliveryMode) ? try reader.read(UInt8.self) : nil
         priority = flags.contains(.priority) ? try reader.read(UInt8.self) : nil
-        correlationID = try short(.correlationID)
-        replyTo = try short(.replyTo)
-        expiration = try short(.expiration)
-        messageID = try short(.messageID)
+        correlationID = try readShortProperty(.correlationID)
+        replyTo = try readShortProperty(.replyTo)
+        expiration = try readShortProperty(.expiration)
+        messageID = try readShortProperty(.messageID)
         timestamp = flags.contains(.timestamp) ? try reader.readBigEndian(UInt64.self) : nil
-        type = try short(.type)
-        userID = try short(.userID)
-        appID = try short(.appID)
-        clusterID = try short(.clusterID)
+        type = try readShortProperty(.type)
+        userID = try readShortProperty(.userID)
+        appID = try readShortProperty(.appID)
+        clusterID = try readShortProperty(.clusterID)
         self.originals = originals
     }
 
@@ -144,8 +144,8 @@ public struct BasicProperties: Hashable, Sendable {
             guard let path = BasicProperties.text(property), let text = self[keyPath: path] else { return nil }
             var writer = ByteWriter()
             writer.writeShortString(text, original: originals[property])
-            let written = writer.take()
-            return written[1..<written.count]
+            let encodedBytes = writer.take()
+            return encodedBytes[1..<encodedBytes.count]
         }
         set {
             guard let path = BasicProperties.text(property) else { return }

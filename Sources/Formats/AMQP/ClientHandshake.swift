@@ -45,8 +45,8 @@ package struct ClientHandshake: Sendable {
         switch (state, method) {
         case (.awaitingStart, .connectionStart(let start)):
             serverProperties = start.serverProperties
-            let offered = String(decoding: start.mechanisms).split(separator: " ")
-            guard let mechanism = options.mechanisms.first(where: { offered.contains($0[...]) }) else {
+            let offeredMechanisms = String(decoding: start.mechanisms).split(separator: " ")
+            guard let mechanism = options.mechanisms.first(where: { offeredMechanisms.contains($0[...]) }) else {
                 throw .noCommonMechanism
             }
             state = .awaitingTune
@@ -57,8 +57,8 @@ package struct ClientHandshake: Sendable {
             let longestHeartbeat = tune.heartbeat != 0 && options.acceptsShorterHeartbeat ? tune.heartbeat : .max
             heartbeatSeconds = min(options.heartbeatSeconds, longestHeartbeat)
             state = .awaitingOpen
-            let tuned = ConnectionTuneOk(channelMax: channelMax, frameMax: frameMax, heartbeat: heartbeatSeconds)
-            return [.connectionTuneOk(tuned), .connectionOpen(ConnectionOpen(virtualHost: options.virtualHost))]
+            let tuneOk = ConnectionTuneOk(channelMax: channelMax, frameMax: frameMax, heartbeat: heartbeatSeconds)
+            return [.connectionTuneOk(tuneOk), .connectionOpen(ConnectionOpen(virtualHost: options.virtualHost))]
         case (.awaitingOpen, .connectionOpenOk(let reply)):
             supportsLinks = reply.knownHosts == LinkFrame.capability
             state = .done

@@ -53,7 +53,7 @@ extension ByteReader {
         case FieldTag.uint16: return .uint16(try readBigEndian(UInt16.self))
         case FieldTag.int32: return .int32(try readBigEndian(Int32.self))
         case FieldTag.uint32: return .uint32(try readBigEndian(UInt32.self))
-        case FieldTag.int64, FieldTag.alsoInt64: return .int64(try readBigEndian(Int64.self))
+        case FieldTag.int64, FieldTag.alternateInt64: return .int64(try readBigEndian(Int64.self))
         case FieldTag.float: return .float(Float(bitPattern: try readBigEndian(UInt32.self)))
         case FieldTag.double: return .double(Double(bitPattern: try readBigEndian(UInt64.self)))
         case FieldTag.decimal:
@@ -84,7 +84,7 @@ extension ByteReader {
         case FieldTag.int16, FieldTag.uint16: try skip(2)
         case FieldTag.int32, FieldTag.uint32, FieldTag.float: try skip(4)
         case FieldTag.decimal: try skip(5)
-        case FieldTag.int64, FieldTag.alsoInt64, FieldTag.double, FieldTag.timestamp: try skip(8)
+        case FieldTag.int64, FieldTag.alternateInt64, FieldTag.double, FieldTag.timestamp: try skip(8)
         case FieldTag.void: break
         case FieldTag.table:
             var inner = ByteReader(try readLongBytes())
@@ -118,19 +118,19 @@ extension ByteWriter {
     /// Appends a type tag and the value.
     public mutating func writeFieldValue(_ value: FieldValue) {
         switch value {
-        case .bool(let value): write(letter: FieldTag.bool, value ? 1 : 0 as UInt8)
-        case .int8(let value): write(letter: FieldTag.int8, value)
-        case .uint8(let value): write(letter: FieldTag.uint8, value)
-        case .int16(let value): write(letter: FieldTag.int16, value)
-        case .uint16(let value): write(letter: FieldTag.uint16, value)
-        case .int32(let value): write(letter: FieldTag.int32, value)
-        case .uint32(let value): write(letter: FieldTag.uint32, value)
-        case .int64(let value): write(letter: FieldTag.int64, value)
-        case .float(let value): write(letter: FieldTag.float, value.bitPattern)
-        case .double(let value): write(letter: FieldTag.double, value.bitPattern)
-        case .timestamp(let value): write(letter: FieldTag.timestamp, value)
+        case .bool(let value): write(tag: FieldTag.bool, value ? 1 : 0 as UInt8)
+        case .int8(let value): write(tag: FieldTag.int8, value)
+        case .uint8(let value): write(tag: FieldTag.uint8, value)
+        case .int16(let value): write(tag: FieldTag.int16, value)
+        case .uint16(let value): write(tag: FieldTag.uint16, value)
+        case .int32(let value): write(tag: FieldTag.int32, value)
+        case .uint32(let value): write(tag: FieldTag.uint32, value)
+        case .int64(let value): write(tag: FieldTag.int64, value)
+        case .float(let value): write(tag: FieldTag.float, value.bitPattern)
+        case .double(let value): write(tag: FieldTag.double, value.bitPattern)
+        case .timestamp(let value): write(tag: FieldTag.timestamp, value)
         case .decimal(let scale, let value):
-            write(letter: FieldTag.decimal, scale)
+            write(tag: FieldTag.decimal, scale)
             writeBigEndian(value)
         case .string(let text):
             write(FieldTag.string)
@@ -154,8 +154,8 @@ extension ByteWriter {
         }
     }
 
-    private mutating func write(letter: UInt8, _ value: some FixedWidthInteger & BitwiseCopyable) {
-        write(letter)
+    private mutating func write(tag: UInt8, _ value: some FixedWidthInteger & BitwiseCopyable) {
+        write(tag)
         writeBigEndian(value)
     }
 }
@@ -170,7 +170,7 @@ enum FieldTag {
     static let int32 = UInt8(ascii: "I")
     static let uint32 = UInt8(ascii: "i")
     static let int64 = UInt8(ascii: "l")
-    static let alsoInt64 = UInt8(ascii: "L")
+    static let alternateInt64 = UInt8(ascii: "L")
     static let float = UInt8(ascii: "f")
     static let double = UInt8(ascii: "d")
     static let decimal = UInt8(ascii: "D")

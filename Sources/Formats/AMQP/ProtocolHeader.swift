@@ -17,13 +17,13 @@ public enum ProtocolHeader {
     /// of 0-9-1 (`1 1 0 9`, `1 1 9 1`) are accepted too.
     public static func match(_ buffer: UnsafeRawBufferPointer) -> Match {
         let count = min(buffer.count, octets.count)
-        let seen = buffer[0..<count]
-        let fits = spellings.contains { $0.prefix(count).elementsEqual(seen) }
-        guard fits else { return .refused }
+        let receivedBytes = buffer[0..<count]
+        let isAcceptedPrefix = acceptedHeaders.contains { $0.prefix(count).elementsEqual(receivedBytes) }
+        guard isAcceptedPrefix else { return .refused }
         return count == octets.count ? .accepted : .incomplete
     }
 
-    private static let spellings: [[UInt8]] = [
+    private static let acceptedHeaders: [[UInt8]] = [
         octets, [0x41, 0x4D, 0x51, 0x50, 1, 1, 0, 9], [0x41, 0x4D, 0x51, 0x50, 1, 1, 9, 1],
     ]
 }

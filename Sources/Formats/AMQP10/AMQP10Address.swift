@@ -17,7 +17,7 @@ package enum AMQP10Address {
     case exchange(String, key: String)
     /// `/exchange/NAME[/KEY]`, `/topic/KEY` or `/queue` in version 1. Without a key, each message's subject is its key.
     /// A receiver gets a queue of its own that is bound to the exchange.
-    case oldExchange(String, key: String?)
+    case v1Exchange(String, key: String?)
 
     package static let management = "/management"
     package static let topicExchange = "amq.topic"
@@ -54,7 +54,7 @@ package enum AMQP10Address {
                 switch text[..<separator.lowerBound] {
                 case "queue": self = .declaredQueue(try name(rest.utf8, isEncoded: false))
                 case "topic":
-                    self = .oldExchange(AMQP10Address.topicExchange, key: try name(rest.utf8, isEncoded: false))
+                    self = .v1Exchange(AMQP10Address.topicExchange, key: try name(rest.utf8, isEncoded: false))
                 case "amqp", "amqps":
                     // Some clients send their whole URL.
                     let path = rest.drop { $0 != "/" }
@@ -69,15 +69,15 @@ package enum AMQP10Address {
             guard !text.hasPrefix("queues/"), !text.hasPrefix("exchanges/") else {
                 throw invalid("it must begin with '/'")
             }
-            let plain = try name(text[...].utf8, isEncoded: false)
-            self = isTopic ? .oldExchange(AMQP10Address.topicExchange, key: plain) : .declaredQueue(plain)
-        case ("queue", 2): self = .oldExchange("", key: nil)
+            let plainName = try name(text[...].utf8, isEncoded: false)
+            self = isTopic ? .v1Exchange(AMQP10Address.topicExchange, key: plainName) : .declaredQueue(plainName)
+        case ("queue", 2): self = .v1Exchange("", key: nil)
         case ("queue", 3): self = .declaredQueue(try name(parts[2]))
         case ("amq", 4) where String(parts[2]) == "queue": self = .queue(try name(parts[3]))
-        case ("topic", 3): self = .oldExchange(AMQP10Address.topicExchange, key: try name(parts[2]))
+        case ("topic", 3): self = .v1Exchange(AMQP10Address.topicExchange, key: try name(parts[2]))
         case ("exchange", 3...4):
             let key = parts.count == 4 ? try name(parts[3], mayBeEmpty: true) : nil
-            self = .oldExchange(try name(parts[2], mayBeEmpty: true), key: key)
+            self = .v1Exchange(try name(parts[2], mayBeEmpty: true), key: key)
         default: throw invalid("expected '/queues/NAME', '/exchanges/NAME/KEY' or the name of a queue")
         }
     }
@@ -87,7 +87,7 @@ package enum AMQP10Address {
         switch self {
         case .queue(let name), .declaredQueue(let name): ("", name)
         case .exchange(let exchange, let key): (exchange, key)
-        case .oldExchange(let exchange, let key): (exchange, key)
+        case .v1Exchange(let exchange, let key): (exchange, key)
         }
     }
 
@@ -99,7 +99,7 @@ package enum AMQP10Address {
     /// The exchange and the binding key to which a source with this address subscribes; nil if it does not.
     package func topic(for source: Terminus) -> (exchange: String, key: String)? {
         switch self {
-        case .oldExchange(let exchange, let key) where !exchange.isEmpty: (exchange, key ?? "")
+        case .v1Exchange(let exchange, let key) where !exchange.isEmpty: (exchange, key ?? "")
         case .exchange(let exchange, let key) where source.isTopic: (exchange, key)
         default: nil
         }

@@ -6,7 +6,7 @@ extension AMQP10Value {
     /// The maximum number of values within one value. A decoded value is much larger than its shortest encoding.
     package static let maximumCount = 1 << 16
     /// The maximum number of zero-width array elements, such as nulls, within one value.
-    package static let maximumBodilessCount = 256
+    package static let maximumZeroWidthCount = 256
 }
 
 extension ByteReader {
@@ -90,7 +90,7 @@ extension ByteReader {
 /// Decodes one value, and keeps track of its limits.
 private struct ValueDecoder {
     private var valuesLeft = AMQP10Value.maximumCount
-    private var bodilessLeft = AMQP10Value.maximumBodilessCount
+    private var zeroWidthElementsLeft = AMQP10Value.maximumZeroWidthCount
 
     mutating func value(_ reader: inout ByteReader, depth: Int) throws(DecodingFailure) -> AMQP10Value {
         let code = try reader.readFormatCode()
@@ -101,7 +101,7 @@ private struct ValueDecoder {
         _ code: FormatCode, _ reader: inout ByteReader, depth: Int
     ) throws(DecodingFailure) -> AMQP10Value {
         guard depth <= AMQP10Value.maximumDepth else { throw .invalid("value: too deep") }
-        try spend(1)
+        try chargeValueBudget(1)
         switch code {
         case .null: return .null
         case .booleanTrue: return .boolean(true)
@@ -177,10 +177,10 @@ private struct ValueDecoder {
             elementCode = try inner.readFormatCode()
         }
         // Each element has its own copy of the descriptors.
-        try spend((valuesBefore - valuesLeft + descriptors.count) * count)
+        try chargeValueBudget((valuesBefore - valuesLeft + descriptors.count) * count)
         if elementCode.hasNoBody {
-            bodilessLeft -= count
-            guard bodilessLeft >= 0 else { throw .invalid("array: too many elements") }
+            zeroWidthElementsLeft -= count
+            guard zeroWidthElementsLeft >= 0 else { throw .invalid("array: too many elements") }
         }
         var values: [AMQP10Value] = []
         for _ in 0..<count {
@@ -191,7 +191,7 @@ private struct ValueDecoder {
         return values
     }
 
-    private mutating func spend(_ count: Int) throws(DecodingFailure) {
+    private mutating func chargeValueBudget(_ count: Int) throws(DecodingFailure) {
         valuesLeft -= count
         guard valuesLeft >= 0 else { throw .invalid("value: too many items") }
     }

@@ -6,9 +6,9 @@ package struct EncodedValue {
 
     /// Takes the next value by its size, without checking its contents.
     package init(reading reader: inout ByteReader) throws(DecodingFailure) {
-        var ahead = reader
-        try ahead.skipAMQP10Value()
-        bytes = try reader.readBytes(ahead.offset - reader.offset)
+        var lookaheadReader = reader
+        try lookaheadReader.skipAMQP10Value()
+        bytes = try reader.readBytes(lookaheadReader.offset - reader.offset)
     }
 
     /// Numbers and flags are decoded without allocating memory.

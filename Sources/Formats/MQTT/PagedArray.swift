@@ -4,7 +4,6 @@
 package struct PagedArray<Element> {
     @inlinable static var pageSize: Int { 1_024 }
 
-    /// The full pages.
     @usableFromInline var pages: [[Element]] = []
     @usableFromInline var tail: [Element] = []
 

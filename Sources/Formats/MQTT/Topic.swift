@@ -60,18 +60,18 @@ package enum Topic {
 
     /// Whether a filter that is not shared matches a topic name.
     package static func matches(_ filter: UnsafeRawBufferPointer, _ name: UnsafeRawBufferPointer) -> Bool {
-        let wanted = filter.split(separator: separator, omittingEmptySubsequences: false)
+        let filterLevels = filter.split(separator: separator, omittingEmptySubsequences: false)
         let levels = name.split(separator: separator, omittingEmptySubsequences: false)
         if name.first == UInt8(ascii: "$") && (filter.first == singleLevel || filter.first == multiLevel) {
             return false
         }
-        for (position, level) in wanted.enumerated() {
+        for (position, level) in filterLevels.enumerated() {
             if level.first == multiLevel { return true }
             guard position < levels.count, level.first == singleLevel || level.elementsEqual(levels[position]) else {
                 return false
             }
         }
-        return wanted.count == levels.count
+        return filterLevels.count == levels.count
     }
 
     /// RabbitMQ's routing key for a topic name or filter: `/` becomes `.`, and `+` becomes `*`.

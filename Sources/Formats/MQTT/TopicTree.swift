@@ -56,15 +56,14 @@ package struct TopicTree: Sendable {
     /// The root is node 0, which represents the empty path.
     private var nodes = PagedArray<Node>()
     private var edges = EdgeTable()
-    private var free: [Int32] = []
+    private var freeNodes: [Int32] = []
     package private(set) var count = 0
 
     @usableFromInline package init() { nodes.append(Node()) }
 
     /// The number of nodes, on which the tree's memory depends.
-    package var nodeCount: Int { nodes.count - free.count }
+    package var nodeCount: Int { nodes.count - freeNodes.count }
 
-    /// The slots of all members.
     @usableFromInline package var slots: [Int] { nodes.indices.filter { nodes[$0].isMember } }
 
     // MARK: Members
@@ -198,7 +197,7 @@ package struct TopicTree: Sendable {
     }
 
     private mutating func addChild(to parent: Int, _ level: UnsafeRawBufferPointer) -> Int {
-        let id = free.popLast() ?? Int32(nodes.count)
+        let id = freeNodes.popLast() ?? Int32(nodes.count)
         let node = Node(level: Level(level), parent: Int32(parent), next: nodes[parent].firstChild)
         switch TopicTree.wildcard(level) {
         case Topic.singleLevel?: nodes[parent].singleLevel = id
@@ -228,6 +227,6 @@ package struct TopicTree: Sendable {
             edges.remove(id)
         }
         nodes[id] = Node()
-        free.append(Int32(id))
+        freeNodes.append(Int32(id))
     }
 }

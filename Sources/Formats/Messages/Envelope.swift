@@ -5,7 +5,7 @@ public import Primitives
 ///
 ///     u8   origin             1 for a published message. 1 + N for a dead letter: the broker itself wrote the first N
 ///                             entries of its header `x-death`. Since `ClusterFeature.returningStores`.
-///     …    further keys       only if the first byte is 0: the origin, a u32 length, and `FurtherKeys`
+///     …    further keys       only if the first byte is 0: the origin, a u32 length, and `ExtraRoutingKeys`
 ///     u8   length, exchange   a short string, as in `basic.deliver`
 ///     u8   length, key        a short string, as in `basic.deliver`
 ///     u32  length, properties a little-endian length, then the property flags and list as the publisher sent them
@@ -14,7 +14,7 @@ public import Primitives
 /// No origin is 0, so this layout never starts with `00 00`. That prefix is the escape for other formats, and is
 /// followed by a format byte. See ``MessageFormat``.
 @usableFromInline enum Envelope {
-    /// A first byte that announces `FurtherKeys` or, if it is repeated, another format.
+    /// A first byte that announces `ExtraRoutingKeys` or, if it is repeated, another format.
     @inlinable static var escape: UInt8 { 0 }
     /// The origin of a message as a publisher sent it.
     @inlinable static var published: UInt8 { 1 }

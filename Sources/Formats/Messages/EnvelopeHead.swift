@@ -26,15 +26,15 @@ public struct EnvelopeHead: ~Copyable {
     /// - Parameter deaths: see ``MessageView/deaths``. At most 254 are recorded.
     @inlinable public mutating func begin(
         exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, deaths: Int = 0,
-        furtherKeys: FurtherKeys? = nil, format: MessageFormat = .amqp091
+        extraRoutingKeys: ExtraRoutingKeys? = nil, format: MessageFormat = .amqp091
     ) {
         precondition(exchange.count <= 255 && routingKey.count <= 255 && deaths >= 0)
         writer.removeAll()
         writer.writeEscape(for: format)
-        if furtherKeys != nil { writer.write(Envelope.escape) }
+        if extraRoutingKeys != nil { writer.write(Envelope.escape) }
         writer.write(Envelope.published + UInt8(min(deaths, 254)))
-        if let furtherKeys {
-            let keys = furtherKeys.encoded()
+        if let extraRoutingKeys {
+            let keys = extraRoutingKeys.encoded()
             writer.write(UInt32(keys.count))
             writer.write(keys)
         }
@@ -72,17 +72,19 @@ public struct EnvelopeHead: ~Copyable {
     /// Removes a header from the finished head of a published message. Malformed properties are left unchanged.
     ///
     /// - Parameter furtherKeys: the routing keys of that header that the message's dead letters still need.
-    public mutating func removeHeader(_ name: StaticString, keeping furtherKeys: FurtherKeys?) {
+    public mutating func removeHeader(_ name: StaticString, keeping extraRoutingKeys: ExtraRoutingKeys?) {
         let parts = withParts { exchange, key, properties -> (Bytes, Bytes, Bytes)? in
             guard let scan = try? PropertyScan(properties) else { return nil }
-            var kept = ByteWriter()
-            scan.write(properties, removingHeaders: CollectionOfOne(name), into: &kept)
-            return (Bytes(copying: exchange), Bytes(copying: key), kept.take())
+            var keptProperties = ByteWriter()
+            scan.write(properties, removingHeaders: CollectionOfOne(name), into: &keptProperties)
+            return (Bytes(copying: exchange), Bytes(copying: key), keptProperties.take())
         }
         guard let (exchange, key, properties) = parts else { return }
         let format = format
         exchange.withUnsafeBytes { exchange in
-            key.withUnsafeBytes { begin(exchange: exchange, routingKey: $0, furtherKeys: furtherKeys, format: format) }
+            key.withUnsafeBytes {
+                begin(exchange: exchange, routingKey: $0, extraRoutingKeys: extraRoutingKeys, format: format)
+            }
         }
         properties.withUnsafeBytes { finish(properties: $0) }
     }
@@ -99,8 +101,8 @@ public struct EnvelopeHead: ~Copyable {
         _ body: (UnsafeRawBufferPointer) throws(E) -> R
     ) throws(E) -> R {
         let end = addressLimit
-        return try writer.withUnsafeBytes { whole throws(E) in
-            try body(UnsafeRawBufferPointer(rebasing: whole[0..<end]))
+        return try writer.withUnsafeBytes { headBytes throws(E) in
+            try body(UnsafeRawBufferPointer(rebasing: headBytes[0..<end]))
         }
     }
 
@@ -112,20 +114,20 @@ public struct EnvelopeHead: ~Copyable {
         ) throws(E) -> R
     ) throws(E) -> R {
         let (start, end) = (addressStart, addressLimit)
-        return try writer.withUnsafeBytes { whole throws(E) in
-            let keyStart = start + Int(whole[start]) + 2
+        return try writer.withUnsafeBytes { headBytes throws(E) in
+            let keyStart = start + Int(headBytes[start]) + 2
             return try body(
-                UnsafeRawBufferPointer(rebasing: whole[start + 1..<keyStart - 1]),
-                UnsafeRawBufferPointer(rebasing: whole[keyStart..<end]),
-                UnsafeRawBufferPointer(rebasing: whole[min(end + 4, whole.count)...]))
+                UnsafeRawBufferPointer(rebasing: headBytes[start + 1..<keyStart - 1]),
+                UnsafeRawBufferPointer(rebasing: headBytes[keyStart..<end]),
+                UnsafeRawBufferPointer(rebasing: headBytes[min(end + 4, headBytes.count)...]))
         }
     }
 
     /// A copy of the finished head, followed by `body`.
     public borrowing func message(body: UnsafeRawBufferPointer) -> Bytes {
-        var whole = ByteWriter(capacity: writer.count + body.count)
-        writer.withUnsafeBytes { whole.write($0) }
-        whole.write(body)
-        return whole.take()
+        var headBytes = ByteWriter(capacity: writer.count + body.count)
+        writer.withUnsafeBytes { headBytes.write($0) }
+        headBytes.write(body)
+        return headBytes.take()
     }
 }

@@ -14,13 +14,13 @@ extension FieldValue {
     }
 
     /// Whether this is `true` or 1, also as text.
-    package var isAffirmative: Bool {
+    package var isTruthy: Bool {
         if case .bool(let flag) = self { return flag }
         return milliseconds == 1 || rawBytes.map { String(decoding: $0).lowercased() } == "true"
     }
 
     /// Whether this `x-opt-delivery-time` is meant as a time, but is a date in words, seconds or a duration.
-    package var isMistakenTime: Bool {
+    package var isMalformedDeliveryTime: Bool {
         if case .timestamp = self { return false }
         return self != .void && milliseconds.map { $0 > 0 && $0 < FieldValue.largestSeconds } ?? true
     }

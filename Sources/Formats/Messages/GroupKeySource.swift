@@ -5,11 +5,11 @@ package import Primitives
 /// Where a queue with `group-by` finds the key of a message. An AMQP 1.0 message has the key that it would have after
 /// a conversion to AMQP 0-9-1, so the protocol of a publisher makes no difference.
 package struct GroupKeySource: Hashable, Sendable {
-    private enum Place: Hashable, Sendable {
+    private enum Location: Hashable, Sendable {
         case routingKey, header, correlationID, messageID, type, userID, appID
     }
 
-    private let place: Place
+    private let location: Location
     /// The header with the key. For a property, the header or annotation that stands in for it; empty if none does.
     private let name: Bytes
 
@@ -29,8 +29,8 @@ package struct GroupKeySource: Hashable, Sendable {
         }
     }
 
-    private init(_ place: Place, _ name: String) {
-        self.place = place
+    private init(_ location: Location, _ name: String) {
+        self.location = location
         self.name = Bytes(name)
     }
 
@@ -48,7 +48,7 @@ package struct GroupKeySource: Hashable, Sendable {
     }
 
     func find(in view: MessageView, body: UnsafeRawBufferPointer) -> GroupKey? {
-        guard place != .routingKey else { return GroupKey(text: view.routingKey) }
+        guard location != .routingKey else { return GroupKey(text: view.routingKey) }
         return name.withUnsafeBytes { name -> GroupKey? in
             if let key = property(in: view.properties) ?? header(name, in: view) { return key }
             return view.format == .amqp10 ? find(name, inSections: body) : nil
@@ -56,8 +56,8 @@ package struct GroupKeySource: Hashable, Sendable {
     }
 
     private func property(in raw: UnsafeRawBufferPointer) -> GroupKey? {
-        guard place != .header, let fields = try? PropertyFields(raw) else { return nil }
-        switch place {
+        guard location != .header, let fields = try? PropertyFields(raw) else { return nil }
+        switch location {
         case .correlationID: return GroupKey(text: fields.correlationID)
         case .messageID: return GroupKey(text: fields.messageID)
         case .type: return GroupKey(text: fields.type)
@@ -79,7 +79,7 @@ package struct GroupKeySource: Hashable, Sendable {
     private func find(_ name: UnsafeRawBufferPointer, inSections message: UnsafeRawBufferPointer) -> GroupKey? {
         let position = field(for: name)?.rawValue
         var property: GroupKey?
-        var named: GroupKey?
+        var headerKey: GroupKey?
         try? MessageSection.forEach(in: message) { section, value, _ in
             switch section {
             case .properties where position != nil:
@@ -89,16 +89,16 @@ package struct GroupKeySource: Hashable, Sendable {
             // Application properties follow the annotations, and take precedence as they do in a conversion.
             case .messageAnnotations where name.starts(with: "x-".utf8), .applicationProperties where !name.isEmpty:
                 try? value.forEachPair { key, item in
-                    if key.contents?.elementsEqual(name) == true { named = GroupKey(item) }
+                    if key.contents?.elementsEqual(name) == true { headerKey = GroupKey(item) }
                 }
             default: break
             }
         }
-        return property ?? named
+        return property ?? headerKey
     }
 
     private func field(for name: UnsafeRawBufferPointer) -> PropertyField? {
-        switch place {
+        switch location {
         case .correlationID: .correlationID
         case .messageID: .messageID
         case .userID: .userID

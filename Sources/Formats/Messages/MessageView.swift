@@ -8,7 +8,7 @@ public struct MessageView {
     /// How many entries at the start of the header `x-death` the broker itself wrote. Any others were sent by a client
     /// that republished a delivered message with its headers.
     public let deaths: Int
-    /// `furtherKeys` as they are stored, so that a view owns no memory.
+    /// `extraRoutingKeys` as they are stored, so that a view owns no memory.
     @usableFromInline let encodedKeys: UnsafeRawBufferPointer
     /// The exchange that the message was published to; at most 255 bytes.
     public let exchange: UnsafeRawBufferPointer
@@ -40,9 +40,11 @@ public struct MessageView {
         var hasKeys = origin == Envelope.escape
         if hasKeys { origin = try reader.read() }
         if origin == Envelope.escape {
-            var ahead = reader
-            guard !ahead.isAtEnd, try ahead.read(UInt8.self) == MessageFormat.amqp10.rawValue else { return nil }
-            reader = ahead
+            var lookaheadReader = reader
+            guard !lookaheadReader.isAtEnd, try lookaheadReader.read(UInt8.self) == MessageFormat.amqp10.rawValue else {
+                return nil
+            }
+            reader = lookaheadReader
             format = .amqp10
             origin = try reader.read()
             hasKeys = origin == Envelope.escape
@@ -61,10 +63,10 @@ public struct MessageView {
     }
 
     /// Additional routing keys for the message's dead letters; nil for almost all messages.
-    public var furtherKeys: FurtherKeys? {
+    public var extraRoutingKeys: ExtraRoutingKeys? {
         guard !encodedKeys.isEmpty else { return nil }
         var reader = ByteReader(encodedKeys)
-        return try? FurtherKeys(decoding: &reader)
+        return try? ExtraRoutingKeys(decoding: &reader)
     }
 
     /// Passes the message in the format of AMQP 0-9-1 to `body`. A message in another format is converted first.

@@ -52,7 +52,7 @@ package struct STOMPLimits: Sendable {
 package final class STOMPParser {
     private static let commandLimit = 32
     /// Larger buffers for headers are not kept for the next frame.
-    private static let keptText = 4 << 10
+    private static let retainedBufferLimit = 4 << 10
 
     /// Decides which escapes headers have.
     package var version = STOMPVersion.v1_0
@@ -64,7 +64,7 @@ package final class STOMPParser {
     private var fields: [STOMPFrame.Field] = []
     private var headerLines = 0
     private var lineStart = 0
-    private var scanned = 0
+    private var scanOffset = 0
     private var bodyStart: Int?
     private var contentLength: Int?
 
@@ -82,7 +82,7 @@ package final class STOMPParser {
     ///
     /// - Returns: nil if the frame is incomplete. `offset` is then at its first byte.
     package func next(_ buffer: UnsafeRawBufferPointer, at offset: inout Int) throws(STOMPSyntaxError) -> STOMPFrame? {
-        if scanned == 0 {
+        if scanOffset == 0 {
             while offset < buffer.count, buffer[offset] == 10 || buffer[offset] == 13 { offset += 1 }
             guard offset < buffer.count else { return nil }
             begin()
@@ -93,7 +93,7 @@ package final class STOMPParser {
         }
         guard let command, let start = bodyStart, let end = try bodyEnd(bytes, from: start) else { return nil }
         offset += end + 1
-        scanned = 0
+        scanOffset = 0
         return frame(command, body: UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
     }
 
@@ -102,7 +102,7 @@ package final class STOMPParser {
     }
 
     private func begin() {
-        if text.count > STOMPParser.keptText { text = ByteWriter() } else { text.removeAll() }
+        if text.count > STOMPParser.retainedBufferLimit { text = ByteWriter() } else { text.removeAll() }
         fields.removeAll(keepingCapacity: true)
         command = nil
         bodyStart = nil
@@ -115,13 +115,15 @@ package final class STOMPParser {
     private func parseLine(_ bytes: UnsafeRawBufferPointer) throws(STOMPSyntaxError) -> Bool {
         // One more byte than the limit is allowed for a CR.
         let lineLimit = lineStart + 1 + (command == nil ? STOMPParser.commandLimit : limits.headerLength)
-        let stop = min(bytes.count, min(lineLimit, limits.headLength) + 1)
-        var end = scanned
-        while end < stop, bytes[end] != 10, bytes[end] != 0 { end += 1 }
-        scanned = end
-        guard end < stop && bytes[end] == 10 else {
-            if command == nil && (end < stop || end > lineLimit) { throw .unknownCommand(Array(bytes[..<stop])) }
-            if end < stop { throw .endedInHeaders }
+        let scanLimit = min(bytes.count, min(lineLimit, limits.headLength) + 1)
+        var end = scanOffset
+        while end < scanLimit, bytes[end] != 10, bytes[end] != 0 { end += 1 }
+        scanOffset = end
+        guard end < scanLimit && bytes[end] == 10 else {
+            if command == nil && (end < scanLimit || end > lineLimit) {
+                throw .unknownCommand(Array(bytes[..<scanLimit]))
+            }
+            if end < scanLimit { throw .endedInHeaders }
             if end > lineLimit { throw .headerTooLong(limit: limits.headerLength) }
             if end > limits.headLength { throw .headTooLong(limit: limits.headLength) }
             return false
@@ -129,7 +131,7 @@ package final class STOMPParser {
         let line = UnsafeRawBufferPointer(
             rebasing: bytes[lineStart..<(end > lineStart && bytes[end - 1] == 13 ? end - 1 : end)])
         lineStart = end + 1
-        scanned = end + 1
+        scanOffset = end + 1
         if let command {
             if line.isEmpty { try endHead(command) } else { try parseHeader(line, command.escaping(in: version)) }
         } else {
@@ -183,7 +185,7 @@ package final class STOMPParser {
             guard length <= limits.bodyLength else { throw .bodyTooLong(limit: limits.bodyLength) }
             contentLength = Int(length)
         }
-        bodyStart = scanned
+        bodyStart = scanOffset
     }
 
     /// Returns the offset of the NUL that ends the frame, or nil if it has not arrived.
@@ -193,7 +195,7 @@ package final class STOMPParser {
             guard bytes[start + contentLength] == 0 else { throw .missingTerminator }
             return start + contentLength
         }
-        var end = scanned
+        var end = scanOffset
         // This skips eight bytes at a time while none of them is zero.
         while end + 8 <= bytes.count {
             let word = bytes.loadUnaligned(fromByteOffset: end, as: UInt64.self)
@@ -201,7 +203,7 @@ package final class STOMPParser {
             end += 8
         }
         while end < bytes.count, bytes[end] != 0 { end += 1 }
-        scanned = end
+        scanOffset = end
         guard end - start <= limits.bodyLength else { throw .bodyTooLong(limit: limits.bodyLength) }
         return end < bytes.count ? end : nil
     }

@@ -27,7 +27,7 @@ extension ByteWriter {
     /// A count, and the elements.
     mutating func put<Element>(_ list: some Collection<Element>, _ element: (inout ByteWriter, Element) -> Void) {
         put(list.count)
-        for one in list { element(&self, one) }
+        for item in list { element(&self, item) }
     }
 }
 

@@ -4,12 +4,12 @@ package import Topology
 /// The retention and segment size from a stream's arguments and policies, or from a queue's archive (history) policy.
 package struct StreamSettings: Sendable {
     /// The cap on `stream-max-segment-size-bytes`. Larger segments would only delay the freeing of space.
-    private static let largestSegment: UInt64 = 64 << 20
+    private static let maxSegmentBytes: UInt64 = 64 << 20
 
     /// The stream's role; `formerHistory` for a queue that does not archive its messages.
     package private(set) var role = StreamState.Role.formerHistory
     package private(set) var retention = StreamRetention()
-    private var requestedSegment = StreamSettings.largestSegment
+    private var requestedSegmentBytes = StreamSettings.maxSegmentBytes
 
     /// The default settings, used while the metadata has no record of the stream.
     package init() {}
@@ -26,16 +26,16 @@ package struct StreamSettings: Sendable {
         }
         retention.maxBytes = number(isStream ? "max-length-bytes" : "history-max-bytes")
         role = isStream ? .stream : retention.isUnlimited ? .formerHistory : .history
-        requestedSegment = number("stream-max-segment-size-bytes") ?? requestedSegment
+        requestedSegmentBytes = number("stream-max-segment-size-bytes") ?? requestedSegmentBytes
     }
 
     /// The limits for one segment file. Files are deleted whole, so each holds at most an eighth of the retained data.
     ///
     /// - Parameter least: The minimum size in bytes, because every file costs memory and a sync.
     package func segmentLimits(least: Int) -> SegmentLimits {
-        let wanted = min(requestedSegment, (retention.maxBytes ?? .max) / 8)
+        let targetBytes = min(requestedSegmentBytes, (retention.maxBytes ?? .max) / 8)
         return SegmentLimits(
-            bytes: Int(min(max(wanted, UInt64(least)), StreamSettings.largestSegment)),
+            bytes: Int(min(max(targetBytes, UInt64(least)), StreamSettings.maxSegmentBytes)),
             duration: retention.maxAge.map { max($0 / 8, 1_000) })
     }
 }

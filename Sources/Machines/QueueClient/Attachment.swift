@@ -37,8 +37,7 @@ struct Attachment: Sendable {
     /// Removed consumers that the leader must report a second time, after confirming their session's commands. The
     /// client ignores the first report if it does not know yet that the consumer was registered.
     var replaced: [(session: UInt64, consumer: UInt32)] = []
-    /// Deliveries that wait for a disk read or for send capacity, in order. Bounded by the prefetch limits of the
-    /// client's consumers.
+    /// Deliveries that wait for a disk read or for send capacity, in order. The consumers' prefetch limits bound them.
     var waiting = Ring<Delivery>()
     /// Whether the last flush stopped at its byte limit. The remaining deliveries can be flushed at once.
     var isPostponed = false
@@ -48,7 +47,7 @@ struct Attachment: Sendable {
     /// `waiting`. The leader confirms a session's commands without waiting for withheld deliveries.
     var paused: [ConsumerID: [Delivery]] = [:]
     /// The last delivery that was sent speculatively (`Lookahead`), before the state machine produced it.
-    var sentAhead: (consumer: ConsumerID, number: UInt64)?
+    var lastSpeculativeDelivery: (consumer: ConsumerID, number: UInt64)?
 
     init(_ request: ResumeRequest) {
         id = request.gateway
@@ -62,8 +61,8 @@ struct Attachment: Sendable {
             || !waiting.isEmpty
     }
 
-    func lastSentAhead(to consumer: ConsumerID) -> UInt64 {
-        sentAhead.flatMap { $0.consumer == consumer ? $0.number : nil } ?? 0
+    func lastSpeculativeNumber(to consumer: ConsumerID) -> UInt64 {
+        lastSpeculativeDelivery.flatMap { $0.consumer == consumer ? $0.number : nil } ?? 0
     }
 
     func sessionID(_ number: UInt64) -> SessionID {
@@ -92,17 +91,17 @@ struct Attachment: Sendable {
         case .paused:
             paused[consumer, default: []].removeAll { $0.lastNumber <= change.received }
         case .flowing:
-            let held = paused.removeValue(forKey: consumer)?.filter { $0.lastNumber > change.received } ?? []
-            guard !held.isEmpty else { return }
-            for delivery in held.reversed() { waiting.prepend(delivery) }
-            waitingSessions[change.session, default: 0] += held.count
+            let heldDeliveries = paused.removeValue(forKey: consumer)?.filter { $0.lastNumber > change.received } ?? []
+            guard !heldDeliveries.isEmpty else { return }
+            for delivery in heldDeliveries.reversed() { waiting.prepend(delivery) }
+            waitingSessions[change.session, default: 0] += heldDeliveries.count
         case .ended: paused[consumer] = nil
         }
     }
 
     /// Withholds a delivery and returns true if its consumer is paused.
     @inline(__always)
-    mutating func holdIfPaused(_ delivery: Delivery) -> Bool {
+    mutating func withholdIfPaused(_ delivery: Delivery) -> Bool {
         guard !paused.isEmpty, paused[delivery.consumer]?.append(delivery) != nil else { return false }
         reportHeld(delivery)
         return true
@@ -125,9 +124,9 @@ struct Attachment: Sendable {
         progress.reserveCapacity(sessions.count)
         for session in sessions {
             let id = sessionID(session.number)
-            let last = machine.lastApplied(id)
-            progress.append(SessionProgress(number: session.number, lastApplied: last))
-            guard let last else { continue }
+            let lastApplied = machine.lastApplied(id)
+            progress.append(SessionProgress(number: session.number, lastApplied: lastApplied))
+            guard let lastApplied else { continue }
             for (sequence, outcome) in machine.outcomes(of: id, after: session.answered) {
                 events.append(.outcome(session: session.number, sequence: sequence, outcome))
             }
@@ -135,18 +134,18 @@ struct Attachment: Sendable {
                 events.append(.consumerGone(session: session.number, consumer: number))
             }
             for consumer in session.consumers {
-                let name = ConsumerID(session: id, number: consumer.number)
-                for numbers in machine.recalledDeadLetters(from: name, through: consumer.received) {
+                let consumerID = ConsumerID(session: id, number: consumer.number)
+                for numbers in machine.recalledDeadLetters(from: consumerID, through: consumer.received) {
                     events.append(.recalled(session: session.number, numbers))
                 }
-                deliveries += machine.deliveries(to: name, after: consumer.received)
-                guard let status = machine.creditStatus(of: name, received: consumer.received) else { continue }
+                deliveries += machine.deliveries(to: consumerID, after: consumer.received)
+                guard let status = machine.creditStatus(of: consumerID, received: consumer.received) else { continue }
                 events.append(
                     .creditStatus(
                         session: session.number, consumer: consumer.number, skippedThrough: status.skippedThrough,
                         isActive: status.isActive))
             }
-            if last > session.answered { applied.append((session.number, last)) }
+            if lastApplied > session.answered { applied.append((session.number, lastApplied)) }
         }
         reply = ResumeReply(
             epoch: epoch, term: term, acceptedThrough: acceptedThrough, sessions: progress,
@@ -155,13 +154,13 @@ struct Attachment: Sendable {
     }
 
     private func unlisted(_ machine: borrowing QueueMachine) -> [SessionProgress] {
-        var unlisted: [SessionProgress] = []
+        var unlistedSessions: [SessionProgress] = []
         var index = 0
         for id in machine.sessions(of: id.node) where id.gateway == self.id && id.incarnation == incarnation {
             while index < sessions.count && sessions[index].number < id.number { index += 1 }
             if index < sessions.count && sessions[index].number == id.number { continue }
-            unlisted.append(SessionProgress(number: id.number, lastApplied: machine.lastApplied(id)))
+            unlistedSessions.append(SessionProgress(number: id.number, lastApplied: machine.lastApplied(id)))
         }
-        return unlisted
+        return unlistedSessions
     }
 }

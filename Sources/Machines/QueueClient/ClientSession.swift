@@ -21,9 +21,9 @@ struct ClientSession: Sendable {
     /// The session's consumers by ascending number. The first is number 0, which stands for `basic.get`.
     var consumers: [ClientConsumer] = [ClientConsumer(number: 0, attachSequence: 0)]
     /// Whether the leader has yet to answer the `detach` command of one of the session's consumers.
-    var hasDetaching = false
+    var hasDetachingConsumer = false
     /// The acknowledged deliveries that are not yet encoded as `settle` commands.
-    var settling: [SettlementRange] = []
+    var bufferedSettlements: [SettlementRange] = []
 
     var isClosing: Bool { closeSequence != 0 }
 
@@ -32,8 +32,8 @@ struct ClientSession: Sendable {
 
     /// The consumer's index in `consumers`; nil if it is unknown or its detach was answered.
     func consumer(_ number: UInt32) -> Int? {
-        let found = consumers.indices.partitioningIndex { consumers[$0].number >= number }
-        return found < consumers.count && consumers[found].number == number ? found : nil
+        let index = consumers.indices.partitioningIndex { consumers[$0].number >= number }
+        return index < consumers.count && consumers[index].number == number ? index : nil
     }
 
     mutating func insert(_ consumer: ClientConsumer) {
@@ -48,10 +48,10 @@ struct ClientSession: Sendable {
         func isDetached(_ consumer: ClientConsumer) -> Bool {
             consumer.detachSequence != 0 && consumer.detachSequence <= answered
         }
-        let detached = consumers.filter(isDetached)
+        let detachedConsumers = consumers.filter(isDetached)
         consumers.removeAll(where: isDetached)
-        hasDetaching = consumers.contains { $0.detachSequence != 0 }
-        return detached
+        hasDetachingConsumer = consumers.contains { $0.detachSequence != 0 }
+        return detachedConsumers
     }
 
     var resumed: ResumedSession {
@@ -77,7 +77,7 @@ struct ClientConsumer: Sendable {
     /// Whether the consumer was ever paused, so that the leader may hold deliveries that were never sent.
     var wasPaused = false
     /// The highest delivery number that a leader has reported as withheld from this paused consumer.
-    var heldThrough: UInt64 = 0
+    var withheldThrough: UInt64 = 0
 
 }
 
@@ -102,16 +102,16 @@ extension [SettlementRange] {
     mutating func coalesce() {
         guard count > 1 else { return }
         sort { ($0.consumer, $0.lower) < ($1.consumer, $1.lower) }
-        var kept = 0
+        var lastKept = 0
         for index in 1..<count {
             let next = self[index]
-            if next.consumer == self[kept].consumer && next.lower <= self[kept].upper + 1 {
-                self[kept].upper = Swift.max(self[kept].upper, next.upper)
+            if next.consumer == self[lastKept].consumer && next.lower <= self[lastKept].upper + 1 {
+                self[lastKept].upper = Swift.max(self[lastKept].upper, next.upper)
             } else {
-                kept += 1
-                self[kept] = next
+                lastKept += 1
+                self[lastKept] = next
             }
         }
-        removeLast(count - kept - 1)
+        removeLast(count - lastKept - 1)
     }
 }

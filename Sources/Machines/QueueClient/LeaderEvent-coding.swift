@@ -33,12 +33,12 @@ extension LeaderEvent {
             writer.writeVarint(expected)
         case .sessionClosed(let session):
             LeaderEvent.begin(.sessionClosed, session, into: &writer)
-        case .deliver(let session, let consumer, let firstNumber, let history, let bodies):
+        case .deliver(let session, let consumer, let firstNumber, let deliveryRecord, let bodies):
             writer.reserve(64 + bodies.bytes.count + bodies.count * 5)
             LeaderEvent.begin(.deliver, session, into: &writer)
             writer.writeVarint(UInt64(consumer))
             writer.writeVarint(firstNumber)
-            history.encode(into: &writer)
+            deliveryRecord.encode(into: &writer)
             writer.writeVarint(UInt64(bodies.count))
             for index in bodies.indices { writer.writeVarint(UInt64(bodies.length(of: index))) }
             writer.write(bodies.bytes)

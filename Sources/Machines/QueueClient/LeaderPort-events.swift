@@ -5,7 +5,7 @@ extension LeaderPort {
     /// The total size of bodies, in bytes, at which a message to a queue client is sent and a new one is started.
     static let messageSize = 1 << 20
     /// When more command confirmations than this wait to be sent, only the newest of each session is kept.
-    static let reportLimit = 1_024
+    static let pendingConfirmationLimit = 1_024
 
     /// Buffers the effects of an applied entry for the connected queue clients. Other clients are brought up to date
     /// from the state machine at their next handshake.
@@ -14,36 +14,37 @@ extension LeaderPort {
         for effect in effects {
             switch effect {
             case .applied(let id, let through):
-                guard let index = streaming(id) else { continue }
+                guard let index = streamingClientIndex(id) else { continue }
                 gateways[index].applied.append((id.number, through))
             case .outcome(let id, let sequence, let outcome):
-                guard let index = streaming(id) else { continue }
+                guard let index = streamingClientIndex(id) else { continue }
                 gateways[index].events.append(.outcome(session: id.number, sequence: sequence, outcome))
             case .refused(let id, let reason):
-                guard let index = streaming(id) else { continue }
+                guard let index = streamingClientIndex(id) else { continue }
                 gateways[index].events.append(.refused(session: id.number, reason))
             case .outOfSequence(let id, let expected):
-                guard let index = streaming(id) else { continue }
+                guard let index = streamingClientIndex(id) else { continue }
                 gateways[index].events.append(.outOfSequence(session: id.number, expected: expected))
             case .sessionClosed(let id):
-                guard let index = streaming(id) else { continue }
+                guard let index = streamingClientIndex(id) else { continue }
                 gateways[index].events.append(.sessionClosed(session: id.number))
             case .consumerGone(let id):
-                guard let index = streaming(id.session) else { continue }
+                guard let index = streamingClientIndex(id.session) else { continue }
                 // Report the removal first, or the client could confirm a transaction that acked requeued messages.
                 gateways[index].events.append(.consumerGone(session: id.session.number, consumer: id.number))
                 gateways[index].replaced.append((id.session.number, id.number))
             case .recalled(let id, let numbers):
-                guard let index = streaming(id) else { continue }
+                guard let index = streamingClientIndex(id) else { continue }
                 gateways[index].events.append(.recalled(session: id.number, numbers))
             case .deliver(let delivery):
-                guard let index = streaming(delivery.consumer.session) else { continue }
-                guard let unsent = delivery.after(gateways[index].lastSentAhead(to: delivery.consumer)) else {
+                guard let index = streamingClientIndex(delivery.consumer.session) else { continue }
+                guard let unsentDelivery = delivery.after(gateways[index].lastSpeculativeNumber(to: delivery.consumer))
+                else {
                     continue
                 }
-                gateways[index].deliveries.append(unsent)
+                gateways[index].deliveries.append(unsentDelivery)
             case .activity(let id, let isActive):
-                guard let index = streaming(id.session) else { continue }
+                guard let index = streamingClientIndex(id.session) else { continue }
                 gateways[index].events.append(
                     .creditStatus(
                         session: id.session.number, consumer: id.number, skippedThrough: 0, isActive: isActive))
@@ -54,14 +55,16 @@ extension LeaderPort {
 
     /// Buffers the forecast's unsent deliveries for speculative sending. `perform` skips them when they are committed.
     package mutating func sendAhead(_ forecast: DeliveryForecast) {
-        guard isCaughtUp, let index = streaming(forecast.consumer.session) else { return }
-        let (count, sent) = (gateways[index].deliveries.count, gateways[index].lastSentAhead(to: forecast.consumer))
-        forecast.appendDeliveries(after: sent, to: &gateways[index].deliveries)
+        guard isCaughtUp, let index = streamingClientIndex(forecast.consumer.session) else { return }
+        let (count, lastSentNumber) = (
+            gateways[index].deliveries.count, gateways[index].lastSpeculativeNumber(to: forecast.consumer)
+        )
+        forecast.appendDeliveries(after: lastSentNumber, to: &gateways[index].deliveries)
         guard gateways[index].deliveries.count > count, let last = gateways[index].deliveries.last else { return }
-        gateways[index].sentAhead = (last.consumer, last.lastNumber)
+        gateways[index].lastSpeculativeDelivery = (last.consumer, last.lastNumber)
     }
 
-    private func streaming(_ session: SessionID) -> Int? {
+    private func streamingClientIndex(_ session: SessionID) -> Int? {
         let index = gatewayIndex(of: session.gateway)
         guard index < gateways.count, gateways[index].id == session.gateway, gateways[index].phase == .streaming,
             gateways[index].incarnation == session.incarnation
@@ -78,8 +81,8 @@ extension LeaderPort {
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
         for index in gateways.indices where gateways[index].hasOutput {
-            let isFull = gateways[index].hasDeliveries && isBackedUp(gateways[index].id)
-            gateways[index].flush(from: &source, isBackedUp: isFull, byteLimit: byteLimit, into: &out)
+            let isCongested = gateways[index].hasDeliveries && isBackedUp(gateways[index].id)
+            gateways[index].flush(from: &source, isBackedUp: isCongested, byteLimit: byteLimit, into: &out)
         }
     }
 }
@@ -101,7 +104,7 @@ extension Attachment {
         }
         var budget = ByteBudget(limit: byteLimit)
         if !isBackedUp { deliverWaiting(from: &source, &budget, into: &out) }
-        deliverFresh(from: &source, isBackedUp: isBackedUp, &budget, into: &out)
+        deliverNew(from: &source, isBackedUp: isBackedUp, &budget, into: &out)
         if !waiting.isEmpty && !isBackedUp && !budget.isFull { source.prefetch(waiting, for: id) }
         isPostponed = budget.isFull && !waiting.isEmpty
         reportApplied()
@@ -115,25 +118,25 @@ extension Attachment {
     ) {
         while !budget.isFull, let next = waiting.first {
             var bodies: MessageBodies?
-            if !holdIfPaused(next) {
+            if !withholdIfPaused(next) {
                 bodies = source.bodies(of: next)
                 guard bodies != nil || source.isGone(next) else { return }
             }
             waiting.popFirst()
             let session = next.consumer.session.number
             invariant(waitingSessions[session] != nil, "each waiting delivery is counted for its session")
-            let left = (waitingSessions[session] ?? 1) - 1
-            waitingSessions[session] = left == 0 ? nil : left
+            let remainingCount = (waitingSessions[session] ?? 1) - 1
+            waitingSessions[session] = remainingCount == 0 ? nil : remainingCount
             if let bodies { deliver(next, bodies, &budget, into: &out) }
         }
     }
 
-    private mutating func deliverFresh(
+    private mutating func deliverNew(
         from source: inout some MessageBodySource, isBackedUp: Bool, _ budget: inout ByteBudget,
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
         for delivery in deliveries {
-            if waiting.isEmpty && holdIfPaused(delivery) { continue }
+            if waiting.isEmpty && withholdIfPaused(delivery) { continue }
             if waiting.isEmpty, !isBackedUp, !budget.isFull, let bodies = source.bodies(of: delivery) {
                 deliver(delivery, bodies, &budget, into: &out)
             } else {
@@ -152,7 +155,7 @@ extension Attachment {
         invariant(paused[delivery.consumer] == nil, "a paused consumer gets no deliveries")
         budget.total += bodies.bytes.count
         budget.message += bodies.bytes.count
-        if delivery.isForLink || delivery.deadLetterOffset != 0 {
+        if delivery.isForShovelOrFederation || delivery.deadLetterOffset != 0 {
             let first = Position(index: delivery.index, ordinal: Int(delivery.firstOrdinal)).rawValue
             events.append(
                 .positions(
@@ -162,7 +165,7 @@ extension Attachment {
         events.append(
             .deliver(
                 session: delivery.consumer.session.number, consumer: delivery.consumer.number,
-                firstNumber: delivery.firstNumber, delivery.history, bodies: bodies))
+                firstNumber: delivery.firstNumber, delivery.deliveryRecord, bodies: bodies))
         if budget.message >= LeaderPort.messageSize {
             send(into: &out)
             budget.message = 0
@@ -177,27 +180,27 @@ extension Attachment {
             applied.removeAll(keepingCapacity: applied.count <= 1_024)
             return
         }
-        var kept = 0
+        var keptCount = 0
         for index in applied.indices {
             let next = applied[index]
             if waitingSessions[next.session] == nil {
                 events.append(.applied(session: next.session, through: next.through))
             } else {
-                applied[kept] = next
-                kept += 1
+                applied[keptCount] = next
+                keptCount += 1
             }
         }
-        applied.removeLast(applied.count - kept)
-        if kept > LeaderPort.reportLimit { coalesceApplied() }
+        applied.removeLast(applied.count - keptCount)
+        if keptCount > LeaderPort.pendingConfirmationLimit { coalesceApplied() }
     }
 
     /// Reports removed consumers a second time, after the command confirmations. The client ignored the first report if
     /// the consumer's registration was still unconfirmed.
     private mutating func reportReplaced() {
         guard !replaced.isEmpty else { return }
-        let due = replaced
+        let pendingReports = replaced
         replaced.removeAll { waitingSessions[$0.session] == nil }
-        for (session, consumer) in due where waitingSessions[session] == nil {
+        for (session, consumer) in pendingReports where waitingSessions[session] == nil {
             events.append(.consumerGone(session: session, consumer: consumer))
         }
     }
@@ -205,12 +208,12 @@ extension Attachment {
     /// Keeps only each session's newest confirmation, which covers the earlier ones, to bound the memory use.
     private mutating func coalesceApplied() {
         applied.sort { ($0.session, $0.through) < ($1.session, $1.through) }
-        var kept = 0
+        var lastKept = 0
         for index in 1..<applied.count {
-            if applied[index].session != applied[kept].session { kept += 1 }
-            applied[kept] = applied[index]
+            if applied[index].session != applied[lastKept].session { lastKept += 1 }
+            applied[lastKept] = applied[index]
         }
-        applied.removeLast(applied.count - kept - 1)
+        applied.removeLast(applied.count - lastKept - 1)
     }
 
     private mutating func send(into out: inout [(GatewayID, LeaderMessage)]) {

@@ -62,7 +62,8 @@ public struct LeaderPort: Sendable {
         case .commands(let commands):
             return handle(commands, into: &out)
         case .flow(let flow):
-            guard let index = admit(flow.gateway, epoch: flow.epoch, number: flow.number, into: &out) else { break }
+            guard let index = checkMessageNumber(flow.gateway, epoch: flow.epoch, number: flow.number, into: &out)
+            else { break }
             for change in flow.changes { gateways[index].apply(change) }
         case .resume(let request):
             attach(request)
@@ -135,7 +136,7 @@ public struct LeaderPort: Sendable {
 
     /// Encodes a `gatewayUp` command for each reconnected node, so that the queue resumes deliveries to its sessions.
     /// Call it after `receive` and `caughtUp`, and propose the result like any batch. Cheap if no node has reconnected.
-    public mutating func ownCommands(machine: borrowing QueueMachine, into encoder: inout CommandEncoder) {
+    public mutating func encodeGatewayUpCommands(machine: borrowing QueueMachine, into encoder: inout CommandEncoder) {
         guard !reconnectedNodes.isEmpty else { return }
         invariant(isCaughtUp, "sessions are reactivated only from the current state")
         for (node, incarnation) in reconnectedNodes where !machine.sessions(of: node).isEmpty || hasAccepted(from: node)
@@ -157,7 +158,7 @@ extension LeaderPort {
     /// Checks that a queue client's message has the next expected sequence number, and advances that number.
     /// - Returns: the client's index; nil if the message must be ignored.
     @inline(__always)
-    private mutating func admit(
+    private mutating func checkMessageNumber(
         _ gateway: GatewayID, epoch: UInt64, number: UInt64, into out: inout [(GatewayID, LeaderMessage)]
     ) -> Int? {
         let index = gatewayIndex(of: gateway)
@@ -182,7 +183,9 @@ extension LeaderPort {
     private mutating func handle(
         _ commands: CommandMessage, into out: inout [(GatewayID, LeaderMessage)]
     ) -> Action {
-        guard let index = admit(commands.gateway, epoch: commands.epoch, number: commands.number, into: &out) else {
+        guard
+            let index = checkMessageNumber(commands.gateway, epoch: commands.epoch, number: commands.number, into: &out)
+        else {
             return .none
         }
         if commands.batchID == 0 { return .propose(commands.batch) }
@@ -197,12 +200,14 @@ extension LeaderPort {
             gateways.insert(Attachment(request), at: index)
             return
         }
-        let known = gateways[index]
+        let existingClient = gateways[index]
         guard
-            (request.incarnation.rawValue, request.epoch) > (known.incarnation.rawValue, known.epoch)
+            (request.incarnation.rawValue, request.epoch) > (existingClient.incarnation.rawValue, existingClient.epoch)
         else { return }
         gateways[index] = Attachment(request)
-        if known.incarnation == request.incarnation { gateways[index].acceptedThrough = known.acceptedThrough }
+        if existingClient.incarnation == request.incarnation {
+            gateways[index].acceptedThrough = existingClient.acceptedThrough
+        }
     }
 
     private mutating func answerResumes(_ term: Term, _ machine: borrowing QueueMachine) {
@@ -222,21 +227,20 @@ extension LeaderMessage {
     /// The answer to a request for a queue's message and consumer counts.
     package static func status(requestID: UInt64, of machine: borrowing QueueMachine) -> LeaderMessage {
         .status(
-            requestID: requestID, ready: UInt64(machine.listedMessages),
+            requestID: requestID, ready: UInt64(machine.reportedReadyCount),
             unacknowledged: UInt64(machine.messagesUnacknowledged), consumers: UInt64(machine.consumerCount))
     }
 
     /// Builds the status reply for a federation link. It counts only consumers that are waiting for a message, and
-    /// omits messages that their group blocks, so that one busy group does not keep the link from fetching other
-    /// groups.
+    /// omits messages that their group blocks, so that one busy group cannot keep the link from fetching others.
     package static func demand(requestID: UInt64, of machine: borrowing QueueMachine) -> LeaderMessage {
         let status = machine.deliveryStatus
         // Omit at most 1,000 blocked messages, or the link would fetch a blocked group's whole upstream backlog.
         let hasLimit = machine.rules.maxLength != nil || machine.rules.maxLengthBytes != nil
-        let blocked = hasLimit ? 0 : min(status.blockedMessages, 1_000)
+        let blockedCount = hasLimit ? 0 : min(status.blockedMessages, 1_000)
         let canDeliver = status.pausedUntil == nil && !status.isAtUnacknowledgedLimit
         return .status(
-            requestID: requestID, ready: UInt64(clamping: machine.listedMessages - Int(blocked)),
+            requestID: requestID, ready: UInt64(clamping: machine.reportedReadyCount - Int(blockedCount)),
             unacknowledged: UInt64(machine.messagesUnacknowledged),
             consumers: canDeliver ? UInt64(machine.waitingConsumerCount) : 0)
     }

@@ -1,6 +1,7 @@
 public import Primitives
 public import QuorumQueue
 
+// `open(_:)` finds an open session's index, `begin` numbers its next command, and `seal()` finishes the open batch.
 extension QueueClient {
     /// Opens a session.
     /// - Parameter number: higher than any earlier one of this event loop since its node started; at most 2⁶² - 1.
@@ -9,8 +10,8 @@ extension QueueClient {
         highestSession = number
         guard !isGone else { return id(number) }
         sessions.append(ClientSession(number: number))
-        lastFound = sessions.count - 1
-        _ = begin(lastFound, size: 0)
+        cachedSessionIndex = sessions.count - 1
+        _ = begin(cachedSessionIndex, size: 0)
         encoder.open()
         return id(number)
     }
@@ -90,18 +91,19 @@ extension QueueClient {
     /// - Parameter isInTurn: whether the queue first delivers the messages that the session has published, so that the
     ///   consumer can still receive them. Requires the feature `orderedQueueCommands`.
     @discardableResult
-    public mutating func detach(_ session: SessionID, consumer: UInt32, isInTurn: Bool = false) -> UInt64 {
+    public mutating func detach(_ session: SessionID, consumer: UInt32, deliversPublishesFirst: Bool = false) -> UInt64
+    {
         guard let index = open(session), let slot = sessions[index].consumer(consumer), consumer != 0,
             sessions[index].consumers[slot].detachSequence == 0
         else { return 0 }
         encodeSettlements(index)
-        if isInTurn && sessions[index].lastPublish > sessions[index].answered {
+        if deliversPublishesFirst && sessions[index].lastPublish > sessions[index].answered {
             _ = begin(index, size: 0)
             encoder.serve()
         }
         let sequence = begin(index, size: 0)
         sessions[index].consumers[slot].detachSequence = sequence
-        sessions[index].hasDetaching = true
+        sessions[index].hasDetachingConsumer = true
         encoder.detach(consumer: consumer)
         return sequence
     }
@@ -116,8 +118,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Lets the leader deliver up to `limit` messages speculatively, before earlier settlements commit; see
-    /// `Lookahead`.
+    /// Lets the leader deliver up to `limit` messages before earlier settlements commit; see `Lookahead`.
     public mutating func lookAhead(_ session: SessionID, consumer: UInt32, _ limit: UInt32) {
         guard let index = open(session), let slot = sessions[index].consumer(consumer) else { return }
         encodeSettlements(index)
@@ -131,10 +132,11 @@ extension QueueClient {
     /// and may therefore reach the queue first.
     public mutating func settle(_ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         guard let index = open(session) else { return }
-        invariant(sessions[index].settling.count < QueueClient.settlementLimit, "buffered settlements are bounded")
-        if sessions[index].settling.isEmpty { settlingSessions.append(session.number) }
-        sessions[index].settling.add(consumer, numbers)
-        if sessions[index].settling.count >= QueueClient.settlementLimit { encodeSettlements(index) }
+        invariant(
+            sessions[index].bufferedSettlements.count < QueueClient.settlementLimit, "buffered settlements are bounded")
+        if sessions[index].bufferedSettlements.isEmpty { settlingSessions.append(session.number) }
+        sessions[index].bufferedSettlements.add(consumer, numbers)
+        if sessions[index].bufferedSettlements.count >= QueueClient.settlementLimit { encodeSettlements(index) }
     }
 
     /// Requeues the messages with these delivery numbers.
@@ -314,15 +316,15 @@ extension QueueClient {
     /// Replaces an unanswered command, other than a publish, with a no-op. A copy already sent may still be applied.
     public mutating func withdraw(_ sequence: UInt64, of session: SessionID) {
         seal()
-        guard let first = retained.first?.id else { return }
-        for index in 0..<retained.count {
-            let batch = retained[index]
+        guard let first = retainedBatches.first?.id else { return }
+        for index in 0..<retainedBatches.count {
+            let batch = retainedBatches[index]
             guard batch.spans.contains(where: { $0.session == session.number && $0.lastSequence >= sequence }) else {
                 continue
             }
-            guard let changed = batch.batch.withdrawing(sequence, of: session) else { return }
-            retainedBytes += changed.byteCount - batch.batch.byteCount
-            retained[Int(batch.id - first)].batch = changed
+            guard let rewrittenBatch = batch.batch.replacingWithNoOp(sequence, of: session) else { return }
+            retainedBytes += rewrittenBatch.byteCount - batch.batch.byteCount
+            retainedBatches[Int(batch.id - first)].batch = rewrittenBatch
             return
         }
     }
@@ -330,8 +332,10 @@ extension QueueClient {
     /// Finishes the open batch, and returns the unanswered batches from the ID `first` on.
     public mutating func unansweredBatches(from first: UInt64) -> [CommandBatch] {
         seal()
-        guard let oldest = retained.first?.id else { return [] }
-        return (Int(max(first, oldest) - oldest)..<retained.count).map { retained[$0].batch }
+        guard let oldestBatchID = retainedBatches.first?.id else { return [] }
+        return (Int(max(first, oldestBatchID) - oldestBatchID)..<retainedBatches.count).map {
+            retainedBatches[$0].batch
+        }
     }
 
     /// Requests the queue's message and consumer counts. A `status` event answers once there is a leader.
@@ -340,11 +344,11 @@ extension QueueClient {
     ///   - isDemand: whether to count only the consumers that are waiting for a message.
     public mutating func status(requestID: UInt64, isDemand: Bool = false) {
         guard !isGone else { return }
-        statuses.append(PendingStatus(requestID: requestID, isSent: false, isDemand: isDemand))
+        statusRequests.append(PendingStatusRequest(requestID: requestID, isSent: false, isDemand: isDemand))
     }
 
     /// Cancels a status request, so that it produces no event.
-    public mutating func cancelStatus(requestID: UInt64) { statuses.removeAll { $0.requestID == requestID } }
+    public mutating func cancelStatus(requestID: UInt64) { statusRequests.removeAll { $0.requestID == requestID } }
 }
 
 extension QueueClient {
@@ -363,8 +367,8 @@ extension QueueClient {
         invariant(!sessions[index].isClosing, "no command follows a session's close")
         invariant(sessions[index].hasOrderedSequences, "answered commands are applied, and applied ones were issued")
         // Do not start a new batch right after a `TransactionPart`: its first message must follow in the same batch.
-        let maySeal = encoder.commandCount > encoder.countThroughTransactionPart
-        if encoder.isFull || (encoder.byteCount + size > EntryHeader.sizeLimit && maySeal) { seal() }
+        let mayFinishBatch = encoder.commandCount > encoder.countThroughTransactionPart
+        if encoder.isFull || (encoder.byteCount + size > EntryHeader.sizeLimit && mayFinishBatch) { seal() }
         let number = sessions[index].number
         let sequence = sessions[index].lastSequence + 1
         sessions[index].lastSequence = sequence
@@ -383,17 +387,17 @@ extension QueueClient {
 
     /// Encodes a session's pending settlements as commands.
     mutating func encodeSettlements(_ index: Int) {
-        guard !sessions[index].settling.isEmpty else { return }
-        var settling: [SettlementRange] = []
-        swap(&settling, &sessions[index].settling)
-        settling.coalesce()
-        for settlement in settling {
+        guard !sessions[index].bufferedSettlements.isEmpty else { return }
+        var bufferedSettlements: [SettlementRange] = []
+        swap(&bufferedSettlements, &sessions[index].bufferedSettlements)
+        bufferedSettlements.coalesce()
+        for settlement in bufferedSettlements {
             let sequence = begin(index, size: 0)
             sessions[index].lastSettlement = sequence
             encoder.settle(consumer: settlement.consumer, settlement.lower...settlement.upper)
         }
-        settling.removeAll(keepingCapacity: true)
-        swap(&settling, &sessions[index].settling)
+        bufferedSettlements.removeAll(keepingCapacity: true)
+        swap(&bufferedSettlements, &sessions[index].bufferedSettlements)
         if settlingSessions.last == sessions[index].number {
             settlingSessions.removeLast()
         } else {
@@ -409,11 +413,12 @@ extension QueueClient {
         invariant(
             !encodingSpans.isEmpty && batch.commandCount <= EntryHeader.commandLimit,
             "a batch belongs to sessions and fits into a log entry")
-        invariant(retained.last.map { $0.id + 1 == nextBatchID } ?? true, "retained batches have consecutive IDs")
+        invariant(
+            retainedBatches.last.map { $0.id + 1 == nextBatchID } ?? true, "retained batches have consecutive IDs")
         retainedCommands += batch.commandCount
         retainedBytes += batch.byteCount
-        let start = retained.isEmpty ? 0 : retained[retained.count - 1].commands.upperBound
-        retained.append(
+        let start = retainedBatches.isEmpty ? 0 : retainedBatches[retainedBatches.count - 1].commands.upperBound
+        retainedBatches.append(
             RetainedBatch(
                 id: nextBatchID, batch: batch, commands: start..<start + batch.commandCount, spans: encodingSpans))
         nextBatchID += 1

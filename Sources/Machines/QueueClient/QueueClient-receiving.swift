@@ -26,13 +26,15 @@ extension QueueClient {
             else { return }
             guard batch.number == expectedNumber else { return startNewEpoch() }
             expectedNumber += 1
-            progress &+= 1
+            answerCount &+= 1
             for event in batch.events where phase == .attached { handle(event, into: &events) }
             release()
         case .status(let requestID, let ready, let unacknowledged, let consumers):
-            guard node == leader, let index = statuses.firstIndex(where: { $0.requestID == requestID }) else { return }
-            statuses.remove(at: index)
-            progress &+= 1
+            guard node == leader, let index = statusRequests.firstIndex(where: { $0.requestID == requestID }) else {
+                return
+            }
+            statusRequests.remove(at: index)
+            answerCount &+= 1
             events.append(
                 .status(requestID: requestID, ready: ready, unacknowledged: unacknowledged, consumers: consumers))
         case .groupGone:
@@ -52,25 +54,25 @@ extension QueueClient {
         } else {
             self.term = max(self.term, term)
             follow(nil)
-            refusingNode = node
+            notLeaderNode = node
         }
     }
 
     private mutating func resumed(_ reply: ResumeReply) {
         phase = .attached
-        progress &+= 1
+        answerCount &+= 1
         if reply.term > term {
             term = reply.term
             hintFollowed = false
         }
         acceptedThrough = reply.acceptedThrough
-        let accepted = reply.sessions.contains { $0.lastApplied == nil } ? acceptedSessions : []
+        let acceptedSessionNumbers = reply.sessions.contains { $0.lastApplied == nil } ? acceptedSessions : []
         for session in reply.sessions {
             guard let index = find(session.number) else { continue }
             if let applied = session.lastApplied {
                 sessions[index].knownApplied = min(
                     max(sessions[index].knownApplied, applied), sessions[index].lastSequence)
-            } else if sessions[index].knownApplied >= 1 || accepted.contains(session.number) {
+            } else if sessions[index].knownApplied >= 1 || acceptedSessionNumbers.contains(session.number) {
                 reopen(index)
             }
         }
@@ -86,11 +88,11 @@ extension QueueClient {
 
     /// The sessions with unanswered commands that are already in the leader's log, and so are not retransmitted.
     private var acceptedSessions: Set<UInt64> {
-        var accepted: Set<UInt64> = []
-        for index in 0..<retained.count where retained[index].id <= acceptedThrough {
-            for span in retained[index].spans { accepted.insert(span.session) }
+        var acceptedSessionNumbers: Set<UInt64> = []
+        for index in 0..<retainedBatches.count where retainedBatches[index].id <= acceptedThrough {
+            for span in retainedBatches[index].spans { acceptedSessionNumbers.insert(span.session) }
         }
-        return accepted
+        return acceptedSessionNumbers
     }
 
     /// Resends the `open` command of a session that the leader does not know, to find out whether it still exists. The
@@ -99,7 +101,7 @@ extension QueueClient {
         var encoder = CommandEncoder()
         encoder.session(id(sessions[index].number), firstSequence: 1, lowWater: sessions[index].answered)
         encoder.open()
-        notices.repairs.append(encoder.take())
+        controlMessages.repairs.append(encoder.take())
     }
 
     /// Closes a session that the state machine has but this client does not know, using its next sequence number.
@@ -110,22 +112,22 @@ extension QueueClient {
         var encoder = CommandEncoder()
         encoder.session(id(session.number), firstSequence: applied + 1, lowWater: applied)
         encoder.close()
-        notices.repairs.append(encoder.take())
+        controlMessages.repairs.append(encoder.take())
     }
 
     private mutating func handleQueueGone() {
         isGone = true
         sessions.removeAll()
-        retained.removeAll()
+        retainedBatches.removeAll()
         encoder = CommandEncoder()
         encodingSpans.removeAll()
         encodingSession = 0
         settlingSessions.removeAll()
-        notices = EpochNotices()
-        statuses.removeAll()
+        controlMessages = ControlMessages()
+        statusRequests.removeAll()
         retainedCommands = 0
         retainedBytes = 0
-        watch = nil
+        stallTimer = nil
     }
 }
 
@@ -146,24 +148,26 @@ extension QueueClient {
             // The queue missed a command. Unless it has been answered since, repeat the handshake and retransmit.
             guard let index = find(number), expected > sessions[index].answered else { return }
             startNewEpoch()
-        case .deliver(let number, let consumer, let first, let history, let bodies):
-            deliver(number, consumer, first, history, bodies, into: &events)
+        case .deliver(let number, let consumer, let first, let deliveryRecord, let bodies):
+            deliver(number, consumer, first, deliveryRecord, bodies, into: &events)
         case .consumerGone(let number, let consumer): consumerGone(consumer, of: number, into: &events)
         case .positions(let number, let consumer, let offset):
             events.append(.positions(id(number), consumer: consumer, offset: offset))
         case .creditStatus(let number, let consumer, let through, let isActive):
             events.append(.creditStatus(id(number), consumer: consumer, skippedThrough: through, isActive: isActive))
         case .recalled(let number, let numbers): events.append(.recalled(id(number), numbers))
-        case .held(let number, let consumer, let through): recordHeld(consumer, of: number, through: through)
+        case .held(let number, let consumer, let through): recordWithheld(consumer, of: number, through: through)
         }
     }
 
     private mutating func consumerGone(_ consumer: UInt32, of number: UInt64, into events: inout [QueueClientEvent]) {
         guard let index = find(number), let slot = sessions[index].consumer(consumer) else { return }
         // Ignore the report if the `attach` is not applied yet or the `detach` is: the consumer's absence is expected.
-        let known = sessions[index].consumers[slot]
+        let consumerState = sessions[index].consumers[slot]
         let applied = sessions[index].knownApplied
-        guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else {
+        guard consumerState.attachSequence <= applied,
+            consumerState.detachSequence == 0 || consumerState.detachSequence > applied
+        else {
             return
         }
         endFlow(of: sessions[index].consumers.remove(at: slot), in: number)
@@ -179,8 +183,8 @@ extension QueueClient {
             "close is a session's last command")
         sessions[index].answered = through
         sessions[index].knownApplied = max(sessions[index].knownApplied, through)
-        if sessions[index].hasDetaching {
-            for consumer in sessions[index].takeDetached() { returnUnsent(of: consumer, in: number) }
+        if sessions[index].hasDetachingConsumer {
+            for consumer in sessions[index].takeDetached() { requeueUnsent(of: consumer, in: number) }
         }
         events.append(.applied(id(number), through: through))
         if sessions[index].isClosing && through >= sessions[index].closeSequence { remove(index) }
@@ -203,7 +207,7 @@ extension QueueClient {
     private mutating func sessionLost(_ number: UInt64, _ reason: SessionLoss, into events: inout [QueueClientEvent]) {
         guard let index = find(number) else { return }
         invariant(
-            !sessions[index].isClosing || sessions[index].settling.isEmpty,
+            !sessions[index].isClosing || sessions[index].bufferedSettlements.isEmpty,
             "a session's settlements are encoded before its close")
         let isClosing = sessions[index].isClosing
         remove(index)
@@ -213,12 +217,12 @@ extension QueueClient {
 
     private mutating func remove(_ index: Int) {
         let number = sessions[index].number
-        if !sessions[index].settling.isEmpty { settlingSessions.removeAll { $0 == number } }
+        if !sessions[index].bufferedSettlements.isEmpty { settlingSessions.removeAll { $0 == number } }
         for consumer in sessions.remove(at: index).consumers { endFlow(of: consumer, in: number) }
     }
 
     private mutating func deliver(
-        _ number: UInt64, _ consumer: UInt32, _ first: UInt64, _ history: DeliveryRecord,
+        _ number: UInt64, _ consumer: UInt32, _ first: UInt64, _ deliveryRecord: DeliveryRecord,
         _ bodies: MessageBodies, into events: inout [QueueClientEvent]
     ) {
         guard let index = find(number), let slot = sessions[index].consumer(consumer),
@@ -235,9 +239,9 @@ extension QueueClient {
         guard let slot = sessions[index].consumer(consumer) else { return }
         sessions[index].consumers[slot].received = last
         guard !sessions[index].isClosing else { return }
-        let fresh = bodies.removingFirst(Int(next - first))
+        let newBodies = bodies.removingFirst(Int(next - first))
         events.append(
             .delivered(
-                id(number), consumer: consumer, firstNumber: next, history, bodies: fresh))
+                id(number), consumer: consumer, firstNumber: next, deliveryRecord, bodies: newBodies))
     }
 }

@@ -29,7 +29,7 @@ extension QueueClient {
     /// Whether the client must look for the leader on another replica: the known leader is unreachable, or requests are
     /// pending and the client knows no node to ask.
     public func needsRedirect(isUp: (NodeID) -> Bool) -> Bool {
-        guard let leader else { return refusingNode == nil && needsTick }
+        guard let leader else { return notLeaderNode == nil && needsTick }
         return !isUp(leader)
     }
 
@@ -45,11 +45,11 @@ extension QueueClient {
         guard let leader, !isGone else { return }
         // Status requests follow the commands, so that the counts include the commands' effects.
         defer {
-            for index in statuses.indices where !statuses[index].isSent {
-                statuses[index].isSent = true
-                let id = statuses[index].requestID
+            for index in statusRequests.indices where !statusRequests[index].isSent {
+                statusRequests[index].isSent = true
+                let id = statusRequests[index].requestID
                 let request: ClientMessage =
-                    statuses[index].isDemand
+                    statusRequests[index].isDemand
                     ? .demand(gateway: gateway, requestID: id) : .status(gateway: gateway, requestID: id)
                 out.append((leader, request))
             }
@@ -57,17 +57,17 @@ extension QueueClient {
         switch phase {
         case .detached:
             guard needsHandshake else { return }
-            resume(leader, into: &out)
-            sendFlows(to: leader, into: &out)
-            send(to: leader, budget: min(budget, QueueClient.eagerLimit), into: &out)
+            sendHandshake(leader, into: &out)
+            sendFlowChanges(to: leader, into: &out)
+            send(to: leader, budget: min(budget, QueueClient.preHandshakeByteLimit), into: &out)
         case .resuming:
-            sendFlows(to: leader, into: &out)
-            send(to: leader, budget: min(budget, QueueClient.eagerLimit - eagerBytes), into: &out)
+            sendFlowChanges(to: leader, into: &out)
+            send(to: leader, budget: min(budget, QueueClient.preHandshakeByteLimit - preHandshakeBytes), into: &out)
         case .attached:
-            if !notices.isEmpty {
-                sendFlows(to: leader, into: &out)
-                for batch in notices.repairs { send(batch, id: 0, to: leader, into: &out) }
-                notices.repairs.removeAll()
+            if !controlMessages.isEmpty {
+                sendFlowChanges(to: leader, into: &out)
+                for batch in controlMessages.repairs { send(batch, id: 0, to: leader, into: &out) }
+                controlMessages.repairs.removeAll()
             }
             send(to: leader, budget: budget, into: &out)
         }
@@ -78,36 +78,36 @@ extension QueueClient {
     /// - Parameter nextMember: chooses the next node to ask after one has answered `notLeader` without a usable hint.
     ///   Asking the same node again could fail for ever, if it is partitioned from the leader.
     public mutating func tick(now: Instant, nextMember: (_ after: NodeID) -> NodeID = { $0 }) {
-        invariant(leader == nil || refusingNode == nil, "a refusal is remembered only while no leader is known")
+        invariant(leader == nil || notLeaderNode == nil, "a refusal is remembered only while no leader is known")
         guard needsTick else {
-            watch = nil
+            stallTimer = nil
             return
         }
-        guard let watch, watch.progress == progress else {
-            self.watch = Watch(since: now, progress: progress)
+        guard let stallTimer, stallTimer.answerCount == answerCount else {
+            self.stallTimer = StallTimer(since: now, answerCount: answerCount)
             return
         }
-        guard now - watch.since >= stallTimeout else { return }
-        self.watch = Watch(since: now, progress: progress)
+        guard now - stallTimer.since >= stallTimeout else { return }
+        self.stallTimer = StallTimer(since: now, answerCount: answerCount)
         if leader != nil {
-            for index in statuses.indices { statuses[index].isSent = false }
+            for index in statusRequests.indices { statusRequests[index].isSent = false }
             startNewEpoch()
-        } else if let refusingNode {
+        } else if let notLeaderNode {
             hintFollowed = false
-            follow(nextMember(refusingNode))
+            follow(nextMember(notLeaderNode))
         }
     }
 
     /// How long the client waits for an answer before it repeats its handshake with the leader.
     private var stallTimeout: Interval {
-        leader == nil && refusingNode != nil ? QueueClient.leaderRetry : QueueClient.answerTimeout
+        leader == nil && notLeaderNode != nil ? QueueClient.leaderRetryDelay : QueueClient.answerTimeout
     }
 
     /// Whether a request or a retry is outstanding, so that `tick` must be called.
     public var needsTick: Bool {
         !isGone
-            && (!retained.isEmpty || !encoder.isEmpty || !statuses.isEmpty || phase == .resuming
-                || (leader == nil && refusingNode != nil && !sessions.isEmpty))
+            && (!retainedBatches.isEmpty || !encoder.isEmpty || !statusRequests.isEmpty || phase == .resuming
+                || (leader == nil && notLeaderNode != nil && !sessions.isEmpty))
     }
 }
 
@@ -115,8 +115,8 @@ extension QueueClient {
     /// Switches to the given leader, or to none. A new handshake is needed before commands are sent.
     mutating func follow(_ node: NodeID?) {
         leader = node
-        refusingNode = nil
-        for index in statuses.indices { statuses[index].isSent = false }
+        notLeaderNode = nil
+        for index in statusRequests.indices { statusRequests[index].isSent = false }
         startNewEpoch()
     }
 
@@ -124,22 +124,22 @@ extension QueueClient {
     mutating func startNewEpoch() {
         phase = .detached
         epoch += 1
-        notices = EpochNotices()
+        controlMessages = ControlMessages()
     }
 
-    private mutating func resume(_ leader: NodeID, into out: inout [(NodeID, ClientMessage)]) {
+    private mutating func sendHandshake(_ leader: NodeID, into out: inout [(NodeID, ClientMessage)]) {
         precondition(phase == .detached, "two resume requests in one epoch")
-        invariant(notices.repairs.isEmpty, "the repairs for an earlier handshake are not sent after a new one")
+        invariant(controlMessages.repairs.isEmpty, "the repairs for an earlier handshake are not sent after a new one")
         phase = .resuming
         nextNumber = 1
         expectedNumber = 1
-        eagerBytes = 0
+        preHandshakeBytes = 0
         acceptedThrough = 0
-        nextToSend = retained.first?.id ?? nextBatchID
+        nextToSend = retainedBatches.first?.id ?? nextBatchID
         let request = ResumeRequest(
             gateway: gateway, incarnation: incarnation, epoch: epoch, sessions: sessions.map(\.resumed))
         out.append((leader, .resume(request)))
-        repeatPauses()
+        resendPauses()
     }
 
     /// Sends command batches in order until at least `budget` bytes are sent.
@@ -148,11 +148,11 @@ extension QueueClient {
         sendRetained(to: leader, budget: &budget, into: &out)
         guard budget > 0, nextToSend == nextBatchID, hasPending else { return }
         // `settlingSessions` is emptied first, so that `encodeSettlements` need not search it to remove each session.
-        var pending: [UInt64] = []
-        swap(&pending, &settlingSessions)
-        for number in pending { if let index = find(number) { encodeSettlements(index) } }
-        pending.removeAll(keepingCapacity: true)
-        swap(&pending, &settlingSessions)
+        var sessionNumbers: [UInt64] = []
+        swap(&sessionNumbers, &settlingSessions)
+        for number in sessionNumbers { if let index = find(number) { encodeSettlements(index) } }
+        sessionNumbers.removeAll(keepingCapacity: true)
+        swap(&sessionNumbers, &settlingSessions)
         seal()
         sendRetained(to: leader, budget: &budget, into: &out)
     }
@@ -161,15 +161,15 @@ extension QueueClient {
         to leader: NodeID, budget: inout Int, into out: inout [(NodeID, ClientMessage)]
     ) {
         precondition(nextToSend <= nextBatchID, "a batch was sent before it was finished")
-        invariant((retained.first?.id ?? nextBatchID) <= nextToSend, "no batch is dropped before it was sent")
-        while budget > 0, let first = retained.first, nextToSend < nextBatchID {
-            if holdsLargeBatch || isWindowFull { break }
-            let next = retained[Int(nextToSend - first.id)]
+        invariant((retainedBatches.first?.id ?? nextBatchID) <= nextToSend, "no batch is dropped before it was sent")
+        while budget > 0, let first = retainedBatches.first, nextToSend < nextBatchID {
+            if defersLargeBatch || isWindowFull { break }
+            let next = retainedBatches[Int(nextToSend - first.id)]
             nextToSend += 1
             if next.id <= acceptedThrough || next.spans.allSatisfy({ isKnownApplied($0) }) { continue }
             precondition(next.spans.allSatisfy { isWithinWindow($0) }, "the queue may forget an unanswered outcome")
             budget -= next.batch.byteCount
-            if phase == .resuming { eagerBytes += next.batch.byteCount }
+            if phase == .resuming { preHandshakeBytes += next.batch.byteCount }
             send(next.batch, id: next.id, to: leader, into: &out)
         }
         release()
@@ -177,10 +177,10 @@ extension QueueClient {
 
     /// Whether the next unsent batch, which must exist, would exceed the limit on commands in flight.
     var isWindowFull: Bool {
-        guard retainedCommands > QueueClient.sendWindow, let first = retained.first, nextToSend > first.id else {
+        guard retainedCommands > QueueClient.sendWindow, let first = retainedBatches.first, nextToSend > first.id else {
             return false
         }
-        let end = retained[Int(nextToSend - first.id)].commands.upperBound
+        let end = retainedBatches[Int(nextToSend - first.id)].commands.upperBound
         return end - first.commands.lowerBound > QueueClient.sendWindow
     }
 
@@ -191,9 +191,9 @@ extension QueueClient {
     }
 
     /// Whether the next batch is so large that it waits for the handshake reply, which says if the leader needs it.
-    var holdsLargeBatch: Bool {
-        guard phase == .resuming, nextToSend < nextBatchID, let first = retained.first else { return false }
-        return retained[Int(nextToSend - first.id)].batch.byteCount > EntryHeader.sizeLimit
+    var defersLargeBatch: Bool {
+        guard phase == .resuming, nextToSend < nextBatchID, let first = retainedBatches.first else { return false }
+        return retainedBatches[Int(nextToSend - first.id)].batch.byteCount > EntryHeader.sizeLimit
     }
 
     private mutating func send(
@@ -216,20 +216,21 @@ extension QueueClient {
 
     /// Drops the oldest batches from the retransmission buffer once all their commands are answered.
     mutating func release() {
-        while var first = retained.first, first.id < nextToSend {
+        while var first = retainedBatches.first, first.id < nextToSend {
             while first.answeredSpans < first.spans.count {
                 let span = first.spans[first.answeredSpans]
                 if let index = sessionIndex(of: span.session), sessions[index].answered < span.lastSequence { break }
                 first.answeredSpans += 1
             }
             guard first.answeredSpans == first.spans.count else {
-                retained[0] = first
+                retainedBatches[0] = first
                 return
             }
-            retained.popFirst()
+            retainedBatches.popFirst()
             retainedCommands -= first.batch.commandCount
             retainedBytes -= first.batch.byteCount
-            precondition(!retained.isEmpty || (retainedCommands == 0 && retainedBytes == 0), "the totals have drifted")
+            precondition(
+                !retainedBatches.isEmpty || (retainedCommands == 0 && retainedBytes == 0), "the totals have drifted")
         }
     }
 }

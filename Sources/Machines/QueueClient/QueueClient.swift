@@ -17,11 +17,11 @@ public struct QueueClient: ~Copyable, Sendable {
     public static let byteLimit = 8 << 20
     /// The byte limit for batches sent before the leader has answered the handshake. They save a round trip
     /// during a failover, but may be duplicates. A batch larger than `EntryHeader.sizeLimit` always waits.
-    public static let eagerLimit = 256 << 10
+    public static let preHandshakeByteLimit = 256 << 10
     /// How long unanswered requests may make no progress before the client reattaches and retransmits.
     public static let answerTimeout = Interval.seconds(1)
     /// How long the client waits before it asks again, after a `notLeader` without a usable hint.
-    public static let leaderRetry = Interval.milliseconds(100)
+    public static let leaderRetryDelay = Interval.milliseconds(100)
 
     /// The number of buffered acknowledgement ranges at which a session encodes them without waiting for a flush.
     static let settlementLimit = 1_024
@@ -35,7 +35,7 @@ public struct QueueClient: ~Copyable, Sendable {
     /// The open and closing sessions, by ascending number.
     var sessions: [ClientSession] = []
     /// The index in `sessions` of the last session that was looked up.
-    var lastFound = 0
+    var cachedSessionIndex = 0
     var highestSession: UInt64 = 0
 
     var encoder = CommandEncoder()
@@ -48,7 +48,7 @@ public struct QueueClient: ~Copyable, Sendable {
     var settlingSessions: [UInt64] = []
 
     /// The batches with unanswered commands. Their ids are consecutive.
-    var retained = Ring<RetainedBatch>()
+    var retainedBatches = Ring<RetainedBatch>()
     var nextBatchID: UInt64
     /// The ID of the next batch to send to the current leader. Invariant: at most `nextBatchID`.
     var nextToSend: UInt64
@@ -68,23 +68,23 @@ public struct QueueClient: ~Copyable, Sendable {
     /// The sequence number that the leader's next `LeaderEvents` message must have.
     var expectedNumber: UInt64 = 1
     /// The bytes of command batches sent before the leader answered the handshake.
-    var eagerBytes = 0
+    var preHandshakeBytes = 0
     /// The id of the last batch that the leader reported as appended to its log.
     var acceptedThrough: UInt64 = 0
     /// The unsent control messages for the leader, which pause consumers, or reopen or close sessions.
-    var notices = EpochNotices()
+    var controlMessages = ControlMessages()
 
-    var statuses: [PendingStatus] = []
-    /// The node that answered `notLeader` without a usable hint. The client asks the next member after `leaderRetry`.
-    var refusingNode: NodeID?
+    var statusRequests: [PendingStatusRequest] = []
+    /// The node that answered `notLeader` without a usable hint. The client asks the next member after `leaderRetryDelay`.
+    var notLeaderNode: NodeID?
     /// Whether a leader hint was followed in this term. Prevents a redirect loop between two nodes.
     var hintFollowed = false
     public internal(set) var isGone = false
 
     /// Counts the accepted answers from the leader, so that `tick` can detect a stall.
-    var progress: UInt64 = 0
+    var answerCount: UInt64 = 0
     /// When the stall timeout started, and how many answers had arrived by then; nil while nothing is outstanding.
-    var watch: Watch?
+    var stallTimer: StallTimer?
 
     enum Phase: Hashable {
         /// The client must send a `ResumeRequest` to the leader before any commands.
@@ -95,15 +95,15 @@ public struct QueueClient: ~Copyable, Sendable {
         case attached
     }
 
-    struct PendingStatus: Sendable {
+    struct PendingStatusRequest: Sendable {
         var requestID: UInt64
         var isSent: Bool
         var isDemand: Bool
     }
 
-    struct Watch: Sendable {
+    struct StallTimer: Sendable {
         var since: Instant
-        var progress: UInt64
+        var answerCount: UInt64
     }
 
     /// Creates a client without sessions.
@@ -159,25 +159,26 @@ extension QueueClient {
     public func isKnown(_ session: SessionID) -> Bool { sessionIndex(of: session) != nil }
 
     /// Whether the client has no sessions or unanswered requests. Otherwise it must be kept, unless its queue is gone.
-    public var isIdle: Bool { sessions.isEmpty && retained.isEmpty && encoder.isEmpty && statuses.isEmpty }
+    public var isIdle: Bool { sessions.isEmpty && retainedBatches.isEmpty && encoder.isEmpty && statusRequests.isEmpty }
 
     /// Whether `flush` has something to send right now.
     public var needsFlush: Bool {
         guard leader != nil, !isGone else { return false }
-        if statuses.contains(where: { !$0.isSent }) { return true }
+        if statusRequests.contains(where: { !$0.isSent }) { return true }
         switch phase {
         case .detached: return needsHandshake
         case .resuming:
-            return !notices.flows.isEmpty || eagerBytes < QueueClient.eagerLimit && !holdsLargeBatch && hasSendable
-        case .attached: return hasSendable || !notices.isEmpty
+            return !controlMessages.flows.isEmpty
+                || preHandshakeBytes < QueueClient.preHandshakeByteLimit && !defersLargeBatch && hasSendableCommands
+        case .attached: return hasSendableCommands || !controlMessages.isEmpty
         }
     }
 
     /// Whether there are unsent commands that the send window admits.
-    private var hasSendable: Bool { nextToSend < nextBatchID ? !isWindowFull : hasPending }
+    private var hasSendableCommands: Bool { nextToSend < nextBatchID ? !isWindowFull : hasPending }
 
     /// Whether the client has sessions or commands, and therefore needs a handshake with the leader.
-    var needsHandshake: Bool { !sessions.isEmpty || !retained.isEmpty || !encoder.isEmpty }
+    var needsHandshake: Bool { !sessions.isEmpty || !retainedBatches.isEmpty || !encoder.isEmpty }
 
     /// The id of the batch under construction. It increases whenever a batch is closed.
     public var openBatch: UInt64 { nextBatchID }
@@ -194,7 +195,7 @@ extension QueueClient {
     public func isSent(batch: UInt64) -> Bool { phase != .detached && batch < nextToSend }
 
     /// Whether all commands of a batch are answered.
-    public func isAnswered(batch: UInt64) -> Bool { batch < retained.first?.id ?? nextBatchID }
+    public func isAnswered(batch: UInt64) -> Bool { batch < retainedBatches.first?.id ?? nextBatchID }
 
     /// Whether there are commands or acknowledgements that are not yet in a finished batch.
     var hasPending: Bool { !encoder.isEmpty || !settlingSessions.isEmpty }
@@ -206,15 +207,17 @@ extension QueueClient {
     }
 
     func sessionIndex(of number: UInt64) -> Int? {
-        let found = sessions.indices.partitioningIndex { sessions[$0].number >= number }
-        return found < sessions.count && sessions[found].number == number ? found : nil
+        let index = sessions.indices.partitioningIndex { sessions[$0].number >= number }
+        return index < sessions.count && sessions[index].number == number ? index : nil
     }
 
     /// The session's index in `sessions`. Repeated lookups of one session take constant time.
     mutating func find(_ number: UInt64) -> Int? {
-        if lastFound < sessions.count && sessions[lastFound].number == number { return lastFound }
+        if cachedSessionIndex < sessions.count && sessions[cachedSessionIndex].number == number {
+            return cachedSessionIndex
+        }
         guard let index = sessionIndex(of: number) else { return nil }
-        lastFound = index
+        cachedSessionIndex = index
         return index
     }
 

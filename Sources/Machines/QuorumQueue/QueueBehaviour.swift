@@ -9,7 +9,7 @@ package struct QueueBehaviour: Sendable {
     package var servesBeforeQueries: Bool { version >= 2 }
     /// Only a lost consumer's oldest message counts as a failed delivery, and a new consumer may replace a lost one.
     package var replacesLostConsumers: Bool { version >= 2 }
-    package var storesSeal: Bool { version >= 2 }
+    package var snapshotsSealedFlag: Bool { version >= 2 }
     package var storesGapsAsRanges: Bool { version >= 2 }
 
     package var sealsBeforeAutoDeletion: Bool { version >= 3 }
@@ -29,7 +29,7 @@ package struct QueueBehaviour: Sendable {
 
     package var recordsLengths: Bool { version >= 5 }
     /// A queue ignores its own dead letters when it admits one. Otherwise two full queues could block each other.
-    package var admitsDeadLettersPastOwn: Bool { version >= 5 }
+    package var ignoresOwnDeadLettersForLimit: Bool { version >= 5 }
 
     /// A nacked message blocks later ones until its retry.
     package var backsOffInOrder: Bool { version >= 6 }
@@ -38,7 +38,7 @@ package struct QueueBehaviour: Sendable {
 
     package var numbersDeadLetters: Bool { version >= 7 }
     package var backsOffOnlySerialConsumers: Bool { version >= 7 }
-    package var retriesGroupsInTurn: Bool { version >= 7 }
+    package var limitsGroupRetryPriority: Bool { version >= 7 }
     package var limitsDelayedMessages: Bool { version >= 7 }
     package var reappliesRulesAtUpgrade: Bool { version >= 7 }
     package var forgetsKeys: Bool { version >= 7 }

@@ -40,23 +40,23 @@ public struct Delivery: Hashable, Sendable {
     /// The number of messages delivered, from 1 to 4,096.
     public var count: UInt16
     /// The delivery counts and the redelivered flag, which all of these messages share.
-    public var history: DeliveryRecord
+    public var deliveryRecord: DeliveryRecord
     /// Whether the consumer is a shovel or federation link, which is also told the messages' log positions.
-    public var isForLink: Bool
+    public var isForShovelOrFederation: Bool
     /// For numbered dead letters, the offset from log position to dead letter number; otherwise 0.
     public var deadLetterOffset: UInt64
 
     public init(
         consumer: ConsumerID, firstNumber: UInt64, index: LogIndex, firstOrdinal: UInt16, count: UInt16,
-        history: DeliveryRecord, isForLink: Bool = false, deadLetterOffset: UInt64 = 0
+        deliveryRecord: DeliveryRecord, isForShovelOrFederation: Bool = false, deadLetterOffset: UInt64 = 0
     ) {
         self.consumer = consumer
         self.firstNumber = firstNumber
         self.index = index
         self.firstOrdinal = firstOrdinal
         self.count = count
-        self.history = history
-        self.isForLink = isForLink
+        self.deliveryRecord = deliveryRecord
+        self.isForShovelOrFederation = isForShovelOrFederation
         self.deadLetterOffset = deadLetterOffset
     }
 
@@ -70,12 +70,14 @@ extension [QueueEffect] {
     /// and merging lets the leader send them as one range.
     @inline(never)
     mutating func append(merging next: Delivery) {
-        guard case .deliver(var joined)? = last, joined.index == next.index,
-            joined.firstOrdinal + joined.count == next.firstOrdinal, joined.consumer == next.consumer,
-            next.consumer.number != 0, joined.firstNumber + UInt64(joined.count) == next.firstNumber,
-            joined.history == next.history, joined.deadLetterOffset == next.deadLetterOffset
+        guard case .deliver(var mergedDelivery)? = last, mergedDelivery.index == next.index,
+            mergedDelivery.firstOrdinal + mergedDelivery.count == next.firstOrdinal,
+            mergedDelivery.consumer == next.consumer,
+            next.consumer.number != 0, mergedDelivery.firstNumber + UInt64(mergedDelivery.count) == next.firstNumber,
+            mergedDelivery.deliveryRecord == next.deliveryRecord,
+            mergedDelivery.deadLetterOffset == next.deadLetterOffset
         else { return append(.deliver(next)) }
-        joined.count += next.count
-        self[count - 1] = .deliver(joined)
+        mergedDelivery.count += next.count
+        self[count - 1] = .deliver(mergedDelivery)
     }
 }

@@ -22,13 +22,13 @@ public enum DelayedRetryRule: UInt8, Hashable, Sendable {
 
     /// How often a nacked message is redelivered immediately before the back-off begins.
     static let immediateRetries: UInt32 = 10
-    private static let longestDoubling: UInt32 = 9
+    private static let maxDoublings: UInt32 = 9
     /// The cap on a back-off during which a sole consumer gets no other message, in milliseconds.
-    package static let longestHold: UInt64 = 4_000
+    package static let maxBlockingBackOff: UInt64 = 4_000
 
     /// Returns the back-off in milliseconds after this many failures, or nil for immediate redelivery.
     public static func delay(afterRefusals failures: UInt32) -> UInt64? {
-        failures > immediateRetries ? 1_000 << UInt64(min(failures - immediateRetries - 1, longestDoubling)) : nil
+        failures > immediateRetries ? 1_000 << UInt64(min(failures - immediateRetries - 1, maxDoublings)) : nil
     }
 }
 
@@ -46,10 +46,10 @@ public struct QueueRules: Hashable, Sendable {
     /// The number of failed deliveries allowed for a message; nil for no limit.
     public var deliveryLimit: UInt32? = QueueRules.defaultLimit
     /// Whether a user has explicitly set the delivery limit to its default value. Requires state machine version 8.
-    public var hasChosenDefaultLimit = false
+    public var hasExplicitDefaultLimit = false
     public var hasDeadLetterExchange = false
     /// Whether a message over the delivery limit is dropped, instead of kept, if there is no dead-letter exchange.
-    public var dropsFailed = false
+    public var dropsAtDeliveryLimit = false
     /// Whether this is a classic queue. It has only the priorities that it declares, and a higher-priority consumer
     /// does not displace its single active consumer.
     public var isClassic = false
@@ -71,13 +71,13 @@ public struct QueueRules: Hashable, Sendable {
     public var limits = DeliveryLimits()
 
     public static let defaultLimit: UInt32 = 20
-    /// The extra failures allowed beyond the default limit if a message's back-off was capped at `longestHold`.
+    /// The extra failures allowed beyond the default limit if a message's back-off was capped at `maxBlockingBackOff`.
     static let extraFailures = QueueRules.defaultLimit - DelayedRetryRule.immediateRetries
 
     /// Whether a message over the default delivery limit is retried anyway. Capped back-offs exhaust that limit within
     /// 35 seconds, so a brief outage would otherwise park one message after another.
     func allowsExtraFailure(_ state: MessageState, _ reason: ReturnReason, hasShortRetries: Bool) -> Bool {
-        guard deliveryLimit == QueueRules.defaultLimit, !hasChosenDefaultLimit, delayedRetry == .refused,
+        guard deliveryLimit == QueueRules.defaultLimit, !hasExplicitDefaultLimit, delayedRetry == .refused,
             !singleActiveConsumer, state.group == 0
         else { return false }
         let excess = state.deliveryCount - QueueRules.defaultLimit
@@ -90,8 +90,8 @@ public struct QueueRules: Hashable, Sendable {
     /// Returns the effective priority in this queue of a message that was published with `priority`.
     func rank(of priority: UInt8?) -> UInt8 {
         guard isClassic else {
-            let usual = maxPriority == nil ? ReadySet.defaultPriority : 0
-            return min(priority ?? usual, maxPriority ?? .max, ReadySet.highestPriority)
+            let defaultPriority = maxPriority == nil ? ReadySet.defaultPriority : 0
+            return min(priority ?? defaultPriority, maxPriority ?? .max, ReadySet.highestPriority)
         }
         // Without priorities, all messages get the default priority, which is the cheapest to store.
         return maxPriority.map { min(priority ?? 0, $0) } ?? ReadySet.defaultPriority
@@ -106,13 +106,13 @@ public struct QueueRules: Hashable, Sendable {
         case .returned: if reason.isFailure { return nil }
         case .refused: return reason == .refused ? DelayedRetryRule.delay(afterRefusals: failures) : nil
         }
-        var delay = min(delayedRetryMin, QueueRules.longestTime)
+        var delay = min(delayedRetryMin, QueueRules.maxDuration)
         guard delayedRetryMultiplier != 0 else {
-            let (product, isHuge) = delay.multipliedReportingOverflow(by: UInt64(max(1, failures)))
-            return min(isHuge ? .max : product, delayedRetryMax ?? delay, QueueRules.longestTime)
+            let (product, didOverflow) = delay.multipliedReportingOverflow(by: UInt64(max(1, failures)))
+            return min(didOverflow ? .max : product, delayedRetryMax ?? delay, QueueRules.maxDuration)
         }
         for _ in 1..<min(max(1, failures), 64) {
-            delay = min(delay * UInt64(delayedRetryMultiplier), QueueRules.longestTime)
+            delay = min(delay * UInt64(delayedRetryMultiplier), QueueRules.maxDuration)
         }
         return min(delay, delayedRetryMax ?? .max)
     }
@@ -131,12 +131,12 @@ public struct QueueRules: Hashable, Sendable {
     package static let isolationTime: UInt64 = 60_000
 
     /// Durations are clamped to this many milliseconds (about 2,000 years), so that sums cannot overflow.
-    static let longestTime: UInt64 = 1 << 46
+    static let maxDuration: UInt64 = 1 << 46
 }
 
 extension QueueMachine {
     /// Timestamps are clamped to this value, so that sums cannot overflow.
-    static let latestTime = WallTime(milliseconds: 1 << 60)
+    static let maxTimestamp = WallTime(milliseconds: 1 << 60)
 }
 
 extension QueueRules {
@@ -149,9 +149,9 @@ extension QueueRules {
     public func encode(into writer: inout ByteWriter) {
         let isSet = [
             messageTTL != nil, maxLength != nil, maxLengthBytes != nil, deliveryLimit != nil, hasDeadLetterExchange,
-            dropsFailed, singleActiveConsumer, delayedRetry != .disabled, delayedRetryMax != nil,
+            dropsAtDeliveryLimit, singleActiveConsumer, delayedRetry != .disabled, delayedRetryMax != nil,
             maxPriority != nil, isClassic, limits != DeliveryLimits(), delayedRetryMultiplier | delayedRetryJitter != 0,
-            hasChosenDefaultLimit,
+            hasExplicitDefaultLimit,
         ]
         var flags: UInt16 = 0
         for (bit, isOn) in isSet.enumerated() where isOn { flags |= 1 << bit }
@@ -184,7 +184,7 @@ extension QueueRules {
         if isSet(2) { maxLengthBytes = try reader.readVarint() }
         deliveryLimit = isSet(3) ? try reader.readVarint32("delivery limit") : nil
         hasDeadLetterExchange = isSet(4)
-        dropsFailed = isSet(5)
+        dropsAtDeliveryLimit = isSet(5)
         singleActiveConsumer = isSet(6)
         delayedRetry = .disabled
         if isSet(7) {
@@ -197,7 +197,7 @@ extension QueueRules {
         if isSet(8) { delayedRetryMax = try reader.readVarint() }
         if isSet(9) { maxPriority = try reader.read() }
         isClassic = isSet(10)
-        hasChosenDefaultLimit = isSet(13)
+        hasExplicitDefaultLimit = isSet(13)
         if isSet(11) { limits = try DeliveryLimits(decoding: &reader) }
         guard isSet(12) else { return }
         delayedRetryMultiplier = try reader.read()

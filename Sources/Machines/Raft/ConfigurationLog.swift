@@ -20,9 +20,9 @@ struct ConfigurationLog: Sendable {
         all[(all.lastIndex { $0.index <= index } ?? 0)...]
     }
 
-    mutating func append(_ indexed: IndexedConfiguration) {
-        precondition(indexed.index > newest.index, "configurations out of order")
-        all.append(indexed)
+    mutating func append(_ indexedConfiguration: IndexedConfiguration) {
+        precondition(indexedConfiguration.index > newest.index, "configurations out of order")
+        all.append(indexedConfiguration)
     }
 
     /// Drops the configurations at or after `index`, which must be above the snapshot index.
@@ -37,7 +37,7 @@ struct ConfigurationLog: Sendable {
     }
 
     /// Replaces the configurations up to `index` with that of a snapshot. Later ones remain only if `keepsSuffix`.
-    mutating func restart(after index: LogIndex, with indexed: IndexedConfiguration, keepsSuffix: Bool) {
-        all = [indexed] + (keepsSuffix ? all.filter { $0.index > index } : [])
+    mutating func restart(after index: LogIndex, with indexedConfiguration: IndexedConfiguration, keepsSuffix: Bool) {
+        all = [indexedConfiguration] + (keepsSuffix ? all.filter { $0.index > index } : [])
     }
 }

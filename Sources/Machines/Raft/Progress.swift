@@ -6,7 +6,7 @@ public struct FollowerProgress: Hashable, Sendable {
     public var match: LogIndex
     /// The match index used for commits. It ignores acknowledgements that the follower sent while it had no right to
     /// vote, for example after data loss.
-    public var counted: LogIndex
+    public var commitMatch: LogIndex
     /// The next index to send.
     public var next: LogIndex
     /// Whether the leader sends one append at a time until one is accepted, instead of pipelining.
@@ -42,7 +42,7 @@ struct Progress: Sendable {
     var match = LogIndex.zero
     /// The match index used for commits. It ignores acknowledgements that the follower sent while it had no right to
     /// vote, for example after data loss.
-    var counted = LogIndex.zero
+    var commitMatch = LogIndex.zero
     /// The last index that a restarted follower had acknowledged in this term; nil once it has replied again. If the
     /// follower now lacks that entry, its disk was rolled back or lost synced writes.
     var matchBeforeRestart: LogIndex?
@@ -53,7 +53,7 @@ struct Progress: Sendable {
     var isProbeInFlight = false
     /// Whether the leader has compacted the follower's next entry. The follower will probably reject the next probe and
     /// need a snapshot, so the probe carries no entries.
-    var isBehindBase = false
+    var isBehindSnapshot = false
     /// The last index of each non-empty append in flight, ascending.
     var inflight = Ring<LogIndex>()
     /// The commit index last sent to the follower while pipelining. Every later append repeats it.
@@ -69,7 +69,7 @@ struct Progress: Sendable {
     var isProbing: Bool { state == .probe }
 
     /// False if this follower's next entry is deferred until `sendDeferredAppends` is called.
-    var isNextDue: Bool { deferredFrom.map { next < $0 } ?? true }
+    var maySendNext: Bool { deferredFrom.map { next < $0 } ?? true }
 
     /// The minimum index of the snapshot that the follower is waiting for, if any.
     var pendingSnapshot: LogIndex? {
@@ -83,9 +83,9 @@ struct Progress: Sendable {
     mutating func probe(base: LogIndex) {
         state = .probe
         isProbeInFlight = false
-        let acknowledged = max(match, matchBeforeRestart ?? .zero)
-        let position = acknowledged > .zero ? acknowledged.next : next
-        if position <= base { isBehindBase = true }
+        let lastAcknowledged = max(match, matchBeforeRestart ?? .zero)
+        let position = lastAcknowledged > .zero ? lastAcknowledged.next : next
+        if position <= base { isBehindSnapshot = true }
         next = max(position, base.next)
         inflight.removeAll()
         sentCommit = .zero
@@ -95,7 +95,7 @@ struct Progress: Sendable {
     mutating func startPipelining() {
         state = .replicate
         isProbeInFlight = false
-        isBehindBase = false
+        isBehindSnapshot = false
     }
 
     /// Suspends appends until the follower has a snapshot.
@@ -107,10 +107,10 @@ struct Progress: Sendable {
 
     /// Stops counting a restarted follower's acknowledgements until it repeats them.
     mutating func restarted(isSameDirectory: Bool, base: LogIndex) {
-        let acknowledged = max(match, matchBeforeRestart ?? .zero)
-        matchBeforeRestart = isSameDirectory && acknowledged > .zero ? acknowledged : nil
+        let lastAcknowledged = max(match, matchBeforeRestart ?? .zero)
+        matchBeforeRestart = isSameDirectory && lastAcknowledged > .zero ? lastAcknowledged : nil
         match = .zero
-        counted = .zero
+        commitMatch = .zero
         mayLead = false
         if pendingSnapshot == nil { probe(base: base) }
     }
@@ -119,8 +119,8 @@ struct Progress: Sendable {
     mutating func acknowledge(through index: LogIndex, counts: Bool) {
         matchBeforeRestart = nil
         match = max(match, index)
-        if counts { counted = max(counted, index) }
-        invariant(counted <= match, "only acknowledged entries count towards a commit")
+        if counts { commitMatch = max(commitMatch, index) }
+        invariant(commitMatch <= match, "only acknowledged entries count towards a commit")
         while let last = inflight.first, last <= match { inflight.popFirst() }
     }
 
@@ -128,6 +128,6 @@ struct Progress: Sendable {
     mutating func forget(above index: LogIndex) {
         matchBeforeRestart = nil
         match = min(match, index)
-        counted = min(counted, index)
+        commitMatch = min(commitMatch, index)
     }
 }

@@ -30,9 +30,10 @@ public struct RaftConfiguration: Hashable, Sendable {
     /// majorities overlap. A new voter must have been a learner, so that its log is not empty. Learners may change
     /// freely. An unchanged configuration is valid, because its entry may carry other data for the caller.
     public func isOneStep(to next: RaftConfiguration) -> Bool {
-        let added = next.voters.filter { !voters.contains($0) }
-        let removed = voters.filter { !next.voters.contains($0) }
-        return !next.voters.isEmpty && added.count + removed.count <= 1 && added.allSatisfy { learners.contains($0) }
+        let addedVoters = next.voters.filter { !voters.contains($0) }
+        let removedVoters = voters.filter { !next.voters.contains($0) }
+        return !next.voters.isEmpty && addedVoters.count + removedVoters.count <= 1
+            && addedVoters.allSatisfy { learners.contains($0) }
     }
 
     /// The position of `node` in `voters`; nil if it is not a voter.
@@ -87,7 +88,7 @@ public enum RaftLimits {
     public static let highestNumber = CounterBound.received
     /// The largest entry count accepted in a received append. It leaves room for later releases to send larger appends,
     /// and is small enough that index arithmetic cannot overflow.
-    public static let decodedEntries: UInt64 = 65_536
+    public static let maxDecodedEntries: UInt64 = 65_536
 }
 
 /// A replica's persistent term and vote. They share one record, so that a new term clears the vote atomically.

@@ -8,9 +8,9 @@ extension RaftCore {
     public mutating func leaderSuspected(into ready: inout RaftReady) {
         guard leader != id else { return }
         setLeader(nil, into: &ready)
-        guard let refused = refusedPreVote, refused.message.term > term else { return }
+        guard let refusedRequest = refusedPreVote, refusedRequest.message.term > term else { return }
         // A pre-vote was refused because the leader seemed alive. Answer it again, so that its sender need not retry.
-        onPreVote(refused.message, from: refused.node, into: &ready)
+        onPreVote(refusedRequest.message, from: refusedRequest.node, into: &ready)
     }
 
     /// Starts a pre-vote round when the campaign timer fires. Does nothing if a leader is known, if this replica may
@@ -24,7 +24,7 @@ extension RaftCore {
         for node in configuration.voters where node != id {
             send(preVoteRequest, to: node, into: &ready)
         }
-        if let ownPosition { recordPreVote(at: ownPosition, isGranted: true, into: &ready) }
+        if let ownVoterIndex { recordPreVote(at: ownVoterIndex, isGranted: true, into: &ready) }
     }
 
     /// Starts the first election of a new group on its intended leader. In term zero there is no leader to disrupt, so
@@ -62,7 +62,7 @@ extension RaftCore {
         let isEligible =
             mayVote && isInConfiguration && message.term > term
             && isUpToDate(lastIndex: message.lastIndex, lastTerm: message.lastTerm)
-            && !isPreferred(to: message, from: node)
+            && !winsTieBreak(to: message, from: node)
         let isGranted = isEligible && (leader == nil || planted(.ignoresLeader))
         refusedPreVote = isEligible && !isGranted ? RefusedPreVote(node: node, message: message) : nil
         if isGranted && role == .preCandidate {
@@ -79,7 +79,7 @@ extension RaftCore {
     }
 
     /// Whether this replica wins the tie-break against another pre-candidate with the same term and an equal log.
-    private func isPreferred(to message: PreVote, from node: NodeID) -> Bool {
+    private func winsTieBreak(to message: PreVote, from node: NodeID) -> Bool {
         guard role == .preCandidate, message.term == term.next else { return false }
         guard message.lastIndex == log.lastIndex, message.lastTerm == log.lastTerm else { return false }
         if successorRank != message.rank { return successorRank < message.rank }
@@ -108,25 +108,27 @@ extension RaftCore {
         preVotes.record(position, isGranted: isGranted)
         if preVotes.grantedCount >= configuration.quorum {
             becomeCandidate(isTransfer: false, into: &ready)
-        } else if isLost(preVotes) && !isCandidacyOpen {
+        } else if isElectionLost(preVotes) && !isCandidacyOpen {
             setRole(.follower, into: &ready)
         }
     }
 
     /// Whether so many voters have refused that the candidate can no longer win a majority.
-    private func isLost(_ ballot: Ballot) -> Bool {
+    private func isElectionLost(_ ballot: Ballot) -> Bool {
         ballot.refusedCount > configuration.voters.count - configuration.quorum
     }
 
     /// A leader that requests votes for a later term has stepped down, even if its `leaderGone` was lost.
-    private mutating func forgetLeaderThatCampaigns(_ node: NodeID, term asked: Term, into ready: inout RaftReady) {
-        if leader == node && asked > term { setLeader(nil, into: &ready) }
+    private mutating func forgetLeaderThatCampaigns(
+        _ node: NodeID, term requestedTerm: Term, into ready: inout RaftReady
+    ) {
+        if leader == node && requestedTerm > term { setLeader(nil, into: &ready) }
     }
 
     /// If this node leads, sends an append to a voter that campaigns because it knows of no leader. An idle group sends
     /// no heartbeats, so the voter would not find out otherwise.
     private mutating func announceLeader(to node: NodeID, into ready: inout RaftReady) {
-        guard role == .leader, let peer = peerPosition(node) else { return }
+        guard role == .leader, let peer = peerIndex(node) else { return }
         replicate(to: peer, atLeastOne: true, into: &ready)
     }
 }
@@ -144,7 +146,7 @@ extension RaftCore {
     mutating func becomeCandidate(isTransfer: Bool, into ready: inout RaftReady) {
         precondition(role != .leader, "a leader campaigns without stepping down")
         invariant(canCampaign, "only a replica that may vote and lead becomes a candidate")
-        enter(
+        enterTerm(
             eligibility.mustSkipNextTerm && !planted(.reusesTerm) ? term.next.next : term.next, vote: id, into: &ready)
         setLeader(nil, into: &ready)
         votes = Ballot(term: term)
@@ -160,23 +162,26 @@ extension RaftCore {
                 send(voteRequest, to: node, into: &ready)
             }
         }
-        if planted(.countsUnsyncedVote), let ownPosition { votes.record(ownPosition, isGranted: true) }
+        if planted(.countsUnsyncedVote), let ownVoterIndex { votes.record(ownVoterIndex, isGranted: true) }
     }
 
     /// Whether the committed configuration or a later one includes this replica. If not, the replica is either not
     /// added yet or removed, and must not vote. A removed replica may have forgotten a vote, and peers could mistake it
     /// for a new replica on the same node. An uncommitted removal is ignored, because it may be truncated.
     var isInConfiguration: Bool {
-        if ownPosition != nil { return true }
-        let named = planted(.countsDismissed) ? configurationLog.all[...] : configurationLog.inForce(from: commit)
-        return named.contains { $0.configuration.voters.contains(id) || $0.configuration.learners.contains(id) }
+        if ownVoterIndex != nil { return true }
+        let configurationsInForce =
+            planted(.countsDismissed) ? configurationLog.all[...] : configurationLog.inForce(from: commit)
+        return configurationsInForce.contains {
+            $0.configuration.voters.contains(id) || $0.configuration.learners.contains(id)
+        }
     }
 
     /// Whether this replica is in its newest configuration, so that the leader may count its acknowledgements. If a
     /// node is removed and added again, replies from its old replica must not count for the new one.
     var isCounted: Bool {
         guard !planted(.countsDismissed) else { return isInConfiguration }
-        return ownPosition != nil || configuration.learners.contains(id)
+        return ownVoterIndex != nil || configuration.learners.contains(id)
     }
 
     mutating func onVote(_ message: Vote, from node: NodeID, into ready: inout RaftReady) {
@@ -184,7 +189,7 @@ extension RaftCore {
         if message.term > term {
             if leader != nil && !message.isTransfer && !planted(.ignoresLeader) {
                 // Leader stickiness: while a leader is known, do not even raise the term (thesis, section 4.2.3).
-                answer(message, from: node, isGranted: false, into: &ready)
+                sendVoteReply(message, from: node, isGranted: false, into: &ready)
                 announceLeader(to: node, into: &ready)
                 return
             }
@@ -199,10 +204,12 @@ extension RaftCore {
             ready.hardState = hardState
             setRole(.follower, into: &ready)
         }
-        answer(message, from: node, isGranted: isGranted, into: &ready)
+        sendVoteReply(message, from: node, isGranted: isGranted, into: &ready)
     }
 
-    private mutating func answer(_ message: Vote, from node: NodeID, isGranted: Bool, into ready: inout RaftReady) {
+    private mutating func sendVoteReply(
+        _ message: Vote, from node: NodeID, isGranted: Bool, into ready: inout RaftReady
+    ) {
         invariant(!isGranted || (vote == node && message.term == term), "a granted vote is recorded in the hard state")
         let reason = refusal(lastIndex: message.lastIndex, lastTerm: message.lastTerm, isTermOld: message.term < term)
         ready.decision = VoteDecision(
@@ -222,7 +229,7 @@ extension RaftCore {
     /// Counts this node's vote for itself once that vote is durable.
     mutating func countOwnVote(into ready: inout RaftReady) {
         guard isCandidacyOpen, isOwnVoteDurable else { return }
-        if let ownPosition { votes.record(ownPosition, isGranted: true) }
+        if let ownVoterIndex { votes.record(ownVoterIndex, isGranted: true) }
         if votes.grantedCount >= configuration.quorum { becomeLeader(into: &ready) }
     }
 
@@ -234,7 +241,7 @@ extension RaftCore {
         votes.record(position, isGranted: isGranted)
         if votes.grantedCount >= configuration.quorum {
             if isOwnVoteDurable { becomeLeader(into: &ready) }
-        } else if isLost(votes) {
+        } else if isElectionLost(votes) {
             isCandidacyOpen = false
             if role == .candidate { setRole(.follower, into: &ready) }
         }
@@ -248,7 +255,7 @@ extension RaftCore {
     }
 
     /// Resends the pre-vote or vote request if `node` has not answered the current round.
-    mutating func repeatRequest(to node: NodeID, into ready: inout RaftReady) {
+    mutating func resendVoteRequest(to node: NodeID, into ready: inout RaftReady) {
         guard let position = configuration.position(of: node) else { return }
         if role == .preCandidate && !preVotes.hasAnswer(of: position) {
             send(preVoteRequest, to: node, into: &ready)
@@ -264,7 +271,7 @@ extension RaftCore {
 extension RaftCore {
     /// Tells the followers that this leader steps down, ends any leadership transfer and fails pending reads. Must run
     /// before the term changes.
-    mutating func leaveLeadership(into ready: inout RaftReady) {
+    mutating func endLeadership(into ready: inout RaftReady) {
         invariant(role == .leader && leader == id, "only the leader of the current term steps down")
         for peer in peers {
             ready.sendNow.append(RaftOutgoing(to: peer.node, message: .leaderGone(term)))
@@ -274,17 +281,17 @@ extension RaftCore {
         failReads(into: &ready)
     }
 
-    mutating func onLeaderGone(_ gone: Term, from node: NodeID, into ready: inout RaftReady) {
-        if gone > term {
-            becomeFollower(gone, leader: nil, into: &ready)
-        } else if gone == term && leader == node {
+    mutating func onLeaderGone(_ leaderTerm: Term, from node: NodeID, into ready: inout RaftReady) {
+        if leaderTerm > term {
+            becomeFollower(leaderTerm, leader: nil, into: &ready)
+        } else if leaderTerm == term && leader == node {
             setLeader(nil, into: &ready)
         }
     }
 
     /// Campaigns without a pre-vote if the current term's leader requests it and this replica may campaign.
-    mutating func onTimeoutNow(_ asked: Term, from node: NodeID, into ready: inout RaftReady) {
-        guard asked == term, leader == node, role == .follower, canCampaign else { return }
+    mutating func onTimeoutNow(_ requestedTerm: Term, from node: NodeID, into ready: inout RaftReady) {
+        guard requestedTerm == term, leader == node, role == .follower, canCampaign else { return }
         becomeCandidate(isTransfer: true, into: &ready)
     }
 }

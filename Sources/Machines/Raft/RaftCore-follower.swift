@@ -1,5 +1,6 @@
 import Primitives
 
+// A follower's handling of appends. `planted` tests for a bug that the simulator injects; it is false in a server.
 extension RaftCore {
     mutating func onAppend(
         _ message: Append, from node: NodeID, _ configurations: [IndexedConfiguration], into ready: inout RaftReady
@@ -76,15 +77,16 @@ extension RaftCore {
             }
             log.append(count: last - index + 1, term: message.entriesTerm)
             ready.addPersist(index...last)
-            for indexed in configurations where indexed.index >= index && indexed.index <= last {
-                configurationLog.append(indexed)
+            for indexedConfiguration in configurations
+            where indexedConfiguration.index >= index && indexedConfiguration.index <= last {
+                configurationLog.append(indexedConfiguration)
             }
             adoptConfiguration(into: &ready)
         }
-        verified = max(verified, last)
+        matchedIndex = max(matchedIndex, last)
         if let limit = unverifiedAfter { markUnverified(after: max(limit, last)) }
         leaderCommit = message.commit
-        let newCommit = min(message.commit, planted(.commitsUnverified) ? log.lastIndex : verified)
+        let newCommit = min(message.commit, planted(.commitsUnverified) ? log.lastIndex : matchedIndex)
         if newCommit > commit {
             commit = newCommit
             ready.commit = newCommit
@@ -102,7 +104,7 @@ extension RaftCore {
         configurationLog.truncate(from: index)
         if !planted(.countsOverwrittenWrites) {
             durableIndex = min(durableIndex, log.lastIndex)
-            enteredIndex = min(enteredIndex, log.lastIndex)
+            lastIndexAtTermStart = min(lastIndexAtTermStart, log.lastIndex)
         }
         ready.addTruncate(from: index)
     }
@@ -121,7 +123,7 @@ extension RaftCore {
     /// Builds a reply that reports how far this log is durable and matches the leader's.
     func acceptedReply(_ readContext: UInt64) -> AppendReply {
         AppendReply(
-            term: term, isAccepted: true, index: min(durableIndex, verified), hintIndex: verified,
+            term: term, isAccepted: true, index: min(durableIndex, matchedIndex), hintIndex: matchedIndex,
             readContext: readContext, mayVote: mayVote && isCounted, mayLead: canCampaign && eligibility.canServeAtOnce)
     }
 
@@ -134,7 +136,7 @@ extension RaftCore {
 
     /// Acknowledges the entries that match the leader's log and have become durable since the last reply.
     mutating func acknowledgeDurable(into ready: inout RaftReady) {
-        guard min(durableIndex, verified) > acknowledged ?? .zero else { return }
+        guard min(durableIndex, matchedIndex) > acknowledged ?? .zero else { return }
         sendAccepted(0, into: &ready)
     }
 }

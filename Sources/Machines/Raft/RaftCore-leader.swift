@@ -10,7 +10,7 @@ extension RaftCore {
     public mutating func propose(count: UInt64, into ready: inout RaftReady) -> LogIndex? {
         precondition(count > 0)
         guard role == .leader, transferTarget == nil else { return nil }
-        let first = appendOwn(count: count, into: &ready)
+        let first = appendLeaderEntries(count: count, into: &ready)
         for peer in peers.indices {
             if canDefer(peer) {
                 peers[peer].deferredFrom = peers[peer].deferredFrom ?? first
@@ -36,7 +36,7 @@ extension RaftCore {
         guard next.voters.allSatisfy({ configuration.voters.contains($0) || isCounted($0) }) else {
             throw .notCaughtUp
         }
-        let index = appendOwn(count: 1, into: &ready)
+        let index = appendLeaderEntries(count: 1, into: &ready)
         configurationLog.append(IndexedConfiguration(index: index, configuration: next))
         adoptConfiguration(into: &ready)
         for peer in peers.indices { replicate(to: peer, atLeastOne: peers[peer].match == .zero, into: &ready) }
@@ -45,23 +45,23 @@ extension RaftCore {
 
     /// Whether a learner has acknowledged the newest configuration. If promoted earlier, it might refuse to vote.
     private func isCounted(_ learner: NodeID) -> Bool {
-        planted(.promotesAtOnce) || progress(of: learner).map { $0.counted >= configurationIndex } ?? false
+        planted(.promotesAtOnce) || progress(of: learner).map { $0.commitMatch >= configurationIndex } ?? false
     }
 
     /// Reports that the peer link to `node` and all messages in flight were lost. Replication resumes after the last
     /// acknowledged entry. Sends nothing; call `retransmit` when the peer link is restored.
     public mutating func peerReset(_ node: NodeID, into ready: inout RaftReady) {
         if leader == node { acknowledged = nil }
-        guard let peer = peerPosition(node) else { return }
+        guard let peer = peerIndex(node) else { return }
         if peers[peer].pendingSnapshot == nil { peers[peer].probe(base: log.baseIndex) }
         if transferTarget == node { isTransferSent = false }
     }
 
     /// Reports that `node` has restarted. The leader will probe at the last acknowledged index, which costs one round
     /// trip if the node's log is intact. Sends nothing; call `retransmit` for that.
-    /// - Parameter isSameStore: false for a different data directory, to which earlier acknowledgements do not apply.
+    /// - Parameter isSameDirectory: false for a different data directory, to which earlier acknowledgements do not apply.
     public mutating func peerRestarted(_ node: NodeID, isSameDirectory: Bool = true) {
-        guard let peer = peerPosition(node), !planted(.trustsRestarted) else { return }
+        guard let peer = peerIndex(node), !planted(.trustsRestarted) else { return }
         peers[peer].restarted(isSameDirectory: isSameDirectory, base: log.baseIndex)
     }
 
@@ -71,11 +71,11 @@ extension RaftCore {
         peerReset(node, into: &ready)
         switch role {
         case .leader:
-            guard let peer = peerPosition(node) else { return }
+            guard let peer = peerIndex(node) else { return }
             replicate(to: peer, atLeastOne: true, into: &ready)
             continueTransfer(into: &ready)
         case .preCandidate, .candidate:
-            repeatRequest(to: node, into: &ready)
+            resendVoteRequest(to: node, into: &ready)
         case .follower:
             if leader == node { sendAccepted(0, into: &ready) }
         }
@@ -84,7 +84,7 @@ extension RaftCore {
     /// Pauses or resumes replication when the caller's send buffer for `node` fills or drains. A paused follower is
     /// sent no entries, and the quorum is formed from the others if possible.
     public mutating func setPaused(_ node: NodeID, _ isPaused: Bool, into ready: inout RaftReady) {
-        guard let peer = peerPosition(node) else { return }
+        guard let peer = peerIndex(node) else { return }
         peers[peer].isPaused = isPaused
         // Send the commit index if it advanced while the follower was paused. An idle group sends no later append.
         replicate(to: peer, atLeastOne: needsCommit(peer), into: &ready)
@@ -113,7 +113,7 @@ extension RaftCore {
     ///   transfer to `node` has then ended.
     @discardableResult
     public mutating func transfer(to node: NodeID, into ready: inout RaftReady) -> Bool {
-        guard let peer = peerPosition(node), peers[peer].isVoter else { return false }
+        guard let peer = peerIndex(node), peers[peer].isVoter else { return false }
         guard peers[peer].pendingSnapshot == nil else {
             if transferTarget == node { transferTarget = nil }
             return false
@@ -147,12 +147,12 @@ extension RaftCore {
         confirmedRound = readRound
         setRole(.leader, into: &ready)
         setLeader(id, into: &ready)
-        termStart = appendOwn(count: 1, into: &ready)
+        termStart = appendLeaderEntries(count: 1, into: &ready)
         ready.noopAt = termStart
         for peer in peers.indices { replicate(to: peer, atLeastOne: true, into: &ready) }
     }
 
-    private mutating func appendOwn(count: UInt64, into ready: inout RaftReady) -> LogIndex {
+    private mutating func appendLeaderEntries(count: UInt64, into ready: inout RaftReady) -> LogIndex {
         precondition(role == .leader, "only a leader creates entries")
         invariant(isOwnVoteDurable, "a leader's term and vote are durable before it creates entries")
         let first = log.lastIndex.next
@@ -173,7 +173,7 @@ extension RaftCore {
         invariant(peers[peer].isProbing || !peers[peer].isProbeInFlight, "a probe is in flight only while probing")
         peers[peer].deferredFrom = nil
         if peers[peer].pendingSnapshot != nil {
-            if atLeastOne { needSnapshot(peer, into: &ready) }
+            if atLeastOne { requestSnapshot(peer, into: &ready) }
             return
         }
         if peers[peer].isPaused || (peers[peer].isProbing && peers[peer].isProbeInFlight) {
@@ -182,8 +182,8 @@ extension RaftCore {
         }
         if peers[peer].isProbing {
             guard atLeastOne || peers[peer].next <= log.lastIndex else { return }
-            let missing = log.lastIndex.next - peers[peer].next
-            let withEntries = missing <= RaftLimits.entriesPerProbe && !peers[peer].isBehindBase
+            let missingCount = log.lastIndex.next - peers[peer].next
+            let withEntries = missingCount <= RaftLimits.entriesPerProbe && !peers[peer].isBehindSnapshot
             let append = makeAppend(for: peer, withEntries: withEntries)
             peers[peer].isProbeInFlight = true
             ready.appends.append(OutgoingAppend(to: peers[peer].node, append: append))
@@ -238,21 +238,21 @@ extension RaftCore {
 
     func awaitsReply(_ peer: Int) -> Bool {
         let progress = peers[peer]
-        let hasUnreadRound =
+        let owesReadAcknowledgement =
             progress.isVoter && readRound > confirmedRound && progress.acknowledgedReadRound < readRound
-        return progress.isProbeInFlight || !progress.inflight.isEmpty || hasUnreadRound
+        return progress.isProbeInFlight || !progress.inflight.isEmpty || owesReadAcknowledgement
             || progress.pendingSnapshot != nil
     }
 
     /// A follower's position in the order in which followers campaign if this leader fails: longest log first.
     private func rank(of peer: Int) -> UInt8 {
         var rank: UInt8 = 0
-        let own = peers[peer]
-        guard own.isVoter else { return Append.noRank }
-        for other in peers where other.isVoter && other.node != own.node {
+        let follower = peers[peer]
+        guard follower.isVoter else { return Append.noRank }
+        for other in peers where other.isVoter && other.node != follower.node {
             let isBetter =
-                other.match > own.match
-                || (other.match == own.match && rotation(of: other.node) < rotation(of: own.node))
+                other.match > follower.match
+                || (other.match == follower.match && rotation(of: other.node) < rotation(of: follower.node))
             if isBetter { rank += 1 }
         }
         return rank
@@ -261,11 +261,14 @@ extension RaftCore {
     /// Whether appends to this follower can be delayed, because other followers suffice for a quorum. Those must be
     /// able to lead: if the leader fails, they may be the only replicas with the last committed entries.
     func canDefer(_ peer: Int) -> Bool {
-        guard case .quorum(let turn) = recipients, transferTarget == nil, peers[peer].isVoter, ownPosition != nil
+        guard case .quorum(let rotationOffset) = recipients, transferTarget == nil, peers[peer].isVoter,
+            ownVoterIndex != nil
         else { return false }
-        let order = isPipelinedVoter(peer) ? self.sendOrder(of: peer, turn) : .max
-        let others = peers.indices.count { $0 != peer && isPipelinedVoter($0) && self.sendOrder(of: $0, turn) < order }
-        return others >= configuration.quorum - 1
+        let order = isPipelinedVoter(peer) ? self.sendOrder(of: peer, rotationOffset) : .max
+        let earlierVoterCount = peers.indices.count {
+            $0 != peer && isPipelinedVoter($0) && self.sendOrder(of: $0, rotationOffset) < order
+        }
+        return earlierVoterCount >= configuration.quorum - 1
     }
 
     private func isPipelinedVoter(_ peer: Int) -> Bool {
@@ -273,8 +276,8 @@ extension RaftCore {
         return progress.isVoter && progress.state == .replicate && !progress.isPaused && progress.mayLead
     }
 
-    private func sendOrder(of peer: Int, _ turn: UInt64) -> UInt64 {
-        (rotation(of: peers[peer].node) + turn) % UInt64(configuration.voters.count)
+    private func sendOrder(of peer: Int, _ rotationOffset: UInt64) -> UInt64 {
+        (rotation(of: peers[peer].node) + rotationOffset) % UInt64(configuration.voters.count)
     }
 
     /// A tie-breaking order of the voters. It differs by group, so that a failed node's leaderships spread out.
@@ -293,43 +296,43 @@ extension RaftCore {
             becomeFollower(reply.term, leader: nil, into: &ready)
             return
         }
-        guard role == .leader, reply.term == term, let peer = peerPosition(node) else { return }
+        guard role == .leader, reply.term == term, let peer = peerIndex(node) else { return }
         if reply.mayVote && reply.readContext <= readRound {
             peers[peer].acknowledgedReadRound = max(peers[peer].acknowledgedReadRound, reply.readContext)
         }
         if reply.isAccepted {
-            accepted(reply, from: peer, into: &ready)
+            onAppendAccepted(reply, from: peer, into: &ready)
         } else {
-            rejected(reply, from: peer, into: &ready)
+            onAppendRejected(reply, from: peer, into: &ready)
         }
         confirmReads(into: &ready)
     }
 
-    private mutating func accepted(_ reply: AppendReply, from peer: Int, into ready: inout RaftReady) {
+    private mutating func onAppendAccepted(_ reply: AppendReply, from peer: Int, into ready: inout RaftReady) {
         guard reply.index <= log.lastIndex else {
             ready.violations.append(.acknowledgedBeyondLog(node: peers[peer].node, index: reply.index))
             return
         }
         peers[peer].acknowledge(through: reply.index, counts: reply.mayVote)
         peers[peer].mayLead = reply.mayLead
-        let known = min(max(reply.hintIndex, reply.index), log.lastIndex)
+        let knownMatch = min(max(reply.hintIndex, reply.index), log.lastIndex)
         switch peers[peer].state {
         case .snapshot(let pending):
-            onAckAwaitingSnapshot(reply, known: known, pending: pending, from: peer, into: &ready)
-        case .probe where known < log.baseIndex:
+            onAckAwaitingSnapshot(reply, known: knownMatch, pending: pending, from: peer, into: &ready)
+        case .probe where knownMatch < log.baseIndex:
             // The follower answered an append from before the last compaction. Wait for its answer to a newer one.
             break
         case .probe, .replicate:
-            peers[peer].next = max(peers[peer].next, known.next)
+            peers[peer].next = max(peers[peer].next, knownMatch.next)
             peers[peer].startPipelining()
         }
         advanceCommit(into: &ready)
         guard role == .leader else { return }
-        if peers[peer].isNextDue { replicate(to: peer, atLeastOne: false, into: &ready) }
+        if peers[peer].maySendNext { replicate(to: peer, atLeastOne: false, into: &ready) }
         continueTransfer(into: &ready)
     }
 
-    private mutating func rejected(_ reply: AppendReply, from peer: Int, into ready: inout RaftReady) {
+    private mutating func onAppendRejected(_ reply: AppendReply, from peer: Int, into ready: inout RaftReady) {
         if !reply.mayVote { peers[peer].forget(above: reply.hintIndex) }
         if let matchBeforeRestart = peers[peer].matchBeforeRestart, peers[peer].isProbing,
             reply.index == peers[peer].next - 1
@@ -349,7 +352,7 @@ extension RaftCore {
             let limit = min(reply.hintIndex, reply.index - 1)
             let candidate = log.lastIndex(atMost: limit, termAtMost: reply.hintTerm)
             guard candidate != nil || progress.match >= log.baseIndex else {
-                needSnapshot(peer, into: &ready)
+                requestSnapshot(peer, into: &ready)
                 return
             }
             peers[peer].next = max(candidate ?? progress.match, progress.match).next
@@ -365,16 +368,16 @@ extension RaftCore {
     /// Commits up to the last entry of this term that is durable on a quorum (Raft paper, section 5.4.2).
     mutating func advanceCommit(into ready: inout RaftReady) {
         guard role == .leader else { return }
-        var best = commit
-        if countsItself { consider(ownIndex, for: &best) }
-        for peer in peers where counts(peer) { consider(peer.counted, for: &best) }
-        guard best > commit, best >= termStart || planted(.countsEarlierTerms) else { return }
+        var newCommit = commit
+        if countsItself { raiseCommitCandidate(leaderMatchIndex, for: &newCommit) }
+        for peer in peers where counts(peer) { raiseCommitCandidate(peer.commitMatch, for: &newCommit) }
+        guard newCommit > commit, newCommit >= termStart || planted(.countsEarlierTerms) else { return }
         invariant(
-            log.term(at: best) == term || planted(.countsEarlierTerms) || planted(.countsOverwrittenWrites),
+            log.term(at: newCommit) == term || planted(.countsEarlierTerms) || planted(.countsOverwrittenWrites),
             "a leader commits by counting replicas only for an entry of its own term")
-        commit = best
-        ready.commit = best
-        guard ownPosition != nil || configurationIndex > commit else {
+        commit = newCommit
+        ready.commit = newCommit
+        guard ownVoterIndex != nil || configurationIndex > commit else {
             // The committed configuration has removed this node from the voters, so it steps down.
             return becomeFollower(term, leader: nil, into: &ready)
         }
@@ -382,23 +385,23 @@ extension RaftCore {
     }
 
     /// The leader's own match index for the commit quorum: its last durable entry.
-    private var ownIndex: LogIndex { planted(.countsUnwritten) ? log.lastIndex : durableIndex }
+    private var leaderMatchIndex: LogIndex { planted(.countsUnwritten) ? log.lastIndex : durableIndex }
 
-    private var countsItself: Bool { ownPosition != nil || planted(.countsItselfRemoved) }
+    private var countsItself: Bool { ownVoterIndex != nil || planted(.countsItselfRemoved) }
 
     private func counts(_ peer: Progress) -> Bool { peer.isVoter || planted(.countsLearners) }
 
-    /// Raises the candidate commit index `best` to `index` if a quorum has stored that entry.
-    private func consider(_ index: LogIndex, for best: inout LogIndex) {
-        guard index > best else { return }
-        var count = countsItself && ownIndex >= index ? 1 : 0
-        for peer in peers where counts(peer) && peer.counted >= index { count += 1 }
-        if count >= configuration.quorum { best = index }
+    /// Raises the candidate commit index `newCommit` to `index` if a quorum has stored that entry.
+    private func raiseCommitCandidate(_ index: LogIndex, for newCommit: inout LogIndex) {
+        guard index > newCommit else { return }
+        var count = countsItself && leaderMatchIndex >= index ? 1 : 0
+        for peer in peers where counts(peer) && peer.commitMatch >= index { count += 1 }
+        if count >= configuration.quorum { newCommit = index }
     }
 
     /// Sends `timeoutNow` once the transfer target has the whole log.
     mutating func continueTransfer(into ready: inout RaftReady) {
-        guard role == .leader, !isTransferSent, let transferTarget, let peer = peerPosition(transferTarget),
+        guard role == .leader, !isTransferSent, let transferTarget, let peer = peerIndex(transferTarget),
             peers[peer].match == log.lastIndex || planted(.transfersBlindly)
         else { return }
         invariant(peers[peer].isVoter, "a leadership is transferred only to a voter")

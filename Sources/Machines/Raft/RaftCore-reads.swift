@@ -40,17 +40,19 @@ extension RaftCore {
     mutating func confirmReads(into ready: inout RaftReady) {
         guard role == .leader, readRound > confirmedRound else { return }
         precondition(readRound == confirmedRound + 1, "more than one read round is in flight")
-        var count = ownPosition == nil ? 0 : 1
+        var count = ownVoterIndex == nil ? 0 : 1
         for peer in peers where peer.isVoter && peer.acknowledgedReadRound >= readRound { count += 1 }
         guard count >= configuration.quorum || planted(.readsWithoutEcho) else { return }
         confirmedRound = readRound
-        var answered = 0
-        while answered < reads.count, reads[answered].round != 0 {
-            invariant(reads[answered].round == readRound, "a read is confirmed only by a round that began after it")
-            ready.readable.append(ReadableIndex(context: reads[answered].context, index: reads[answered].index))
-            answered += 1
+        var answeredCount = 0
+        while answeredCount < reads.count, reads[answeredCount].round != 0 {
+            invariant(
+                reads[answeredCount].round == readRound, "a read is confirmed only by a round that began after it")
+            ready.readable.append(
+                ReadableIndex(context: reads[answeredCount].context, index: reads[answeredCount].index))
+            answeredCount += 1
         }
-        reads.removeFirst(answered)
+        reads.removeFirst(answeredCount)
         startReadRound(into: &ready)
     }
 

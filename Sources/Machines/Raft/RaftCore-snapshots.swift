@@ -31,7 +31,7 @@ extension RaftCore {
 
 extension RaftCore {
     /// Suspends appends to a follower and reports it in `snapshotNeeded`. May be called repeatedly.
-    mutating func needSnapshot(_ peer: Int, into ready: inout RaftReady) {
+    mutating func requestSnapshot(_ peer: Int, into ready: inout RaftReady) {
         peers[peer].awaitSnapshot(base: log.baseIndex)
         ready.addSnapshotNeeded(peers[peer].node)
     }
@@ -47,7 +47,7 @@ extension RaftCore {
             peers[peer].next = max(peers[peer].match, known).next
         } else if reply.index >= pending {
             // The leader compacted its log again during the snapshot transfer, so the follower needs a newer snapshot.
-            needSnapshot(peer, into: &ready)
+            requestSnapshot(peer, into: &ready)
         }
     }
 }
@@ -61,16 +61,16 @@ extension RaftCore {
     /// - Returns: whether `node` leads the current term, so that the transfer may proceed. If the snapshot's index is
     ///   at most `commit`, the caller calls `installSnapshot` immediately, which replies that no transfer is needed.
     public mutating func receiveSnapshotOffer(
-        term offered: Term, from node: NodeID, into ready: inout RaftReady
+        term offeredTerm: Term, from node: NodeID, into ready: inout RaftReady
     ) -> Bool {
-        guard node != id, offered.rawValue <= RaftLimits.highestNumber else { return false }
-        guard offered >= term else {
+        guard node != id, offeredTerm.rawValue <= RaftLimits.highestNumber else { return false }
+        guard offeredTerm >= term else {
             let reply = AppendReply(
                 term: term, isAccepted: false, index: .zero, hintIndex: .zero, mayVote: mayVote)
             send(.appendReply(reply), to: node, into: &ready)
             return false
         }
-        return follow(node, term: offered, into: &ready)
+        return follow(node, term: offeredTerm, into: &ready)
     }
 
     /// Whether the entries after a snapshot at (`index`, `term`) survive its installation. They do if the log contains
@@ -97,42 +97,45 @@ extension RaftCore {
     /// - A snapshot with an invalid index or term, or from a second leader of the same term, is ignored.
     /// - Precondition: `ready` holds no entries to persist. Process earlier inputs first.
     public mutating func installSnapshot(
-        index: LogIndex, term snapshotTerm: Term, configuration indexed: IndexedConfiguration? = nil, leaderTerm: Term,
+        index: LogIndex, term snapshotTerm: Term, configuration snapshotConfiguration: IndexedConfiguration? = nil,
+        leaderTerm: Term,
         from node: NodeID, into ready: inout RaftReady
     ) {
         precondition(ready.persist == nil && ready.truncateFrom == nil, "entries of an earlier input wait")
         guard index > .zero, index.rawValue <= RaftLimits.highestNumber, snapshotTerm > .zero,
-            snapshotTerm <= leaderTerm, indexed.map({ $0.index <= index }) ?? true
+            snapshotTerm <= leaderTerm, snapshotConfiguration.map({ $0.index <= index }) ?? true
         else { return }
-        let isFollowed = receiveSnapshotOffer(term: leaderTerm, from: node, into: &ready)
-        guard role != .leader, isFollowed || leaderTerm < term else { return }
-        if index > commit { resetLog(after: index, term: snapshotTerm, indexed, into: &ready) }
-        if isFollowed { sendAccepted(0, into: &ready) }
+        let isCurrentLeader = receiveSnapshotOffer(term: leaderTerm, from: node, into: &ready)
+        guard role != .leader, isCurrentLeader || leaderTerm < term else { return }
+        if index > commit { resetLog(after: index, term: snapshotTerm, snapshotConfiguration, into: &ready) }
+        if isCurrentLeader { sendAccepted(0, into: &ready) }
     }
 
     /// Makes the log start after a received snapshot, whose `index` must be above the commit index.
     private mutating func resetLog(
-        after index: LogIndex, term snapshotTerm: Term, _ indexed: IndexedConfiguration?, into ready: inout RaftReady
+        after index: LogIndex, term snapshotTerm: Term, _ snapshotConfiguration: IndexedConfiguration?,
+        into ready: inout RaftReady
     ) {
         guard snapshotTerm >= log.baseTerm else { return }
         let keepsSuffix = keepsSuffix(afterSnapshotAt: index, term: snapshotTerm)
         configurationLog.restart(
-            after: index, with: indexed ?? configurationLog.configuration(at: index), keepsSuffix: keepsSuffix)
+            after: index, with: snapshotConfiguration ?? configurationLog.configuration(at: index),
+            keepsSuffix: keepsSuffix)
         if keepsSuffix {
             log.compact(through: index)
             durableIndex = max(durableIndex, index)
-            enteredIndex = max(enteredIndex, index)
+            lastIndexAtTermStart = max(lastIndexAtTermStart, index)
             if let limit = unverifiedAfter { markUnverified(after: max(limit, index)) }
         } else {
             if log.lastIndex > index { ready.snapshotDroppedFrom = index.next }
             log.restart(after: index, term: snapshotTerm)
             durableIndex = index
-            enteredIndex = index
+            lastIndexAtTermStart = index
             unverifiedAfter = nil
         }
         adoptConfiguration(into: &ready)
         // The snapshot is committed, so it matches the log of the current term's leader.
-        verified = max(verified, index)
+        matchedIndex = max(matchedIndex, index)
         leaderCommit = max(leaderCommit, index)
         commit = index
         ready.commit = index

@@ -36,7 +36,7 @@ public struct RaftCore: Sendable {
     /// The active configuration: the newest one in the log, committed or not.
     public private(set) var configuration: RaftConfiguration
     /// This node's position among the voters; nil if it is not a voter.
-    private(set) var ownPosition: Int?
+    private(set) var ownVoterIndex: Int?
     var configurationLog: ConfigurationLog
 
     var log: TermLog
@@ -48,7 +48,7 @@ public struct RaftCore: Sendable {
     public internal(set) var durableIndex: LogIndex
     /// The last log index when this replica entered the current term, lowered by later truncations. Disk writes
     /// complete in order, so the log is durable up to this index once the new term is durable.
-    var enteredIndex: LogIndex
+    var lastIndexAtTermStart: LogIndex
 
     public internal(set) var role = RaftRole.follower
     /// The leader of `term`; nil while unknown or suspected dead, in which case this replica may help to elect another.
@@ -65,7 +65,7 @@ public struct RaftCore: Sendable {
     var unverifiedAfter: LogIndex?
 
     /// Follower: the last index known to match the log of the leader of this term.
-    var verified: LogIndex
+    var matchedIndex: LogIndex
     /// Follower: the commit index last received from the leader of this term.
     var leaderCommit = LogIndex.zero
     /// Follower: the last index acknowledged to this term's leader; nil at first and after a peer link reset.
@@ -109,14 +109,14 @@ public struct RaftCore: Sendable {
         for indexed in restored.configurations { configurationLog.append(indexed) }
         configurationLog.compact(through: restored.snapshotIndex)
         self.configuration = configurationLog.newest.configuration
-        ownPosition = configurationLog.newest.configuration.position(of: id)
+        ownVoterIndex = configurationLog.newest.configuration.position(of: id)
         log = TermLog(restored)
         hardState = restored.hardState
         durableHardState = restored.hardState
         durableIndex = restored.lastIndex
-        enteredIndex = restored.lastIndex
+        lastIndexAtTermStart = restored.lastIndex
         commit = restored.snapshotIndex
-        verified = restored.snapshotIndex
+        matchedIndex = restored.snapshotIndex
         mayVote = restored.mayVote
         eligibility = LeaderEligibility(isLogIntact: restored.mayLead && restored.isLogVerified)
         eligibility.mustSkipNextTerm = restored.mayHaveCampaigned && restored.hardState.term > .zero
@@ -135,7 +135,7 @@ public struct RaftCore: Sendable {
 
     /// Whether this replica may campaign: it is a voter, its hard state is trusted, and it is eligible to lead.
     public var canCampaign: Bool {
-        mayVote && eligibility.mayCampaign && (ownPosition != nil || isLeaving || eligibility.mayLeadAsLearner)
+        mayVote && eligibility.mayCampaign && (ownVoterIndex != nil || isLeaving || eligibility.mayLeadAsLearner)
     }
 
     /// Whether an uncommitted entry removes this replica from the voters. It may have the longest log, so that no other
@@ -148,16 +148,16 @@ public struct RaftCore: Sendable {
     package var mayVoteNow: Bool { mayVote }
 
     /// Whether the whole log is known to be a prefix of a leader's log.
-    package var isAllVerified: Bool { verified >= log.lastIndex }
+    package var isAllVerified: Bool { matchedIndex >= log.lastIndex }
 
     /// Whether this follower has exactly the leader's last reported commit index, and no later entry from that leader.
     package var hasAllCommitted: Bool {
-        role == .follower && acknowledged != nil && verified == commit && leaderCommit == commit
+        role == .follower && acknowledged != nil && matchedIndex == commit && leaderCommit == commit
     }
 
     /// Whether this follower's log is at most 64 entries behind the commit index that the leader last reported.
     package var isNearlyCaughtUp: Bool {
-        role == .follower && acknowledged != nil && verified.rawValue + 64 >= leaderCommit.rawValue
+        role == .follower && acknowledged != nil && matchedIndex.rawValue + 64 >= leaderCommit.rawValue
     }
 
     /// Follower: the leader's last known commit index. Nil until this replica has acknowledged an append and committed
@@ -184,17 +184,18 @@ public struct RaftCore: Sendable {
 
     /// Returns the replication progress of `node`; nil unless this replica leads and `node` is another member.
     public func progress(of node: NodeID) -> FollowerProgress? {
-        guard let peer = peerPosition(node) else { return nil }
+        guard let peer = peerIndex(node) else { return nil }
         let progress = peers[peer]
         return FollowerProgress(
-            match: progress.match, counted: progress.counted, next: progress.next, isProbing: progress.isProbing,
+            match: progress.match, commitMatch: progress.commitMatch, next: progress.next,
+            isProbing: progress.isProbing,
             pendingSnapshot: progress.pendingSnapshot, inflight: progress.inflight.count,
             awaitsReply: awaitsReply(peer), isPaused: progress.isPaused, mayLead: progress.mayLead)
     }
 
     /// Leader: whether `node` has yet to answer an append, a ReadIndex heartbeat or a snapshot.
     public func awaitsReply(from node: NodeID) -> Bool {
-        guard let peer = peerPosition(node) else { return false }
+        guard let peer = peerIndex(node) else { return false }
         return awaitsReply(peer)
     }
 
@@ -266,7 +267,9 @@ public struct RaftCore: Sendable {
             state.term > durableHardState.term
             || (state.term == durableHardState.term && durableHardState.vote == nil)
         if isNewer { durableHardState = state }
-        if state.term == term && enteredIndex > durableIndex { advanceDurable(to: enteredIndex, into: &ready) }
+        if state.term == term && lastIndexAtTermStart > durableIndex {
+            advanceDurable(to: lastIndexAtTermStart, into: &ready)
+        }
         countOwnVote(into: &ready)
     }
 
@@ -300,7 +303,7 @@ extension RaftCore {
         let newest = configurationLog.newest.configuration
         guard newest != configuration else { return }
         configuration = newest
-        ownPosition = newest.position(of: id)
+        ownVoterIndex = newest.position(of: id)
         guard role != .leader else {
             rebuildPeers()
             // The replies so far may confirm pending reads under the new quorum, which overlaps the old one.
@@ -318,7 +321,7 @@ extension RaftCore {
         let next = log.lastIndex.next
         peers = configuration.members.filter { $0 != id }.map { node in
             let isVoter = configuration.position(of: node) != nil
-            guard let peer = peerPosition(node) else { return Progress(node: node, isVoter: isVoter, next: next) }
+            guard let peer = peerIndex(node) else { return Progress(node: node, isVoter: isVoter, next: next) }
             var progress = peers[peer]
             progress.isVoter = isVoter
             return progress
@@ -356,14 +359,14 @@ extension RaftCore {
     }
 
     /// Enters a higher term; the vote is cleared in the same record.
-    mutating func enter(_ newTerm: Term, vote: NodeID?, into ready: inout RaftReady) {
+    mutating func enterTerm(_ newTerm: Term, vote: NodeID?, into ready: inout RaftReady) {
         precondition(newTerm > hardState.term)
         invariant(peers.isEmpty && reads.isEmpty, "a leadership ends before the term changes")
         hardState = HardState(term: newTerm, vote: vote)
         eligibility.mustSkipNextTerm = false
         ready.hardState = hardState
-        enteredIndex = ready.persist.map { $0.lowerBound - 1 } ?? log.lastIndex
-        verified = commit
+        lastIndexAtTermStart = ready.persist.map { $0.lowerBound - 1 } ?? log.lastIndex
+        matchedIndex = commit
         leaderCommit = .zero
         acknowledged = nil
     }
@@ -371,9 +374,9 @@ extension RaftCore {
     /// Follows `newLeader`, or waits for one, in `newTerm`, which is not below the current one.
     mutating func becomeFollower(_ newTerm: Term, leader newLeader: NodeID?, into ready: inout RaftReady) {
         precondition(newTerm >= term, "following a leader of an earlier term")
-        if role == .leader { leaveLeadership(into: &ready) }
+        if role == .leader { endLeadership(into: &ready) }
         if newTerm > term {
-            enter(newTerm, vote: nil, into: &ready)
+            enterTerm(newTerm, vote: nil, into: &ready)
             setLeader(nil, into: &ready)
         }
         isCandidacyOpen = false
@@ -387,7 +390,7 @@ extension RaftCore {
         lastTerm > log.lastTerm || (lastTerm == log.lastTerm && lastIndex >= log.lastIndex) || planted(.votesBlindly)
     }
 
-    func peerPosition(_ node: NodeID) -> Int? {
+    func peerIndex(_ node: NodeID) -> Int? {
         for position in peers.indices where peers[position].node == node { return position }
         return nil
     }

@@ -119,7 +119,7 @@ extension Append {
         entriesTerm = try reader.readTerm()
         rank = try reader.read()
         readContext = try reader.readNumber("read context")
-        guard count <= RaftLimits.decodedEntries else { throw .invalid("entry count") }
+        guard count <= RaftLimits.maxDecodedEntries else { throw .invalid("entry count") }
         guard (prevIndex == .zero) == (prevTerm == .zero), prevTerm <= term else { throw .invalid("previous term") }
         guard count == 0 ? entriesTerm == .zero : entriesTerm >= prevTerm && entriesTerm > .zero && entriesTerm <= term
         else { throw .invalid("entry term") }

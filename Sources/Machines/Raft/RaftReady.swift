@@ -142,18 +142,18 @@ public struct RaftReady: Sendable {
     }
 
     mutating func addPersist(_ range: ClosedRange<LogIndex>) {
-        guard let earlier = persist else {
+        guard let pendingRange = persist else {
             persist = range
             return
         }
-        precondition(earlier.upperBound.next == range.lowerBound, "a gap between entries to persist")
-        persist = earlier.lowerBound...range.upperBound
+        precondition(pendingRange.upperBound.next == range.lowerBound, "a gap between entries to persist")
+        persist = pendingRange.lowerBound...range.upperBound
     }
 
     /// Records a truncation, and removes the truncated entries from `persist` and `noopAt`.
     mutating func addTruncate(from index: LogIndex) {
-        if let earlier = persist, earlier.upperBound >= index {
-            persist = earlier.lowerBound < index ? earlier.lowerBound...(index - 1) : nil
+        if let pendingRange = persist, pendingRange.upperBound >= index {
+            persist = pendingRange.lowerBound < index ? pendingRange.lowerBound...(index - 1) : nil
         }
         if let noop = noopAt, noop >= index { noopAt = nil }
         truncateFrom = min(truncateFrom ?? index, index)

@@ -128,10 +128,10 @@ extension Topology {
         into buffer: inout RouteBuffer, headers: (String) -> TopologyValue? = { _ in nil },
         properties: (HashedProperty) -> TopologyValue? = { _ in nil }
     ) -> Bool {
-        let here = buffer.node
+        let localNode = buffer.node
         return routing.route(
             exchange, in: vhost, key: key, into: &buffer, headers: headers, properties: properties,
-            isLocal: { queue(group: $0)?.preferredLeader == here })
+            isLocal: { queue(group: $0)?.preferredLeader == localNode })
     }
 }
 

@@ -34,27 +34,27 @@ struct ClusterHealth: SimulationComponent {
     /// Describes a member that should be a voter and is not. A replica that lost its vote to damage may stay a learner,
     /// and its configuration is ignored.
     var missingVoter: String? {
-        if cluster.hasLearners(.topology), let flaw = cluster.voterProblem { return flaw }
+        if cluster.hasLearners(.topology), let problem = cluster.voterProblem { return problem }
         for group in cluster.expectedGroups where !cluster.hasLearners(group) {
-            let intended = cluster.members(of: group)
-            for process in processes where !intended.contains(process.node) {
+            let intendedMembers = cluster.members(of: group)
+            for process in processes where !intendedMembers.contains(process.node) {
                 if process.state(of: group) != nil {
-                    let known = process.configurations(of: group).last?.descriptor.members
-                    return "\(process.node) still has a replica of \(group), which should be on \(intended): "
-                        + states(of: group) + "; its metadata places it on \(known ?? [])"
+                    let configuredMembers = process.configurations(of: group).last?.descriptor.members
+                    return "\(process.node) still has a replica of \(group), which should be on \(intendedMembers): "
+                        + states(of: group) + "; its metadata places it on \(configuredMembers ?? [])"
                 }
             }
-            for process in processes where intended.contains(process.node) {
+            for process in processes where intendedMembers.contains(process.node) {
                 guard let state = process.state(of: group),
                     let members = process.configurations(of: group).last?.descriptor.members
                 else { return "\(group) has no replica on \(process.node)" }
                 guard state.mayVote, group != .topology || !awaitsVotelessReplicas(process) else { continue }
                 guard state.isVoter else {
-                    let awaited = topology.returningStores.map { "\($0.store): \($0.queues.sorted())" }
-                    return "\(process.node) does not vote in \(group); queues count on \(awaited)"
+                    let awaitedDirectories = topology.returningStores.map { "\($0.directoryID): \($0.queues.sorted())" }
+                    return "\(process.node) does not vote in \(group); queues count on \(awaitedDirectories)"
                 }
                 let isComplete = members.allSatisfy { $0.role == .voter || !canVote($0.node, in: group) }
-                guard isComplete, members.count == intended.count else {
+                guard isComplete, members.count == intendedMembers.count else {
                     return "\(process.node) has \(members) in \(group)"
                 }
             }
@@ -71,7 +71,7 @@ struct ClusterHealth: SimulationComponent {
     /// have lost their votes on the current disk.
     private func awaitsVotelessReplicas(_ process: SimulatedProcess) -> Bool {
         process.shard.readiness.votelessReplicas > 0
-            && topology.returningStores.contains { topology.owner(of: $0.store) == process.node }
+            && topology.returningStores.contains { topology.owner(of: $0.directoryID) == process.node }
     }
 
     /// Whether every group has a running majority of voters without the `excluded` nodes.
@@ -94,7 +94,7 @@ struct ClusterHealth: SimulationComponent {
             }
     }
 
-    var knownAlarm: String? {
+    var remainingAlarm: String? {
         processes.first { !$0.broker.loop.alarms.alarmedNodes.isEmpty }
             .map { "\($0.node) knows of alarms on \($0.broker.loop.alarms.alarmedNodes)" }
     }

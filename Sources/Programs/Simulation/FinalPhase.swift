@@ -12,11 +12,11 @@ struct FinalPhase: SimulationComponent {
         let space = SpaceCheck(simulation: simulation)
         simulation.hasFaults = false
         network.healAll()
-        simulation.keptDown = []
+        simulation.nodesKeptDown = []
         if plan.rawLoss > 0 || plan.clientLoss > 0 { network.resetAll() }
         directories.returnNeededDisk()
         cluster.releases.finishUpgrade()
-        let absent = beginLastingOutage()
+        let downNode = beginLastingOutage()
         for node in nodes {
             process(node)?.diskSlowness = 1
             simulation.disk(of: node).recover()
@@ -24,11 +24,11 @@ struct FinalPhase: SimulationComponent {
         }
         simulation.trace.log("the faults are over")
         // Work that the faults have delayed must finish first.
-        let busy = processes.map { max($0.busyUntil, $0.diskBusyUntil) }
-        simulation.advance(to: busy.reduce(max(now, network.busyUntil), max))
-        if let absent { checkOutage(of: absent) }
-        if !directories.unmounted.isEmpty { directories.mountMissedDisks() }
-        let healed = now
+        let busyTimes = processes.map { max($0.busyUntil, $0.diskBusyUntil) }
+        simulation.advance(to: busyTimes.reduce(max(now, network.busyUntil), max))
+        if let downNode { checkOutage(of: downNode) }
+        if !directories.unmounted.isEmpty { directories.mountNeededDisks() }
+        let healedAt = now
         eventually("every group has a leader in time", within: .seconds(2) + health.idlePassTime) {
             health.leaderlessGroup
         }
@@ -80,11 +80,11 @@ struct FinalPhase: SimulationComponent {
         guard simulation.failure == nil else { return }
         StateComparison(simulation: simulation).run()
         queueChecker.checkFinalState()
-        simulation.trace.log("all is well after \(Trace.seconds(Instant(nanoseconds: (now - healed).nanoseconds)))")
+        simulation.trace.log("all is well after \(Trace.seconds(Instant(nanoseconds: (now - healedAt).nanoseconds)))")
     }
 
-    private func eventually(_ aim: String, within limit: Interval, _ problem: () -> String?) {
-        simulation.eventually(aim, within: limit, problem)
+    private func eventually(_ goal: String, within limit: Interval, _ problem: () -> String?) {
+        simulation.eventually(goal, within: limit, problem)
     }
 
     private var unservedLocalQueue: String? {
@@ -127,8 +127,8 @@ struct FinalPhase: SimulationComponent {
 
     private var differingReplica: String? {
         for group in cluster.expectedGroups {
-            let intended = cluster.members(of: group)
-            let processes = processes.filter { intended.contains($0.node) }
+            let intendedMembers = cluster.members(of: group)
+            let processes = processes.filter { intendedMembers.contains($0.node) }
             let states = processes.map { $0.state(of: group) }
             guard let first = states.first, let first else { return "\(group) has no replica" }
             for (process, state) in zip(processes, states) {
@@ -153,12 +153,12 @@ struct FinalPhase: SimulationComponent {
 
     /// Describes an alarm, or memory that a gateway holds although its clients are idle.
     private var heldResource: String? {
-        if let alarm = health.knownAlarm { return alarm }
+        if let alarm = health.remainingAlarm { return alarm }
         for process in processes {
-            let held = process.broker.loops.reduce(process.broker.loop.clientBudget.heldBytes) {
+            let heldBytes = process.broker.loops.reduce(process.broker.loop.clientBudget.heldBytes) {
                 $0 + $1.publishedBytes
             }
-            guard held == 0 else { return "\(process.node) holds \(held) bytes for its clients" }
+            guard heldBytes == 0 else { return "\(process.node) holds \(heldBytes) bytes for its clients" }
         }
         return nil
     }
@@ -172,7 +172,7 @@ struct FinalPhase: SimulationComponent {
             random.oneIn(2), let node = pick(nodes.filter { $0 != faults.damagedNode })
         else { return nil }
         for node in [node, faults.damagedNode] { simulation.crash(node, isPowerLoss: false) }
-        simulation.keptDown = [node]
+        simulation.nodesKeptDown = [node]
         return node
     }
 
@@ -185,7 +185,7 @@ struct FinalPhase: SimulationComponent {
             cluster.expectedGroups.first { cluster.leader(of: $0) == nil && isCompleteAmongLiveNodes($0) }
                 .map { "\($0) has no leader; " + health.states(of: $0) }
         }
-        simulation.keptDown = []
+        simulation.nodesKeptDown = []
         simulation.start(node)
     }
 

@@ -24,15 +24,15 @@ package final class Simulation {
     var random: SeededRandom
     private var volumes: [Volume] = []
     /// The process of each node; nil while the node is down.
-    private var running: [SimulatedProcess?] = []
+    private var processByNode: [SimulatedProcess?] = []
     private(set) var failure: SimulationFailure?
     var totals = EventTotals()
     var coverage = Coverage()
     /// The end of each node's latest fault.
-    private var disturbances: [NodeID: Instant] = [:]
+    private var disturbedUntil: [NodeID: Instant] = [:]
     private(set) var rounds: MetadataRounds!
     /// The nodes that must not restart yet.
-    var keptDown: Set<NodeID> = []
+    var nodesKeptDown: Set<NodeID> = []
     private(set) var reconnectingClients: [ReconnectingClient] = []
     /// The optional workloads, each nil unless the run's options ask for it.
     private(set) var streams: StreamWorkload?
@@ -41,7 +41,7 @@ package final class Simulation {
     private(set) var transactions: TransactionWorkload?
     private(set) var applications: Applications?
     private(set) lazy var refusals = RefusalCheck(self)
-    var hasFaults = true
+    var hasFaults = true  // False in the final phase, when no more faults are injected.
     /// Whether clients have stopped publishing, and only consume.
     var isDraining = false
 
@@ -73,7 +73,7 @@ package final class Simulation {
         applications = Applications(self)
         reconnectingClients = ReconnectingClient.clients(of: self)
         volumes = (0..<plan.nodes).map { _ in Volume() }
-        running = volumes.map { _ in nil }
+        processByNode = volumes.map { _ in nil }
         clocks = WallClocks(scheduler, nodes: plan.nodes, random: &self.random)
         faults.damagedNode = anyNode
         if plan.clocks.mayBeSlow { for node in nodes where self.random.oneIn(2) { directories.slowClock(of: node) } }
@@ -84,13 +84,13 @@ package final class Simulation {
     /// The newest committed metadata.
     var topology: Topology { metadataChecker.topology }
     var health: ClusterHealth { ClusterHealth(simulation: self) }
-    var processes: [SimulatedProcess] { running.compactMap { $0 } }
+    var processes: [SimulatedProcess] { processByNode.compactMap { $0 } }
     var nodes: [NodeID] { cluster.nodes }
     var isHalfway: Bool { now - Simulation.start >= options.duration / 2 }
     /// When the faults end.
     var end: Instant { Simulation.start + options.duration }
 
-    func process(_ node: NodeID) -> SimulatedProcess? { running[Int(node.rawValue) - 1] }
+    func process(_ node: NodeID) -> SimulatedProcess? { processByNode[Int(node.rawValue) - 1] }
     func disk(of node: NodeID) -> VirtualDisk { volumes[Int(node.rawValue) - 1].disk }
     func volume(of node: NodeID) -> Volume { volumes[Int(node.rawValue) - 1] }
     func setVolume(of node: NodeID, _ change: (inout Volume) -> Void) { change(&volumes[Int(node.rawValue) - 1]) }
@@ -106,12 +106,12 @@ package final class Simulation {
     func countOperation() { totals.operations += 1 }
 
     func disturbed(_ node: NodeID, until time: Instant) {
-        disturbances[node] = max(disturbances[node] ?? .zero, time)
+        disturbedUntil[node] = max(disturbedUntil[node] ?? .zero, time)
     }
 
     /// Whether the process has run since `start`, and its node has had no fault since then.
     func isStable(_ process: SimulatedProcess, since start: Instant) -> Bool {
-        process.isAlive && process.startedAt <= start && disturbances[process.node] ?? .zero <= start
+        process.isAlive && process.startedAt <= start && disturbedUntil[process.node] ?? .zero <= start
     }
 
     /// Whether no node has had a fault for three seconds, and all are connected.
@@ -142,30 +142,30 @@ package final class Simulation {
     // MARK: Processes
 
     func start(_ node: NodeID) {
-        guard process(node) == nil, !keptDown.contains(node) else { return }
+        guard process(node) == nil, !nodesKeptDown.contains(node) else { return }
         guard !incarnations.isTooSoonAfterSwap(node) else {
             return scheduler.after(.milliseconds(20)) { [unowned self] in start(node) }
         }
-        guard let (log, store, entropy) = openLog(node) else { return }
-        raftChecker.recovered(node, store)
+        guard let (log, recoveredDirectory, entropy) = openLog(node) else { return }
+        raftChecker.recovered(node, recoveredDirectory)
         guard failure == nil else { return log.close() }
-        var recovered = store
+        var recovered = recoveredDirectory
         if plant == .lostRecordsVote { recovered.forgetLoss() }
         if plant == .transferTakenForLoss { recovered.treatTransfersAsLosses() }
         let process = SimulatedProcess(
             self, node: node, peers: nodes.filter { $0 != node }, disk: disk(of: node), log: log, recovered: recovered,
             random: entropy)
-        running[Int(node.rawValue) - 1] = process
+        processByNode[Int(node.rawValue) - 1] = process
         trace.note(node, "start", UInt64(recovered.incarnation.rawValue), UInt64(recovered.report.records))
         raftChecker.restored(process)
-        if let owner = process.shard.stores.localDirectoryOwner, owner != node {
+        if let owner = process.shard.directories.localDirectoryOwner, owner != node {
             fail("store owner", "\(node) is refused its own disk, which is recorded as belonging to \(owner)")
         }
         process.start()
     }
 
     /// Opens the log on a node's disk, and returns nil if that fails.
-    func openLog(_ node: NodeID) -> (log: NodeLog<VirtualDisk>, store: RecoveredStore, entropy: SeededRandom)? {
+    func openLog(_ node: NodeID) -> (log: NodeLog<VirtualDisk>, store: RecoveredDirectory, entropy: SeededRandom)? {
         let disk = disk(of: node)
         var entropy = SeededRandom(seed: random.next())
         let readErrors = disk.readErrors
@@ -194,12 +194,12 @@ package final class Simulation {
         }
     }
 
-    private func count(_ recovered: RecoveredStore) {
+    private func count(_ recovered: RecoveredDirectory) {
         let report = recovered.report
         if report.tornBytes > 0 { coverage.add(.tornTail) }
         if report.damagedRecords > 0 { coverage.add(.damagedRecords) }
         if report.readErrors > 0 { coverage.add(.readErrorAtStart) }
-        coverage.add(.repeatedDirectory, UInt64(report.repeatedDirectories))
+        coverage.add(.repeatedDirectory, UInt64(report.restoredDirectories))
         coverage.add(.damagedFooter, UInt64(report.damagedFooters))
         coverage.add(.interruptedTransfer, UInt64(recovered.groups.count(where: \.hasPartOfTransfer)))
         if !recovered.mayVote {
@@ -218,7 +218,7 @@ package final class Simulation {
         }
         totals.crashes += 1
         trace.note(node, isPowerLoss ? "power loss" : "crash", 0, 0)
-        running[Int(node.rawValue) - 1] = nil
+        processByNode[Int(node.rawValue) - 1] = nil
         network.lost(process, isPowerLoss: isPowerLoss)
         process.crash()
         if isPowerLoss { losePowerOfDisk(node) }
@@ -230,8 +230,8 @@ package final class Simulation {
     func swapDisk(_ next: Volume, on node: NodeID) -> Volume {
         let old = volume(of: node)
         volumes[Int(node.rawValue) - 1] = next
-        directories.undetected.remove(node)
-        if let store = old.store { metadataChecker.unmounted(store) }
+        directories.undetectedRollbacks.remove(node)
+        if let directoryID = old.directoryID { metadataChecker.unmounted(directoryID) }
         if !hasFaults { next.disk.recover() }
         return old
     }
@@ -265,7 +265,7 @@ package final class Simulation {
         applications?.start()
         if options.hasWorkQueues { WorkQueueOperator(simulation: self).start() }
         if options.hasSingleMessages { MessageOperator(simulation: self).start() }
-        scheduler.after(.milliseconds(250)) { [unowned self] in compare() }
+        scheduler.after(.milliseconds(250)) { [unowned self] in compareStatesPeriodically() }
         IdleQueues(simulation: self).declare()
         if let scenario = options.scenario {
             Script(simulation: self).run(scenario)
@@ -298,11 +298,13 @@ package final class Simulation {
         scheduler.after(pause * plan.layout.pollingFactor) { [unowned self] in dial() }
     }
 
-    private func compare() {
+    private func compareStatesPeriodically() {
         StateComparison(simulation: self).run()
         cluster.status.check(self)
         // A comparison visits every replica.
-        scheduler.after(.milliseconds(500 + 5 * UInt64(plan.load.idleQueues))) { [unowned self] in compare() }
+        scheduler.after(.milliseconds(500 + 5 * UInt64(plan.load.idleQueues))) { [unowned self] in
+            compareStatesPeriodically()
+        }
     }
 
     // MARK: Waiting and random choices
@@ -312,11 +314,11 @@ package final class Simulation {
     }
 
     /// Advances time until `problem` returns nil, and fails the run if that takes longer than `limit`.
-    func eventually(_ aim: String, invariant: String = "liveness", within limit: Interval, _ problem: () -> String?) {
+    func eventually(_ goal: String, invariant: String = "liveness", within limit: Interval, _ problem: () -> String?) {
         let deadline = now + limit
         while failure == nil {
-            guard let found = problem() else { return }
-            if now >= deadline { return fail(invariant, "\(aim): \(found)") }
+            guard let currentProblem = problem() else { return }
+            if now >= deadline { return fail(invariant, "\(goal): \(currentProblem)") }
             let step = Interval.milliseconds(20 * plan.layout.pollingFactor + UInt64(plan.load.idleQueues / 10))
             advance(to: min(deadline, now + step))
         }
@@ -329,8 +331,8 @@ package final class Simulation {
     ) {
         let holds = isMet()
         guard !holds && limit > .zero else { return action(holds) }
-        let rest = Interval(nanoseconds: limit.nanoseconds - min(limit, step).nanoseconds)
-        scheduler.after(step) { [unowned self] in wait(for: rest, step: step, until: isMet, then: action) }
+        let remainingTime = Interval(nanoseconds: limit.nanoseconds - min(limit, step).nanoseconds)
+        scheduler.after(step) { [unowned self] in wait(for: remainingTime, step: step, until: isMet, then: action) }
     }
 
     /// A random node. In a large cluster, the members of busy groups are chosen more often than the idle nodes.

@@ -10,7 +10,7 @@ extension SimulationComponent {
     var now: Instant { simulation.now }
     var plan: FaultPlan { simulation.plan }
     var options: SimulationOptions { simulation.options }
-    var plant: PlantedBug? { simulation.plant }
+    var plant: PlantedBug? { simulation.plant }  // The deliberate bug that this run must detect.
     var hasFaults: Bool { simulation.hasFaults }
     var scheduler: Scheduler { simulation.scheduler }
     var network: VirtualNetwork { simulation.network }

@@ -74,10 +74,10 @@ package struct SimulationOptions: Sendable {
         self.hasMixedReleases = hasMixedReleases || plant == .featureGateRemoved
         self.leaderKills = leaderKills
         var random = SeededRandom(seed: seed ^ 0x100F_5EED)
-        func several(oneIn odds: UInt64) -> Int { random.oneIn(odds) ? 2 + Int(random.next(below: 3)) : 1 }
+        func drawCount(oneIn odds: UInt64) -> Int { random.oneIn(odds) ? 2 + Int(random.next(below: 3)) : 1 }
         let drawn = (
-            loops: several(oneIn: plant?.needsLoops == true || scenario?.needsLoops == true ? 1 : 2),
-            shards: several(oneIn: 3)
+            loops: drawCount(oneIn: plant?.needsLoops == true || scenario?.needsLoops == true ? 1 : 2),
+            shards: drawCount(oneIn: 3)
         )
         self.loops = loops ?? drawn.loops
         self.shards = shards ?? drawn.shards

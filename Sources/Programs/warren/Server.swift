@@ -29,27 +29,27 @@ struct Server: Service {
     let configuration: ServerConfiguration
     let logger: Logger
     /// The maximum number of management API connections.
-    private let managementLimit: Int
+    private let managementConnectionLimit: Int
 
     /// Replaces `configuration` if the data directory turns out to belong to a single-node cluster.
-    private let alone: ServerConfiguration?
+    private let singleNodeFallback: ServerConfiguration?
 
-    init(_ configuration: ServerConfiguration, alone: ServerConfiguration? = nil, logger: Logger) {
-        self.alone = alone
+    init(_ configuration: ServerConfiguration, singleNodeFallback: ServerConfiguration? = nil, logger: Logger) {
+        self.singleNodeFallback = singleNodeFallback
         var configuration = configuration
-        let memory = SystemMemory.available(readText) ?? Server.unknownMemory
+        let memory = SystemMemory.available(readText) ?? Server.assumedMemory
         let processors = ControlGroup.processors(online: System.coreCount, readText)
         configuration.resolveThreads(processors: processors, memory: memory)
         configuration.resolveLimits(memory: memory)
         configuration.broker.build = .current
         configuration.broker.serverName += "/\(Release.version)"
-        managementLimit = configuration.fitDescriptors(logger: logger)
+        managementConnectionLimit = configuration.fitToOpenFileLimit(logger: logger)
         self.configuration = configuration
         self.logger = logger
     }
 
     /// The bytes of memory to assume if the system does not report them.
-    private static let unknownMemory: UInt64 = 1 << 30
+    private static let assumedMemory: UInt64 = 1 << 30
 
     func run() async throws {
         warren_keep_free_memory(1)
@@ -65,26 +65,26 @@ struct Server: Service {
     }
 
     private func run(
-        _ configuration: ServerConfiguration, discovery: PeerDiscovery?, reusing earlier: OpenedDirectory? = nil
+        _ configuration: ServerConfiguration, discovery: PeerDiscovery?, reusing openedDirectory: OpenedDirectory? = nil
     ) async throws {
         var managementLogins = try configuration.managementLogins()
-        let own = try configuration.ownNode()
+        let localNode = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
         let definitions =
             try configuration.definitions.path.isEmpty ? nil : BootDefinitions(configuration.definitions.path)
-        var nodeConfiguration = try nodeConfiguration(own, among: configuration.nodes)
+        var nodeConfiguration = try nodeConfiguration(localNode, among: configuration.nodes)
         nodeConfiguration.encryption = certificates.peers?.peerEncryption
-        let store =
-            if let earlier { OpenedDirectory(earlier, configuration: nodeConfiguration) } else {
+        let openedDirectory =
+            if let openedDirectory { OpenedDirectory(openedDirectory, configuration: nodeConfiguration) } else {
                 try OpenedDirectory(configuration: nodeConfiguration, logger: logger)
             }
-        if let alone, store.soleInitialMember == (try alone.ownNode().id) {
-            for warning in alone.warnings where !configuration.warnings.contains(warning) {
+        if let singleNodeFallback, openedDirectory.soleInitialMember == (try singleNodeFallback.ownNode().id) {
+            for warning in singleNodeFallback.warnings where !configuration.warnings.contains(warning) {
                 logger.warning("\(warning)")
             }
-            let server = Server(alone, logger: logger)
+            let server = Server(singleNodeFallback, logger: logger)
             return try await server.run(
-                server.configuration.withLoginBackends(logger: logger), discovery: nil, reusing: store)
+                server.configuration.withLoginBackends(logger: logger), discovery: nil, reusing: openedDirectory)
         }
         let limits = configuration.broker.resourceLimits
         logger.info(
@@ -104,15 +104,16 @@ struct Server: Service {
             worker.execute { warren_set_thread_name("shard \(index + 1)") }
         }
         let loop = group.next()
-        let (ends, end) = AsyncStream.makeStream(of: NodeExitReason.self)
+        let (exitReasons, exitSink) = AsyncStream.makeStream(of: NodeExitReason.self)
         // The stream gets one element when all client listeners are open, and one for each management listener.
-        let (openings, opened) = AsyncStream.makeStream(of: Void.self)
+        let (listenerEvents, listenerEventSink) = AsyncStream.makeStream(of: Void.self)
         let node = try await loop.submit {
             NIOLoopBound(
                 try RunningNode(
-                    configuration: configuration, own: own, store: store, certificates: certificates,
+                    configuration: configuration, localNode: localNode, openedDirectory: openedDirectory,
+                    certificates: certificates,
                     definitions: definitions, loops: group, main: loop, workerLoops: workerLoops, logger: logger,
-                    onListening: { opened.yield() }, onEnd: { end.yield($0) }
+                    onListening: { listenerEventSink.yield() }, onExit: { exitSink.yield($0) }
                 ), eventLoop: loop)
         }.get()
         managementLogins.toolToken = ToolToken.issue(for: configuration)
@@ -124,10 +125,10 @@ struct Server: Service {
         let management = ManagementServer(
             view: view, listeners: certificates.managementListeners(configuration),
             certificates: certificates.all, trustedOrigins: configuration.managementOptions.trustedOrigins,
-            logins: managementLogins, connectionLimit: managementLimit,
+            logins: managementLogins, connectionLimit: managementConnectionLimit,
             targetClusterSize: configuration.managementOptions.targetClusterSize,
             hasPerObjectMetrics: configuration.managementOptions.hasPerObjectMetrics, logger: logger,
-            onListening: { opened.yield() })
+            onListening: { listenerEventSink.yield() })
         // SIGHUP is trapped before the node can restart itself: a restart ignores the signal, and a handler that was
         // installed later would undo that.
         let hangups = await UnixSignalsSequence(trapping: .sighup)
@@ -142,24 +143,25 @@ struct Server: Service {
                     try await management.run()
                 } catch {
                     guard !Task.isCancelled && !Task.isShuttingDownGracefully else { return }
-                    end.yield(.failure("\(error)"))
+                    exitSink.yield(.failure("\(error)"))
                 }
             }
             tasks.addTask {
-                for await end in ends { end.perform(logger) }
+                for await reason in exitReasons { reason.perform(logger) }
             }
             tasks.addTask {
-                for await _ in restarts { end.yield(.restart("it received SIGUSR2")) }
+                for await _ in restarts { exitSink.yield(.restart("it received SIGUSR2")) }
             }
             tasks.addTask { [count = certificates.managementListeners(configuration).count] in
                 // Testcontainers waits for RabbitMQ's text.
-                for await _ in openings.dropFirst(count).prefix(1) { logger.info("Server startup complete") }
-                opened.finish()
+                for await _ in listenerEvents.dropFirst(count).prefix(1) { logger.info("Server startup complete") }
+                listenerEventSink.finish()
             }
             if let definitions {
                 tasks.addTask {
                     await load(
-                        definitions, view, nodes: configuration.nodes.count, onFailure: { end.yield(.failure($0)) })
+                        definitions, view, nodes: configuration.nodes.count, onFailure: { exitSink.yield(.failure($0)) }
+                    )
                 }
             }
             tasks.addTask { await certificates.watch(hangups, on: loop, logger: logger) }
@@ -168,7 +170,7 @@ struct Server: Service {
             logger.info("stopping")
             try await resources.stop()
             try await stop(node, on: loop)
-            end.finish()
+            exitSink.finish()
             tasks.cancelAll()
         }
         try await workerGroup?.shutdownGracefully()
@@ -202,14 +204,17 @@ struct Server: Service {
         try await NIOThreadPool.singleton.runIfActive { close() }
     }
 
-    private func nodeConfiguration(_ own: ConfiguredNode, among nodes: [ConfiguredNode]) throws -> NodeConfiguration {
-        let endpoints = nodes.filter { $0.id != own.id }.map {
+    private func nodeConfiguration(_ localNode: ConfiguredNode, among nodes: [ConfiguredNode]) throws
+        -> NodeConfiguration
+    {
+        let endpoints = nodes.filter { $0.id != localNode.id }.map {
             PeerEndpoint(node: $0.id, address: $0.peerAddress)
         }
-        let listen = configuration.peers.interface.map { PeerAddress(host: $0, port: own.peerAddress.port) }
+        let listen = configuration.peers.interface.map { PeerAddress(host: $0, port: localNode.peerAddress.port) }
         var result = NodeConfiguration(
-            node: own.id, directory: configuration.dataDirectory,
-            listen: configuration.discovery?.listenAddress(for: own) ?? listen ?? own.peerAddress, peers: endpoints,
+            node: localNode.id, directory: configuration.dataDirectory,
+            listen: configuration.discovery?.listenAddress(for: localNode) ?? listen ?? localNode.peerAddress,
+            peers: endpoints,
             secrets: try configuration.peerSecrets())
         result.ownsProcess = true
         result.bindPort = configuration.peers.bindPort
@@ -230,18 +235,19 @@ final class RunningNode {
 
     /// The initializer must run on the main event loop.
     init(
-        configuration: ServerConfiguration, own: ConfiguredNode, store: OpenedDirectory,
+        configuration: ServerConfiguration, localNode: ConfiguredNode, openedDirectory: OpenedDirectory,
         certificates: ServerCertificates,
         definitions: BootDefinitions?, loops: any EventLoopGroup, main: any EventLoop, workerLoops: [any EventLoop],
         logger: Logger,
-        onListening: @escaping @Sendable () -> Void, onEnd: @escaping @Sendable (NodeExitReason) -> Void
+        onListening: @escaping @Sendable () -> Void, onExit: @escaping @Sendable (NodeExitReason) -> Void
     ) throws {
-        let others = loops.makeIterator().filter { $0 !== main }
+        let otherLoops = loops.makeIterator().filter { $0 !== main }
         replication = ReplicationNode(
-            store: store, services: [QueueService.self, MQTTStoreService.self], eventLoop: main, otherLoops: others,
+            directory: openedDirectory, services: [QueueService.self, MQTTStoreService.self], eventLoop: main,
+            otherLoops: otherLoops,
             workerLoops: workerLoops, logger: logger)
         try configuration.checkMembership(initialMembers: replication.shard.initialMembers.count)
-        let record = configuration.record(of: own, store: replication.shard.store)
+        let record = configuration.record(of: localNode, directoryID: replication.shard.directoryID)
         let first = configuration.firstUser
         let hash = PasswordHash(password: first.password, salt: .random(in: .min ... .max))
         let user = UserRecord(name: first.name, passwordHash: first.isLocked ? nil : hash, tags: first.tags.sorted())
@@ -262,7 +268,7 @@ final class RunningNode {
         broker = NodeBroker(
             replication: replication, configuration: brokerConfiguration, record: record,
             defaults: defaults, loops: loops, logger: logger,
-            onFailure: { onEnd(.failure($0)) }, onRestart: { onEnd(.restart($0)) })
+            onFailure: { onExit(.failure($0)) }, onRestart: { onExit(.restart($0)) })
         broker.awaitsDefinitions = definitions != nil
         let listeners = certificates.clientListeners(configuration)
         broker.onReady = { [unowned broker] in
@@ -282,7 +288,7 @@ final class RunningNode {
                 let shovels = configuration.staticShovels
                 StaticShovelInstaller(shovels.definitions, keepsRemoved: shovels.keepsRemoved, on: loop)
             }
-            let attempts = listeners.map { listener, isRequired in
+            let listenResults = listeners.map { listener, isRequired in
                 broker.listen(listener).map {
                     // Testcontainers for Go waits for RabbitMQ's text.
                     if isRequired && listener.certificates != nil {
@@ -292,11 +298,11 @@ final class RunningNode {
                     let name = isRequired ? "AMQP" : listener.kind.displayName
                     let problem = "cannot listen for \(name) clients on \(listener.address): \(error)"
                     guard isRequired else { return logger.error("\(problem)") }
-                    onEnd(.failure(problem))
+                    onExit(.failure(problem))
                     throw error
                 }
             }
-            EventLoopFuture.andAllSucceed(attempts, on: main).whenSuccess { onListening() }
+            EventLoopFuture.andAllSucceed(listenResults, on: main).whenSuccess { onListening() }
         }
         try replication.start()
         // Resources are measured now, so that the alarms already apply to the first client.
@@ -322,11 +328,12 @@ extension ConfiguredNode {
 
 extension ServerConfiguration {
     /// Returns this node's entry in the cluster's metadata.
-    func record(of own: ConfiguredNode, store: StoreID) -> NodeRecord {
+    func record(of localNode: ConfiguredNode, directoryID: StoreID) -> NodeRecord {
         NodeRecord(
-            id: own.id, name: "\(own.name)@\(own.address.host)", store: store, peerAddress: "\(own.address)",
-            clientAddress: own.advertised(clientListeners.first(where: \.isRequired)?.address),
-            managementAddress: own.advertised(advertisedManagement))
+            id: localNode.id, name: "\(localNode.name)@\(localNode.address.host)", directoryID: directoryID,
+            peerAddress: "\(localNode.address)",
+            clientAddress: localNode.advertised(clientListeners.first(where: \.isRequired)?.address),
+            managementAddress: localNode.advertised(advertisedManagement))
     }
 
     func managementLogins() throws(ConfigurationError) -> ManagementLogins {
@@ -343,7 +350,7 @@ extension ServerConfiguration {
     func withLoginBackends(logger: Logger) throws(ConfigurationError) -> ServerConfiguration {
         var configuration = self
         do { try loginBackends.install(in: &configuration.broker.logins, logger: logger) } catch {
-            throw located(error.description)
+            throw errorWithOrigin(error.description)
         }
         return configuration
     }

@@ -21,7 +21,7 @@ struct Warren: AsyncParsableCommand {
             /usr/share/doc/warren.
             """,
         version: Release.version,
-        groupedSubcommands: reachable([
+        groupedSubcommands: narrowedToInvokedCommand([
             CommandGroup(
                 name: "Failure testing",
                 subcommands: [
@@ -59,11 +59,11 @@ struct Warren: AsyncParsableCommand {
 
     /// Returns only the command that the first argument names, if any. The parser examines every command that it is
     /// given, which would take a third of a short command's time.
-    private static func reachable(_ groups: [CommandGroup]) -> [CommandGroup] {
+    private static func narrowedToInvokedCommand(_ groups: [CommandGroup]) -> [CommandGroup] {
         guard !RabbitMQTool.isInvoked, let name = CommandLine.arguments.dropFirst().first,
-            let named = groups.flatMap(\.subcommands).first(where: { $0.configuration.commandName == name })
+            let invokedCommand = groups.flatMap(\.subcommands).first(where: { $0.configuration.commandName == name })
         else { return groups }
-        return [CommandGroup(name: name, subcommands: [named])]
+        return [CommandGroup(name: name, subcommands: [invokedCommand])]
     }
 
     static func main() async {

@@ -13,7 +13,7 @@ package struct ClusterHistory: Sendable {
     /// Matching marks at most this many seconds apart are one event that several nodes have reported.
     private static let markTolerance = 10
     /// The range of the byte budget per series: from a few points to more than a full day.
-    private static let allowances = 128...32_768
+    private static let seriesBudgetRange = 128...32_768
     /// The report log may use `limit` divided by this number, in addition to the series.
     private static let reportLogDivisor = 16
     /// For how many seconds a queue counts as dropping messages after it has dropped one.
@@ -24,21 +24,21 @@ package struct ClusterHistory: Sendable {
     /// The memory use of all series, in bytes.
     package private(set) var size = 0
     /// The time range that the history covers; nil before the first interval has ended.
-    package var times: ClosedRange<Int>? { lastClose.map { began...$0 } }
+    package var times: ClosedRange<Int>? { lastClose.map { startTime...$0 } }
     /// The chart annotations, oldest first.
     package private(set) var marks: [Mark] = []
     package private(set) var failovers = FailoverLog()
     package private(set) var reports = ReportLog()
     /// The start of the history. Unlike `times`, it is known as soon as another node's history has been adopted.
-    package var beginning: Int? { began == .max ? nil : began }
+    package var beginning: Int? { startTime == .max ? nil : startTime }
 
-    private var began = Int.max
+    private var startTime = Int.max
     private var lastClose: Int?
     private var series: [Subject: Series] = [:]
     /// The keys of `series` that are not queues.
     private var nonQueues: Set<Subject> = []
     /// The readings accumulated in the current interval.
-    private var open: [Subject: Report.Entry] = [:]
+    private var currentEntries: [Subject: Report.Entry] = [:]
     /// The dated reports that are not in the series yet.
     private var pending: [(end: Int, node: NodeID, report: Report)] = []
     /// When each queue last dropped a message. `close` removes the times before `dropWindow`.
@@ -47,7 +47,7 @@ package struct ClusterHistory: Sendable {
     private var totalReady: UInt64 = 0
     private var totalUnacknowledged: UInt64 = 0
     /// The byte budget per series. It shrinks under memory pressure, so the longest series lose resolution first.
-    private var allowance = allowances.upperBound
+    private var allowance = seriesBudgetRange.upperBound
 
     package init(limit: Int) { self.limit = limit }
 
@@ -70,13 +70,13 @@ package struct ClusterHistory: Sendable {
     /// Filters the ascending `times` to those for which a majority of the nodes have reported. At other times, the
     /// cluster may have been serving on the other side of a partition.
     package func reportedByMajority(_ times: [Int]) -> [Int] {
-        var margins: [Int: Int] = [:]
+        var majorityMargins: [Int: Int] = [:]
         for subject in nonQueues where subject.isNode {
             let points = self[subject].points
-            for time in times where time > points.first?.start ?? .max { margins[time, default: 0] -= 1 }
-            for time in points.covered(times, slack: 0) { margins[time, default: 0] += 2 }
+            for time in times where time > points.first?.start ?? .max { majorityMargins[time, default: 0] -= 1 }
+            for time in points.covered(times, slack: 0) { majorityMargins[time, default: 0] += 2 }
         }
-        return times.filter { margins[$0] ?? 1 > 0 }
+        return times.filter { majorityMargins[$0] ?? 1 > 0 }
     }
 
     // MARK: Recording
@@ -89,10 +89,10 @@ package struct ClusterHistory: Sendable {
 
     package mutating func record(_ report: Report) {
         for entry in report.entries {
-            var sum = open[entry.subject] ?? Report.Entry(entry.subject, Readings())
+            var sum = currentEntries[entry.subject] ?? Report.Entry(entry.subject, Readings())
             sum.readings.follow(by: entry.readings)
             sum.unroutableKey = entry.unroutableKey ?? sum.unroutableKey
-            open[entry.subject] = sum
+            currentEntries[entry.subject] = sum
         }
         for mark in report.marks { addMark(mark) }
     }
@@ -107,17 +107,17 @@ package struct ClusterHistory: Sendable {
             guard time < lastClose - 60 else { return }
             self = ClusterHistory(limit: limit)
         }
-        let due = pending.filter { $0.end <= time }.sorted { ($0.end, $0.node) < ($1.end, $1.node) }
+        let dueReports = pending.filter { $0.end <= time }.sorted { ($0.end, $0.node) < ($1.end, $1.node) }
         pending.removeAll { $0.end <= time }
         // If this node was stalled, undated reports are spread over all the intervals that it missed.
-        let start = (due.isEmpty ? lastClose : nil) ?? time - ClusterHistory.interval
-        began = min(began, start)
-        amend(due.filter { $0.end < time && $0.end > max(began, reports.floor) }.map { ($0.end, $0.report) })
-        for one in due where one.end == time { record(one.report) }
+        let start = (dueReports.isEmpty ? lastClose : nil) ?? time - ClusterHistory.interval
+        startTime = min(startTime, start)
+        amend(dueReports.filter { $0.end < time && $0.end > max(startTime, reports.floor) }.map { ($0.end, $0.report) })
+        for item in dueReports where item.end == time { record(item.report) }
         lastClose = time
-        var cluster = open.removeValue(forKey: .cluster) ?? Report.Entry(.cluster, Readings())
-        for entry in open.values { append(entry, from: start, to: time) }
-        open = [:]
+        var cluster = currentEntries.removeValue(forKey: .cluster) ?? Report.Entry(.cluster, Readings())
+        for entry in currentEntries.values { append(entry, from: start, to: time) }
+        currentEntries = [:]
         cluster.readings[.ready] = totalReady
         cluster.readings[.unacknowledged] = totalUnacknowledged
         append(cluster, from: start, to: time)
@@ -151,9 +151,9 @@ package struct ClusterHistory: Sendable {
     }
 
     private mutating func append(_ entry: Report.Entry, from start: Int, to time: Int) {
-        let known = series[entry.subject].map { (end: $0.end, readings: $0.last) }
-        guard known != nil || size < limit, time > known?.end ?? 0 else { return }
-        guard entry.subject.needsPoint(for: entry.readings, after: known?.readings ?? Readings()) else { return }
+        let lastPoint = series[entry.subject].map { (end: $0.end, readings: $0.last) }
+        guard lastPoint != nil || size < limit, time > lastPoint?.end ?? 0 else { return }
+        guard entry.subject.needsPoint(for: entry.readings, after: lastPoint?.readings ?? Readings()) else { return }
         noteDrops(entry, at: time)
         change(entry.subject) { [allowance] series in
             series.append(Point(start: start, end: time, entry.readings), allowance: allowance)
@@ -162,37 +162,37 @@ package struct ClusterHistory: Sendable {
     }
 
     private mutating func change(_ subject: Subject, _ change: (inout Series) -> Void) {
-        var one = remove(subject) ?? Series()
-        change(&one)
-        size += one.size
+        var item = remove(subject) ?? Series()
+        change(&item)
+        size += item.size
         if case .queue = subject {
-            let last = one.last
+            let last = item.last
             totalReady &+= last[.ready]
             totalUnacknowledged &+= last[.unacknowledged]
         } else {
             nonQueues.insert(subject)
         }
-        series[subject] = one
+        series[subject] = item
     }
 
     @discardableResult
     private mutating func remove(_ subject: Subject) -> Series? {
-        guard let one = series.removeValue(forKey: subject) else { return nil }
-        size -= one.size
+        guard let item = series.removeValue(forKey: subject) else { return nil }
+        size -= item.size
         if case .queue = subject {
-            let last = one.last
+            let last = item.last
             totalReady &-= last[.ready]
             totalUnacknowledged &-= last[.unacknowledged]
         } else {
             nonQueues.remove(subject)
         }
-        return one
+        return item
     }
 
     private mutating func keepWithinLimit() {
-        if size < limit * 3 / 4 { allowance = min(allowance * 9 / 8, ClusterHistory.allowances.upperBound) }
-        while size > limit && allowance > ClusterHistory.allowances.lowerBound {
-            allowance = max(allowance * 3 / 4, ClusterHistory.allowances.lowerBound)
+        if size < limit * 3 / 4 { allowance = min(allowance * 9 / 8, ClusterHistory.seriesBudgetRange.upperBound) }
+        while size > limit && allowance > ClusterHistory.seriesBudgetRange.lowerBound {
+            allowance = max(allowance * 3 / 4, ClusterHistory.seriesBudgetRange.lowerBound)
             for subject in series.keys.filter({ series[$0]?.exceeds(allowance) ?? false }) {
                 change(subject) { [allowance] in $0.merge(allowance: allowance) }
             }
@@ -212,7 +212,7 @@ package struct ClusterHistory: Sendable {
     /// - Parameter checksQueueSeries: false if no queue has been deleted since the last call.
     package mutating func forget(checksQueueSeries: Bool = true, where isGone: (Subject) -> Bool) {
         for subject in (checksQueueSeries ? Array(series.keys) : Array(nonQueues)).filter(isGone) { remove(subject) }
-        open = open.filter { if case .queue = $0.key { !isGone($0.key) } else { true } }
+        currentEntries = currentEntries.filter { if case .queue = $0.key { !isGone($0.key) } else { true } }
         // Drop pending entries too, or a deleted queue's last length would return to the cluster's totals.
         for index in pending.indices {
             pending[index].report.entries.removeAll {
@@ -225,7 +225,7 @@ package struct ClusterHistory: Sendable {
 
     /// Describes the reports that are missing, up to those of the interval that ends at `time`.
     package func gaps(through time: Int) -> ReportLog.Gaps {
-        reports.gaps(after: min(began, time - ClusterHistory.interval), through: time)
+        reports.gaps(after: min(startTime, time - ClusterHistory.interval), through: time)
     }
 
     package func extract(_ subjects: [Subject]) -> Extract {
@@ -252,19 +252,19 @@ package struct ClusterHistory: Sendable {
 
     /// Replaces local series with those of a peer that has a longer history. Newer local points are kept.
     package mutating func adopt(_ extract: Extract) {
-        for (subject, theirs) in extract.series where series[subject] != nil || size < limit {
-            reports.refuse(through: theirs.end)
+        for (subject, peerSeries) in extract.series where series[subject] != nil || size < limit {
+            reports.refuse(through: peerSeries.end)
             // Note the drops here: the reports that the adopted points cover are skipped, even if they are pending.
-            if case .queue = subject, let point = theirs.points.last(where: { $0.readings[.dropped] > 0 }) {
+            if case .queue = subject, let point = peerSeries.points.last(where: { $0.readings[.dropped] > 0 }) {
                 noteDrops(Report.Entry(subject, point.readings), at: point.end)
             }
-            change(subject) { [allowance] own in
-                let later = own.points.filter { $0.end > theirs.end }
-                let key = own.unroutableKey
-                own = theirs
-                own.unroutableKey = key
-                for point in later { own.append(point, allowance: allowance) }
-                if own.exceeds(allowance) { own.merge(allowance: allowance) }
+            change(subject) { [allowance] localSeries in
+                let later = localSeries.points.filter { $0.end > peerSeries.end }
+                let key = localSeries.unroutableKey
+                localSeries = peerSeries
+                localSeries.unroutableKey = key
+                for point in later { localSeries.append(point, allowance: allowance) }
+                if localSeries.exceeds(allowance) { localSeries.merge(allowance: allowance) }
             }
         }
         for mark in extract.marks { addMark(mark) }
@@ -272,5 +272,5 @@ package struct ClusterHistory: Sendable {
     }
 
     /// Extends the history back to `time`. Call it after adopting all parts of a history that began then.
-    package mutating func reach(backTo time: Int) { began = min(began, max(time, 0)) }
+    package mutating func reach(backTo time: Int) { startTime = min(startTime, max(time, 0)) }
 }

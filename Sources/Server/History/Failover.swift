@@ -24,7 +24,7 @@ package struct Failover: Hashable, Sendable {
     }
 
     /// The largest time that is accepted from a peer. Sums of such times cannot overflow.
-    private static let largest: UInt64 = 1 << 58
+    private static let maxMicroseconds: UInt64 = 1 << 58
 
     /// The previous leader.
     package var node: NodeID
@@ -73,7 +73,7 @@ package struct Failover: Hashable, Sendable {
             fastest = queues == 0 ? other.fastest : min(fastest, other.fastest)
         }
         began = min(began, other.began)
-        queues = min(queues + other.queues, Int(Failover.largest))
+        queues = min(queues + other.queues, Int(Failover.maxMicroseconds))
         metadata = [metadata, other.metadata].compactMap { $0 }.max()
     }
 
@@ -93,7 +93,7 @@ package struct Failover: Hashable, Sendable {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         func number() throws(DecodingFailure) -> Int {
             let value = try reader.readVarint()
-            guard value <= Failover.largest else { throw .invalid("a number in a failover record") }
+            guard value <= Failover.maxMicroseconds else { throw .invalid("a number in a failover record") }
             return Int(value)
         }
         node = NodeID(rawValue: try reader.read(UInt16.self))
@@ -101,8 +101,8 @@ package struct Failover: Hashable, Sendable {
         stages = Stages(detection: try number(), election: try number(), recovery: try number())
         queues = try number()
         fastest = try number()
-        let shifted = try number()
-        metadata = shifted == 0 ? nil : shifted - 1
+        let metadataPlusOne = try number()
+        metadata = metadataPlusOne == 0 ? nil : metadataPlusOne - 1
         reason = try reader.readString()
         queue = try reader.readString()
         vhost = try reader.readString()

@@ -17,18 +17,18 @@ extension [Point] {
     /// Returns the gauge or cumulative count at each of the ascending `times`. Counts are interpolated linearly.
     package func values(of measure: Measure, at times: [Int]) -> [UInt64] {
         var next = 0
-        var settled = UInt64(0)
+        var valueSoFar = UInt64(0)
         return times.map { time in
             while next < count, self[next].end <= time {
                 let number = self[next].readings[measure]
-                settled = measure.isGauge ? number : Swift.min(settled + number, Readings.largest)
+                valueSoFar = measure.isGauge ? number : Swift.min(valueSoFar + number, Readings.largest)
                 next += 1
             }
-            guard next < count, self[next].start < time else { return settled }
+            guard next < count, self[next].start < time else { return valueSoFar }
             let point = self[next]
             let number = point.readings[measure]
             if measure.isGauge { return number }
-            return settled + UInt64(Double(number) * Double(time - point.start) / Double(point.end - point.start))
+            return valueSoFar + UInt64(Double(number) * Double(time - point.start) / Double(point.end - point.start))
         }
     }
 

@@ -24,25 +24,25 @@ package struct ReportLog: Sendable {
     /// Returns the oldest reports that fill a peer's gaps. Only the last one may exceed the limit.
     package func reports(filling gaps: Gaps, byteLimit: Int) -> [DatedReport] {
         var known = gaps.known.mapValues { $0[...] }
-        var found: [DatedReport] = []
+        var missingReports: [DatedReport] = []
         var bytes = 0
         for report in reports[count(through: gaps.after)...] {
             guard report.end <= gaps.through, bytes < byteLimit else { break }
             let runs = known[report.node.rawValue]?.drop { $0.upperBound < report.end }
             known[report.node.rawValue] = runs
             guard runs?.first?.contains(report.end) != true else { continue }
-            found.append(report)
+            missingReports.append(report)
             bytes += report.size
         }
-        return found
+        return missingReports
     }
 
     func gaps(after start: Int, through end: Int) -> Gaps {
         var gaps = Gaps(after: max(start, floor), through: end, known: [:])
         for report in reports[count(through: gaps.after)...] {
             let node = report.node.rawValue
-            let continues = gaps.known[node]?.last?.upperBound == report.end - ClusterHistory.interval
-            let first = continues ? gaps.known[node]?.popLast()?.lowerBound : nil
+            let extendsLastRange = gaps.known[node]?.last?.upperBound == report.end - ClusterHistory.interval
+            let first = extendsLastRange ? gaps.known[node]?.popLast()?.lowerBound : nil
             gaps.known[node, default: []].append((first ?? report.end)...report.end)
         }
         return gaps
@@ -60,14 +60,14 @@ package struct ReportLog: Sendable {
 
     /// Drops the reports that are older than the history or exceed the limit, except those of open intervals.
     mutating func trim(at time: Int, byteLimit: Int) {
-        var dropped = 0
+        var dropCount = 0
         for report in reports {
             guard report.end <= (size > byteLimit ? time : time - ClusterHistory.span) else { break }
             refuse(through: report.end)
             size -= report.size
-            dropped += 1
+            dropCount += 1
         }
-        reports.removeFirst(dropped)
+        reports.removeFirst(dropCount)
     }
 
     private func count(through time: Int) -> Int { reports.partitioningIndex { $0.end > time } }

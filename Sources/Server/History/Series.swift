@@ -15,7 +15,7 @@ package struct Series: Sendable {
     /// For each point: its end as a delta from the previous end, its duration and its readings.
     private var packed: [UInt8] = []
     private var lastOffset = 0
-    private var unmerged = 0
+    private var pointsSinceMerge = 0
     /// The end time of the last point; 0 if the series is empty.
     private(set) var end = 0
     /// For an exchange, the routing key of a recent unroutable message.
@@ -60,9 +60,9 @@ package struct Series: Sendable {
         let needed = packed.count + writer.count
         if needed > packed.capacity { packed.reserveCapacity(needed + needed / 8) }
         writer.withUnsafeBytes { packed += $0 }
-        unmerged += 1
+        pointsSinceMerge += 1
         // The jitter keeps series that began together from all merging in the same interval.
-        if packed.count > allowance || unmerged >= Series.pointsPerMerge + packed.count % 8 {
+        if packed.count > allowance || pointsSinceMerge >= Series.pointsPerMerge + packed.count % 8 {
             merge(allowance: allowance)
         }
     }
@@ -90,14 +90,14 @@ package struct Series: Sendable {
         var previous: (step: Int, number: Int)?
         for point in points {
             let step = resolutions.first { now - point.end < $0.age }.map { $0.step * coarseness } ?? lastTime
-            let stretch = (step: step, number: (point.end + step - 1) / step)
-            if let previous, previous == stretch {
+            let bucket = (step: step, number: (point.end + step - 1) / step)
+            if let previous, previous == bucket {
                 merged[merged.count - 1].end = point.end
                 merged[merged.count - 1].readings.follow(by: point.readings)
             } else {
                 merged.append(point)
             }
-            previous = stretch
+            previous = bucket
         }
         return merged
     }
@@ -116,12 +116,12 @@ package struct Series: Sendable {
         var points = [Point]()
         var end = 0
         while !reader.isAtEnd {
-            let distance = try reader.readVarint()
+            let endDelta = try reader.readVarint()
             let length = try reader.readVarint()
-            guard length > 0, length <= distance, distance <= UInt64(lastTime - end) else {
+            guard length > 0, length <= endDelta, endDelta <= UInt64(lastTime - end) else {
                 throw .invalid("times of a history")
             }
-            end += Int(distance)
+            end += Int(endDelta)
             points.append(Point(start: end - Int(length), end: end, try Readings(decoding: &reader)))
         }
         return points

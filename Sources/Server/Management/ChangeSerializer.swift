@@ -5,15 +5,15 @@ import Topology
 
 /// Runs this node's read-modify-write metadata changes one at a time, so that each sees the previous one's result.
 actor ChangeSerializer {
-    private var last: Task<Void, Never>?
+    private var lastTask: Task<Void, Never>?
 
     func perform<Value: Sendable>(_ change: @escaping @Sendable () async throws -> Value) async throws -> Value {
-        let before = last
+        let previousTask = lastTask
         let task = Task {
-            await before?.value
+            await previousTask?.value
             return try await change()
         }
-        last = Task { _ = await task.result }
+        lastTask = Task { _ = await task.result }
         return try await task.value
     }
 }
@@ -26,13 +26,15 @@ struct ConditionalChange: Sendable {
 
 extension NodeView {
     /// The maximum number of attempts at a change that keeps conflicting with concurrent ones.
-    private static let attempts = 100
+    private static let maxAttempts = 100
 
     /// Proposes a read-modify-write change after this node's earlier ones, and rebuilds it after a conflict.
-    func amend(_ change: @escaping @Sendable (NodeBroker) throws -> ConditionalChange) async throws -> TopologyOutcome {
+    func proposeWithRetry(_ change: @escaping @Sendable (NodeBroker) throws -> ConditionalChange) async throws
+        -> TopologyOutcome
+    {
         try await changeSerializer.perform {
             var outcome = try await propose(change)
-            for _ in 1..<NodeView.attempts where outcome == .stale { outcome = try await propose(change) }
+            for _ in 1..<NodeView.maxAttempts where outcome == .stale { outcome = try await propose(change) }
             return outcome
         }
     }
@@ -41,9 +43,9 @@ extension NodeView {
     func propose(_ change: @escaping @Sendable (NodeBroker) throws -> ConditionalChange) async throws -> TopologyOutcome
     {
         try await propose { broker -> TopologyCommand in
-            let amendment = try change(broker)
-            guard broker.topology.isEnabled(.conditionalChanges) else { return amendment.command }
-            return .ifUnchanged(amendment.basis, amendment.command)
+            let conditionalChange = try change(broker)
+            guard broker.topology.isEnabled(.conditionalChanges) else { return conditionalChange.command }
+            return .ifUnchanged(conditionalChange.basis, conditionalChange.command)
         }
     }
 }

@@ -27,7 +27,7 @@ struct CompatibilityRoutes {
         group.get("version") { _, _ in JSONAnswer(value: .string(Overview.rabbitMQVersion)) }
         group.get("cluster-name") { _, _ in try await view.read { Name(name: $0.clusterName) } }
         group.put("cluster-name") { request, context in
-            try Parameters.checkRight(to: Topology.clusterNameParameter, context.principal)
+            try Parameters.checkPermission(to: Topology.clusterNameParameter, context.principal)
             let name = try await request.json(context).text(of: "name")
             return try await Parameters(view: view).put(Topology.clusterNameParameter, .string(name), context.principal)
         }

@@ -36,8 +36,9 @@ struct ManagementContext: RequestContext {
 
     /// An IPv6 socket shows IPv4 addresses with a prefix, which this removes.
     private static func host(of socket: SocketAddress?) -> String {
-        let (address, mark) = (socket?.ipAddress ?? "", "::ffff:")
-        return address.hasPrefix(mark) && address.contains(".") ? String(address.dropFirst(mark.count)) : address
+        let (address, mappedPrefix) = (socket?.ipAddress ?? "", "::ffff:")
+        return address.hasPrefix(mappedPrefix) && address.contains(".")
+            ? String(address.dropFirst(mappedPrefix.count)) : address
     }
 
     var isLoopback: Bool { host.isLoopbackHost }
@@ -62,16 +63,16 @@ struct ManagementContext: RequestContext {
 
 // What a principal's tags allow in the HTTP API.
 extension Principal {
-    private static let entitled: Set<String> = ["administrator", "monitoring", "policymaker", "management"]
+    private static let managementTags: Set<String> = ["administrator", "monitoring", "policymaker", "management"]
 
     /// Whether this user has the given name. Connections are owned by user name, whichever backend authenticated them.
     func isNamed(_ user: String) -> Bool { name.hasSameBytes(as: user) }
 
     /// Whether the user has any tag that grants access to the HTTP API.
-    package var mayEnter: Bool { tags.contains { Principal.entitled.contains($0) } }
+    package var mayEnter: Bool { tags.contains { Principal.managementTags.contains($0) } }
 
     /// Whether the user sees every virtual host and all users' connections.
-    package var seesEverything: Bool { tags.contains { $0 == "administrator" || $0 == "monitoring" } }
+    package var isMonitorOrAdmin: Bool { tags.contains { $0 == "administrator" || $0 == "monitoring" } }
 
     package var isAdministrator: Bool { tags.contains("administrator") }
 
@@ -79,12 +80,12 @@ extension Principal {
     package var isPolicymaker: Bool { isAdministrator || tags.contains("policymaker") }
 
     /// Whether the user sees and sets the policies of a virtual host.
-    package func makesPolicies(vhost: String, in topology: Topology) -> Bool {
+    package func maySetPolicies(vhost: String, in topology: Topology) -> Bool {
         isAdministrator || (isPolicymaker && mayEnter(vhost, topology))
     }
 
     /// Whether the user may see the contents of a virtual host.
     package func sees(vhost: String, in topology: Topology) -> Bool {
-        seesEverything || mayEnter(vhost, topology)
+        isMonitorOrAdmin || mayEnter(vhost, topology)
     }
 }

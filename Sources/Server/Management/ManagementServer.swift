@@ -102,7 +102,7 @@ package struct ManagementServer: Sendable {
         Definitions(view: view, passwordRule: logins.passwordRule).addRoutes(to: restricted)
         routes = router.routes.map(\.description)
         AllowedMethods.addRoutes(to: router)
-        let responder = PathSpelling(next: router.buildResponder())
+        let responder = PathRewriter(next: router.buildResponder())
         applications = listeners.map { listener in
             let address = listener.address
             let application = Application(

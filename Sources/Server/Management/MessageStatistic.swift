@@ -49,7 +49,7 @@ extension MessageStatistic<MessageTraffic> {
 }
 
 /// A counter and its rate per second.
-struct RatedCount: Codable, Sendable {
+struct CountWithRate: Codable, Sendable {
     var name: String
     var count: UInt64
     var rate: Double
@@ -68,8 +68,8 @@ struct TrafficInterval: Sendable {
 
 extension [TrafficInterval] {
     /// Sums one counter and its rate over all event loops.
-    func rated(_ name: String, _ value: (TrafficSample) -> UInt64) -> RatedCount {
-        reduce(into: RatedCount(name: name, count: 0, rate: 0)) { sum, part in
+    func rated(_ name: String, _ value: (TrafficSample) -> UInt64) -> CountWithRate {
+        reduce(into: CountWithRate(name: name, count: 0, rate: 0)) { sum, part in
             let before = value(part.before)
             let now = value(part.now)
             let seconds = Double((part.now.at - part.before.at).nanoseconds) / 1e9
@@ -91,7 +91,7 @@ extension JSON {
     }
 
     /// Like `init(statistics:)`, but sums the counters that have the same name.
-    init(summing counts: some Sequence<RatedCount>) {
+    init(summing counts: some Sequence<CountWithRate>) {
         var sums: [String: (count: UInt64, rate: Double)] = [:]
         for count in counts {
             sums[count.name, default: (0, 0)].count += count.count

@@ -4,7 +4,7 @@ import Replication
 
 extension NodeBroker {
     /// Converts an instant to milliseconds since 1970 on the majority's clock, for comparison across nodes.
-    func commonMilliseconds(at moment: Instant, _ clock: WallClock) -> UInt64 {
+    func clusterMilliseconds(at moment: Instant, _ clock: WallClock) -> UInt64 {
         UInt64(clamping: Int64(clamping: clock.microseconds(at: moment) / 1_000) - replication.shard.clock.error)
     }
 }

@@ -94,8 +94,8 @@ package struct NodeView: Sendable {
     struct Timeout: Error {}
 
     /// The timeout for a change, including any election.
-    static let changeLimit = TimeAmount.seconds(8)
-    static let changeTimeout = Interval(nanoseconds: UInt64(changeLimit.nanoseconds))
+    static let changeTimeoutAmount = TimeAmount.seconds(8)
+    static let changeTimeout = Interval(nanoseconds: UInt64(changeTimeoutAmount.nanoseconds))
 }
 
 extension NodeView {
@@ -105,7 +105,7 @@ extension NodeView {
     func propose(
         _ command: @escaping @Sendable (NodeBroker) throws -> TopologyCommand
     ) async throws -> TopologyOutcome {
-        try await ask(within: NodeView.changeLimit) { broker, done in
+        try await ask(within: NodeView.changeTimeoutAmount) { broker, done in
             let command = try command(broker)
             if let problem = command.problem { throw HTTPError(.badRequest, message: problem) }
             broker.propose(command) { done($0.mapError { $0 as any Error }) }
@@ -116,7 +116,7 @@ extension NodeView {
     ///
     /// - Throws: `ProposeFailure` if no leader answered in time.
     func refresh() async throws {
-        let isCurrent = try await ask(within: NodeView.changeLimit) { broker, done in
+        let isCurrent = try await ask(within: NodeView.changeTimeoutAmount) { broker, done in
             broker.confirmMetadata { done(.success($0)) }
         }
         guard isCurrent else { throw ProposeFailure.unavailable }
@@ -129,11 +129,11 @@ extension NodeView {
     }
 
     /// Waits until the user's login backend has answered every permission check that `checks` makes.
-    func decide(
+    func awaitAuthorization(
         for principal: Principal, in vhost: String, _ checks: @escaping @Sendable (Access, Topology) -> Void
     ) async throws {
         guard principal.authorization != nil else { return }
-        try await ask(within: NodeView.changeLimit) { broker, done in
+        try await ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             let access = Access(loop, principal, vhost: vhost)
             access.whenDecided({ checks(access, broker.topology) }, { done(.success(())) })
@@ -141,8 +141,8 @@ extension NodeView {
     }
 
     /// Asks the user's login backend whether it may enter a virtual host, or each one if `name` is nil.
-    func decideVirtualHosts(for principal: Principal, named name: String? = nil) async throws {
-        try await decide(for: principal, in: name ?? "") { _, topology in
+    func authorizeVirtualHosts(for principal: Principal, named name: String? = nil) async throws {
+        try await awaitAuthorization(for: principal, in: name ?? "") { _, topology in
             for host in topology.virtualHosts where name?.hasSameBytes(as: host.name) ?? true {
                 _ = principal.mayEnter(host.name, topology)
             }
@@ -153,12 +153,12 @@ extension NodeView {
     ///
     /// - Parameter namesPermission: whether an error names the missing permission. RabbitMQ's routes do not.
     /// - Throws: 404 or 401 for a missing or hidden virtual host, the gateway's refusal in short form, or `Timeout`.
-    func operate<Value: Sendable>(
+    func runOperation<Value: Sendable>(
         in vhost: String, for principal: Principal, namesPermission: Bool = false,
         _ start: @escaping @Sendable (Operations, NodeBroker, @escaping Operations.Answer<Value>) throws -> Void
     ) async throws -> Value {
         do {
-            return try await ask(within: NodeView.changeLimit) { broker, done in
+            return try await ask(within: NodeView.changeTimeoutAmount) { broker, done in
                 _ = try VirtualHosts.find(vhost, principal, broker)
                 guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
                 let access = Access(loop, principal, vhost: vhost)

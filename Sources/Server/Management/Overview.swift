@@ -70,7 +70,7 @@ struct Overview {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("overview") { request, context -> SampledAnswer<Totals> in
             let principal = context.principal
-            guard !principal.seesEverything else {
+            guard !principal.isMonitorOrAdmin else {
                 return try await view.sampled(.cluster, for: request) { _ in try await totals(for: principal) }
             }
             let topology = try await view.read { $0.topology }
@@ -101,10 +101,10 @@ struct Overview {
     }
 
     private func totals(for principal: Principal) async throws -> Totals {
-        let nodes = try await view.askAll(TotalsRequest())
-        let orphans = try await view.messagesWithoutLeader().map(\.held)
-        let held = (nodes.map(\.held) + orphans).reduce(HeldMessages(), +)
-        let own = managementListeners
+        let nodes = try await view.askAllNodes(TotalsRequest())
+        let leaderlessCounts = try await view.messagesWithoutLeader().map(\.held)
+        let held = (nodes.map(\.held) + leaderlessCounts).reduce(HeldMessages(), +)
+        let ownValues = managementListeners
         let faults = nodes.flatMap { $0.faults ?? [] }
         let foreignNodes = await view.foreignNodes.names
         return try await view.read { broker in
@@ -118,7 +118,9 @@ struct Overview {
             totals.summary.message_stats = JSON(summing: nodes.flatMap(\.messages))
             totals.summary.node = node
             totals.summary.foreign_nodes = foreignNodes
-            let http = own.map { ListenerView(node, $0.protocolName, host: $0.address.host, port: $0.address.port) }
+            let http = ownValues.map {
+                ListenerView(node, $0.protocolName, host: $0.address.host, port: $0.address.port)
+            }
             totals.summary.listeners = nodes.flatMap(\.listeners) + http
             totals.summary.configuration_faults = faults.isEmpty ? nil : faults
             totals.details.churn_rates = JSON(summing: nodes.flatMap(\.churn))
@@ -184,8 +186,8 @@ struct NodeTotals: Codable, Sendable {
     /// The growth of the ready count, in messages per second; nil from an older release.
     var readyRate: Double?
     var unacknowledgedRate: Double?
-    var messages: [RatedCount]
-    var churn: [RatedCount]
+    var messages: [CountWithRate]
+    var churn: [CountWithRate]
     var listeners: [ListenerView]
     /// Older releases report neither `protocols` nor `faults`.
     var protocols: [ProtocolTotals]?
@@ -214,20 +216,21 @@ struct TotalsRequest: NodeRequest {
             at: { [Part(clients: $0.clientsByProtocol, traffic: TrafficInterval($0))] }
         ) { broker, parts in
             let clients = parts.flatMap(\.clients.values).reduce(ClientTotals(), +)
-            func count(_ name: String, _ value: (TrafficSample) -> UInt64) -> RatedCount {
+            func count(_ name: String, _ value: (TrafficSample) -> UInt64) -> CountWithRate {
                 parts.map(\.traffic).rated(name, value)
             }
             let node = Nodes.name(of: broker.nodeID, in: broker.topology)
-            let reported = broker.reportedProtocols { key in
+            let protocolsToReport = broker.reportedProtocols { key in
                 parts.contains { $0.clients[key].connections > 0 || $0.traffic.now.protocols[key] != MessageTraffic() }
             }
-            let protocols = reported.map { key in
-                let own = parts.map { $0.clients[key] }.reduce(ClientTotals(), +)
+            let protocols = protocolsToReport.map { key in
+                let ownValues = parts.map { $0.clients[key] }.reduce(ClientTotals(), +)
                 let messages = MessageStatistic.ofClients.map { statistic in
                     count(statistic.name) { statistic.count($0.protocols[key]) }
                 }
                 return ProtocolTotals(
-                    name: key.rawValue, connections: own.connections, consumers: own.consumers, messages: messages)
+                    name: key.rawValue, connections: ownValues.connections, consumers: ownValues.consumers,
+                    messages: messages)
             }
             return NodeTotals(
                 connections: clients.connections, channels: clients.channels, consumers: clients.consumers,

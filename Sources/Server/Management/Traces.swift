@@ -16,14 +16,14 @@ struct Traces {
         group.get("warren/traces") { request, context in
             // Trace names are truncated when they are recorded, so the query must be truncated too.
             let name = request.query.get("name")?.clipped(toBytes: TraceRecord.nameLimit)
-            let nodes = try await view.askAll(
+            let nodes = try await view.askAllNodes(
                 TracesRequest(trace: name, principal: try await view.listed(context.principal)))
-            let answered = Set(nodes.map(\.node))
+            let respondingNodes = Set(nodes.map(\.node))
             return TracesView(
                 traces: TraceView.list(nodes.flatMap(\.steps)),
                 silent_nodes: try await view.read { broker in
                     broker.topology.nodes.map { Nodes.name(of: $0.id, in: broker.topology) }
-                }.filter { !answered.contains($0) })
+                }.filter { !respondingNodes.contains($0) })
         }
     }
 }
@@ -53,18 +53,20 @@ struct TracesRequest: NodeRequest {
             let node = Nodes.name(of: broker.nodeID, in: topology)
             let clock = WallClock()
             let all = records + broker.shard.workers.fromAll(\.tracer.journal.records).joined()
-            let seen = all.filter { record in
+            let visibleRecords = all.filter { record in
                 (trace == nil || record.trace == trace) && principal.sees(vhost: record.vhost, in: topology)
             }
             var answer = Answer(
                 node: node,
-                steps: seen.map { record in
+                steps: visibleRecords.map { record in
                     TraceStepView(record, at: clock.microseconds(at: record.at), node: node) {
                         Nodes.name(of: $0, in: topology)
                     }
                 })
             // Only monitoring users and administrators may see connection names.
-            if !principal.seesEverything { for index in answer.steps.indices { answer.steps[index].connection = nil } }
+            if !principal.isMonitorOrAdmin {
+                for index in answer.steps.indices { answer.steps[index].connection = nil }
+            }
             return answer
         }
     }

@@ -23,7 +23,7 @@ struct UserChannel: Sendable {
     /// Publishes a message and waits until its queues have answered. Throws like `ask`.
     func publish(_ body: Bytes, to exchange: String, key: String, properties: Bytes) async throws -> PublishOutcome {
         try await wait { session, done in
-            session.confirmed = { done(.success($0)) }
+            session.onConfirm = { done(.success($0)) }
             session.channel.publisher.publish(body, to: exchange, key: key, properties: properties, mandatory: true) {
                 if let refusal = $0 { done(.failure(refusal)) }
             }
@@ -38,9 +38,9 @@ struct UserChannel: Sendable {
     private func wait<Value: Sendable>(
         _ start: @escaping @Sendable (HTTPSession, @escaping Operations.Answer<Value>) -> Void
     ) async throws -> Value {
-        try await view.ask(within: NodeView.changeLimit) { [session] _, done in
+        try await view.ask(within: NodeView.changeTimeoutAmount) { [session] _, done in
             if let failure = session.value.failure { throw failure }
-            session.value.failed = { done(.failure($0)) }
+            session.value.onFailure = { done(.failure($0)) }
             start(session.value) { done($0.mapError { $0 }) }
         }
     }
@@ -57,7 +57,7 @@ extension NodeView {
         let principal = context.principal
         let endpoints = context.endpoints
         let session = try await read { broker in
-            guard broker.topology.virtualHost(vhost) != nil || !principal.seesEverything else {
+            guard broker.topology.virtualHost(vhost) != nil || !principal.isMonitorOrAdmin else {
                 throw HTTPError(.notFound, message: "vhost '\(vhost)' not found")
             }
             guard principal.mayEnter(vhost, broker.topology), let loop = broker.loop else {
@@ -86,8 +86,8 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
     let protocolName = "HTTP"
     fileprivate let channel: GatewayChannel
     /// The completion handlers of the current call. Only the first result counts.
-    fileprivate var confirmed: ((PublishOutcome) -> Void)?
-    fileprivate var failed: ((any Error) -> Void)?
+    fileprivate var onConfirm: ((PublishOutcome) -> Void)?
+    fileprivate var onFailure: ((any Error) -> Void)?
     /// The error that closed the channel.
     fileprivate private(set) var failure: (any Error)?
 
@@ -107,15 +107,15 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
     fileprivate var isOpen: Bool { channel.connection.isOpen }
 
     fileprivate func end() {
-        confirmed = nil
-        failed = nil
+        onConfirm = nil
+        onFailure = nil
         channel.end()
         channel.connection.disconnected()
     }
 
     private func end(_ error: any Error) {
         failure = error
-        failed?(error)
+        onFailure?(error)
         end()
     }
 
@@ -128,7 +128,7 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
     func flush() {
         var outcome: PublishOutcome?
         channel.publisher.takeConfirms { outcome = $0.outcome }
-        if let outcome { confirmed?(outcome) }
+        if let outcome { onConfirm?(outcome) }
     }
 }
 

@@ -7,8 +7,8 @@ extension NodeBroker {
     package func readScanChunk(
         _ request: ScanChunkRequest, of group: GroupID, _ answer: @escaping (ScanChunkAnswer) -> Void
     ) {
-        lastPieceTicket += 1
-        let ticket = lastPieceTicket
+        lastScanTicket += 1
+        let ticket = lastScanTicket
         scanChunkRequests[ticket] = answer
         shard.workers.run(for: group) { $0.queues.readScanChunk(request, of: group, ticket: ticket, now: .now) }
         setNeedsFlush()

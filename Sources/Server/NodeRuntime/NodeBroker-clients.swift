@@ -7,39 +7,39 @@ import Replication
 
 extension NodeBroker {
     /// The delay between attempts to reopen a listener.
-    private static let listeningRetry = TimeAmount.milliseconds(100)
+    private static let listenRetryDelay = TimeAmount.milliseconds(100)
 
     /// Opens a listener, unless the node is drained or the listener is open already.
     ///
     /// - Returns: a future that fails if the address cannot be bound. A node that returns from `drain` held the address
     ///   a moment ago, so it retries in the background instead.
     package func listen(_ listener: ListenerDescription) -> EventLoopFuture<Void> {
-        let done = replication.eventLoop.makeSucceededVoidFuture()
-        guard let main = gateways?.main, !isOpen(listener) else { return done }
+        let succeededFuture = replication.eventLoop.makeSucceededVoidFuture()
+        guard let main = gateways?.main, !isOpen(listener) else { return succeededFuture }
         guard !isDrained else {
             // The node was drained while it started. `revive` opens the listeners.
             main.isShuttingDown = true
-            return done
+            return succeededFuture
         }
-        let opened = open(listener)
-        guard main.isShuttingDown else { return opened }
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        opened.whenFailure { [logger = main.logger] error in
+        let openFuture = open(listener)
+        guard main.isShuttingDown else { return openFuture }
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        openFuture.whenFailure { [logger = main.logger] error in
             logger.error(
                 "cannot resume listening for clients yet: \(error)", metadata: ["address": "\(listener.address)"])
-            bound.value.retry(listener)
+            boundSelf.value.retry(listener)
         }
-        return done
+        return succeededFuture
     }
 
     private func retry(_ listener: ListenerDescription) {
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        replication.eventLoop.scheduleTask(in: NodeBroker.listeningRetry) {
-            let node = bound.value
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        replication.eventLoop.scheduleTask(in: NodeBroker.listenRetryDelay) {
+            let node = boundSelf.value
             guard let main = node.gateways?.main, !node.isDrained, !main.isShuttingDown, !node.isOpen(listener) else {
                 return
             }
-            node.open(listener).whenFailure { _ in bound.value.retry(listener) }
+            node.open(listener).whenFailure { _ in boundSelf.value.retry(listener) }
         }
     }
 
@@ -53,13 +53,13 @@ extension NodeBroker {
     private func open(_ listener: ListenerDescription) -> EventLoopFuture<Void> {
         let address = listener.address
         guard address.host == ListenAddress.everywhere else { return open(listener, at: address) }
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return open(listener, at: ListenAddress(host: "0.0.0.0", port: address.port)).flatMap {
             // If the kernel chose the port, both families use the same one.
             let ipv6 = ListenAddress(
-                host: address.host, port: bound.value.socket(of: listener)?.address.port ?? address.port)
-            return bound.value.open(listener, at: ipv6).flatMapErrorThrowing { error in
-                bound.value.gateways?.main.logger.notice(
+                host: address.host, port: boundSelf.value.socket(of: listener)?.address.port ?? address.port)
+            return boundSelf.value.open(listener, at: ipv6).flatMapErrorThrowing { error in
+                boundSelf.value.gateways?.main.logger.notice(
                     "clients are served over IPv4 only: \(error)", metadata: ["address": "\(ipv6)"])
             }
         }
@@ -74,7 +74,7 @@ extension NodeBroker {
         let logger = gateways.main.logger
         let count = gateways.connectionCount
         let limit = gateways.main.configuration.connectionLimit
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return gateways.main.bind(listener, to: address, on: replication.eventLoop, loops: loops) { channel in
             guard let (handle, outgoing) = loopHandles.first(where: { $0.handle.eventLoop === channel.eventLoop }),
                 let gateway = handle.gateway()
@@ -89,7 +89,7 @@ extension NodeBroker {
             balancer.assigned(to: channel.eventLoop, until: channel.closeFuture)
         }.map { _ in
             // The node may have been drained while the address was being bound.
-            if let main = bound.value.gateways?.main, bound.value.isDrained, main.isShuttingDown {
+            if let main = boundSelf.value.gateways?.main, boundSelf.value.isDrained, main.isShuttingDown {
                 main.stopListening()
             }
         }
@@ -112,16 +112,16 @@ extension NodeBroker {
     /// Takes the node out of service until `revive`: transfers its leaderships, and closes and refuses clients.
     package func drain() -> EventLoopFuture<Void> {
         isDrained = true
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return replication.handOver().flatMap {
-            bound.value.isDrained ? bound.value.closeClients() : bound.eventLoop.makeSucceededVoidFuture()
+            boundSelf.value.isDrained ? boundSelf.value.closeClients() : boundSelf.eventLoop.makeSucceededVoidFuture()
         }
     }
 
     /// Transfers all leaderships to other nodes. Clients stay connected.
     package func transferLeaderships() -> EventLoopFuture<Void> {
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        return replication.handOver().map { if !bound.value.isDrained { bound.value.replication.revive() } }
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        return replication.handOver().map { if !boundSelf.value.isDrained { boundSelf.value.replication.revive() } }
     }
 
     /// Returns the node to service, even if `drain` is still in progress, and cancels any leadership handover.
@@ -130,9 +130,9 @@ extension NodeBroker {
         guard isDrained else { return }
         isDrained = false
         replication.reclaimLeaderships()
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
         // This runs after any `shutDown` that is already queued on the event loops.
-        mapLoops { if !$0.isMainLoop { $0.reopen() } }.whenSuccess { _ in bound.value.reopen() }
+        mapLoops { if !$0.isMainLoop { $0.reopen() } }.whenSuccess { _ in boundSelf.value.reopen() }
     }
 
     /// Reopens the listeners if a drain has closed them.
@@ -145,17 +145,17 @@ extension NodeBroker {
 
     /// Closes all client connections because the node is stopping.
     package func stop() -> EventLoopFuture<Void> {
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        return closeClients().map { bound.value.wiring?.stop() }
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        return closeClients().map { boundSelf.value.wiring?.stop() }
     }
 
     /// Asks all clients to close (reply code 320). Waits until they have disconnected, five seconds have passed, or the
     /// node accepts clients again.
     private func closeClients() -> EventLoopFuture<Void> {
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return mapLoops { $0.shutDown() }.flatMap { _ in
-            let promise = bound.eventLoop.makePromise(of: Void.self)
-            bound.value.awaitClients(until: .now + .seconds(5), promise)
+            let promise = boundSelf.eventLoop.makePromise(of: Void.self)
+            boundSelf.value.awaitClients(until: .now + .seconds(5), promise)
             return promise.futureResult
         }
     }
@@ -165,9 +165,9 @@ extension NodeBroker {
         else {
             return promise.succeed()
         }
-        let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
+        let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
         replication.eventLoop.scheduleTask(in: .milliseconds(20)) {
-            bound.value.awaitClients(until: deadline, promise)
+            boundSelf.value.awaitClients(until: deadline, promise)
         }
     }
 }

@@ -18,7 +18,7 @@ package final class NodeBroker {
     /// The callbacks of pending requests for queue images (backups), by request number.
     var imageRequests: [UInt64: (QueueImageAnswer) -> Void] = [:]
     var scanChunkRequests: [UInt64: (ScanChunkAnswer) -> Void] = [:]
-    var lastPieceTicket: UInt64 = 0
+    var lastScanTicket: UInt64 = 0
     /// The gateway of the main event loop; nil only during initialization.
     package var loop: GatewayLoop? { gateways?.main }
     package private(set) var wiring: NodeWiring!
@@ -40,7 +40,7 @@ package final class NodeBroker {
     package var awaitsDefinitions = false {
         didSet {
             wiring.announcer.mayBootstrap = !awaitsDefinitions
-            noteReadiness()
+            updateReadiness()
         }
     }
     /// The name that an operator has set, or else `cluster_name` from the configuration.
@@ -77,7 +77,7 @@ package final class NodeBroker {
             node: self, configuration: configuration, main: EventLoopExecutor(main),
             others: others.map { EventLoopExecutor($0) }, logger: logger, seed: .random(in: .min ... .max), now: .now)
         wiring = NodeWiring(self, gateways: gateways, record: record, defaults: defaults)
-        wiring.announcer.onAnnounced = { [unowned self] in noteReadiness() }
+        wiring.announcer.onAnnounced = { [unowned self] in updateReadiness() }
         loopHandles = zip([main] + others, gateways.accessors).map { LoopHandle(eventLoop: $0, gateway: $1) }
     }
 
@@ -104,7 +104,7 @@ package final class NodeBroker {
         return instant < deadline
     }
 
-    private func noteReadiness() {
+    private func updateReadiness() {
         guard !isReady, isAnnounced, topology.isBootstrapped, !awaitsDefinitions else { return }
         guard !shard.isZonePending, !awaitsZones() else { return }
         isReady = true
@@ -152,7 +152,7 @@ extension NodeBroker: NodeDelegate {
     }
 
     package func observe(_ event: NodeEvent) {
-        if case .tick = event { noteReadiness() }
+        if case .tick = event { updateReadiness() }
         wiring.handle(GatewayEvent(event))
     }
 }

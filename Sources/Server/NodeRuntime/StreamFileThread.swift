@@ -35,7 +35,7 @@ final class StreamFileThread {
         let loop = eventLoop
         let finished = NIOLoopBound(finished, eventLoop: eventLoop)
         for job in jobs {
-            if case .read = job.work { noteRead() }
+            if case .read = job.work { retainFreedMemory() }
             thread.submit { state in
                 guard state == .active else { return }
                 let result = job.run(on: files.store)
@@ -46,7 +46,7 @@ final class StreamFileThread {
 
     /// Makes the allocator keep freed memory during reads. An idle node returns it to the system immediately, so a
     /// replay would cause page faults for every buffer.
-    private func noteRead() {
+    private func retainFreedMemory() {
         let now = Instant.now
         guard now - lastRead > .milliseconds(200) else { return }
         lastRead = now

@@ -33,46 +33,49 @@ package struct CheckedConfiguration {
         self.init(literal: settings, on: machine, inspect: inspect)
         let origins = Set(settings.map(\.origin))
         // A file may refer to a variable of any name, as in `default_pass = $(WARREN_DEFAULT_PASSWORD)`.
-        var unknown = variables.filter { name, value in
+        var unknownEnvironment = variables.filter { name, value in
             guard name.hasPrefix("WARREN_"), !origins.contains(name) else { return false }
             return LoginKey.setting(variable: name, value: value) != nil || !settings.contains { $0.refers(to: name) }
         }
         let firstOverride = settings.firstIndex { setting in
             setting.origin == "--set" || setting.origin == ConfigurationFile.variable(for: setting.key)
         }
-        let afterFiles = firstOverride ?? settings.count
+        let indexAfterFiles = firstOverride ?? settings.count
         // Try the login backends' variables together first, because they may be valid only in combination.
-        let logins = LoginKey.settings(of: unknown)
+        let logins = LoginKey.settings(of: unknownEnvironment)
         if !logins.isEmpty {
-            var completed = settings
-            completed.insert(contentsOf: logins, at: afterFiles)
-            let trial = CheckedConfiguration(literal: completed, on: machine, inspect: inspect)
+            var withLoginSettings = settings
+            withLoginSettings.insert(contentsOf: logins, at: indexAfterFiles)
+            let trial = CheckedConfiguration(literal: withLoginSettings, on: machine, inspect: inspect)
             if trial.problems.isEmpty || !problems.isEmpty {
                 self = trial
-                settings = completed
-                for setting in logins { unknown[setting.origin] = nil }
+                settings = withLoginSettings
+                for setting in logins { unknownEnvironment[setting.origin] = nil }
             }
         }
         if problems.isEmpty {
-            let corrections = unknown.sorted { $0.key < $1.key }.compactMap { Correction(variable: $0, value: $1) }
-            for correction in corrections { unknown[correction.written] = nil }
-            let needed = corrections.flatMap { $0.readings(among: settings) }.filter { correction in
+            let corrections = unknownEnvironment.sorted { $0.key < $1.key }.compactMap {
+                Correction(variable: $0, value: $1)
+            }
+            for correction in corrections { unknownEnvironment[correction.written] = nil }
+            let neededCorrections = corrections.flatMap { $0.candidateCorrections(among: settings) }.filter {
+                correction in
                 settings.last { $0.key == correction.setting.key }?.value != correction.setting.value
             }
-            var lines: [Line] = settings.map { ($0, Correction($0)?.readings(among: settings).first) }
-            lines.insert(contentsOf: needed.map { (nil, $0) }, at: afterFiles)
+            var lines: [Line] = settings.map { ($0, Correction($0)?.candidateCorrections(among: settings).first) }
+            lines.insert(contentsOf: neededCorrections.map { (nil, $0) }, at: indexAfterFiles)
             correct(lines, on: machine, inspect: inspect)
         }
-        configuration.report(unknownVariables: unknown, besides: self.settings)
+        configuration.report(unknownVariables: unknownEnvironment, besides: self.settings)
         // Only warn: a fault would make `warren status` fail for a configuration that works.
         configuration.warnings += written.compactMap(LoginKey.surplusDotWarning)
     }
 
     private mutating func correct(_ lines: [Line], on machine: Machine, inspect: Inspection) {
-        let all = lines.enumerated().compactMap { position, line in line.correction.map { (position, $0) } }
-        let keys = settings.map(\.key) + all.map { $0.1.setting.key }
-        let objections = lines.map { $0.correction?.objection(among: settings) }
-        let corrections = all.filter { position, correction in
+        let allCorrections = lines.enumerated().compactMap { position, line in line.correction.map { (position, $0) } }
+        let keys = settings.map(\.key) + allCorrections.map { $0.1.setting.key }
+        let objections = lines.map { $0.correction?.reasonToSkip(among: settings) }
+        let corrections = allCorrections.filter { position, correction in
             objections[position] == nil && !correction.namesAnonymousUser && !correction.locksFirstUser(among: keys)
         }
         let enabled = Set(configuration.clientListeners.map(\.kind))
@@ -84,15 +87,17 @@ package struct CheckedConfiguration {
             }
             let trial = CheckedConfiguration(literal: settings, on: machine, inspect: inspect)
             let hosts = trial.configuration.requiredHosts.subtracting(configuration.requiredHosts)
-            let foreign = hosts.first { !machine.isHere($0) }.map { "\($0) is not an address of this machine" }
+            let foreignHostProblem = hosts.first { !machine.isHere($0) }.map {
+                "\($0) is not an address of this machine"
+            }
             let ports = trial.configuration.clashingPorts.subtracting(configuration.clashingPorts)
             let clash = ports.min().map { "port \($0) is used by another listener" }
-            return (trial, trial.problems.first?.description ?? foreign ?? clash)
+            return (trial, trial.problems.first?.description ?? foreignHostProblem ?? clash)
         }
         // Corrections may be valid only together, as when two listeners swap their ports.
-        let certain = Set(corrections.filter { !$0.1.isAmbiguous }.map(\.0))
-        if certain.count > 1, case (let trial, nil) = attempt(certain) {
-            applied = certain
+        let unambiguous = Set(corrections.filter { !$0.1.isAmbiguous }.map(\.0))
+        if unambiguous.count > 1, case (let trial, nil) = attempt(unambiguous) {
+            applied = unambiguous
             self = trial
         }
         // The second round is for a correction that depends on a later one.
@@ -106,16 +111,18 @@ package struct CheckedConfiguration {
         configuration.closeListeners(because: "it depends on a misspelt key or an unknown variable") {
             !enabled.contains($0.kind)
         }
-        for (position, correction) in all {
-            report(correction, among: keys, objection: objections[position], failure: failures[position])
+        for (position, correction) in allCorrections {
+            report(correction, among: keys, reasonToSkip: objections[position], failure: failures[position])
         }
     }
 
-    private mutating func report(_ correction: Correction, among keys: [String], objection: String?, failure: String?) {
+    private mutating func report(
+        _ correction: Correction, among keys: [String], reasonToSkip: String?, failure: String?
+    ) {
         let setting = correction.setting
         let subject = setting.origin == correction.written ? setting.origin : "\(setting.origin): \(correction.written)"
-        if let objection {
-            configuration.report(misspelling: "\(subject) resembles \(setting.key) and has no effect: \(objection)")
+        if let reasonToSkip {
+            configuration.report(misspelling: "\(subject) resembles \(setting.key) and has no effect: \(reasonToSkip)")
         } else if correction.locksFirstUser(among: keys) {
             configuration.firstUser.isLocked = true
             configuration.report(misspelling: "\(subject) resembles \(setting.key), \(FirstUser.lockNotice)")
@@ -129,8 +136,8 @@ package struct CheckedConfiguration {
             configuration.report(misspelling: reason)
             configuration.close(protectedBy: setting.key, because: "\(subject) cannot be applied")
         } else if correction.isMisspelt {
-            let meant = setting.key == EnabledPlugins.fileName ? setting.shown : setting.key
-            configuration.report(misspelling: "\(subject) is read as \(meant); correct its spelling")
+            let intendedName = setting.key == EnabledPlugins.fileName ? setting.redactedText : setting.key
+            configuration.report(misspelling: "\(subject) is read as \(intendedName); correct its spelling")
         }
     }
 }

@@ -58,13 +58,13 @@ package enum ConfigurationFile {
     /// Returns the settings of the variables that are named `WARREN_` and a known key, in upper case with underscores.
     /// They override `RABBITMQ_DEFAULT_USER`, `RABBITMQ_DEFAULT_PASS` and `RABBITMQ_DEFAULT_VHOST`.
     package static func environment(_ variables: [String: String], keys: [String]) -> [Setting] {
-        let others = ["USER", "PASS", "VHOST"].compactMap { part -> Setting? in
+        let rabbitMQSettings = ["USER", "PASS", "VHOST"].compactMap { part -> Setting? in
             let name = "RABBITMQ_DEFAULT_\(part)"
             // Docker Compose passes an unset variable as an empty value. An empty password must not become `guest`.
             if part != "PASS", variables[name] == "" { return nil }
             return variables[name].map { Setting(key: "default_\(part.lowercased())", value: $0, origin: name) }
         }
-        return others
+        return rabbitMQSettings
             + keys.compactMap { key -> Setting? in
                 let name = variable(for: key)
                 // Kubernetes sets an empty variable for a pod without a zone label.
@@ -81,11 +81,12 @@ package enum ConfigurationFile {
     /// `WARREN_` variables are assumed to belong to other programs.
     package static func unknownVariableWarnings(_ variables: [String: String], keys: [String]) -> [String] {
         guard !variables.isEmpty else { return [] }
-        let known = Set(keys.map(variable))
-        return variables.keys.filter { $0.hasPrefix("WARREN_") && !known.contains($0) }.sorted().compactMap { name in
-            let beginning = known.filter { name.hasPrefix($0) }.max { $0.count < $1.count }
-            let near = beginning ?? name.nearest(of: known.sorted())
-            return near.map { "\(name) has no effect; did you mean \($0)?" }
+        let knownVariables = Set(keys.map(variable))
+        return variables.keys.filter { $0.hasPrefix("WARREN_") && !knownVariables.contains($0) }.sorted().compactMap {
+            name in
+            let beginning = knownVariables.filter { name.hasPrefix($0) }.max { $0.count < $1.count }
+            let suggestion = beginning ?? name.nearest(of: knownVariables.sorted())
+            return suggestion.map { "\(name) has no effect; did you mean \($0)?" }
         }
     }
 

@@ -8,7 +8,7 @@ struct ConfigurationLines {
     private let text: [UInt8]
     private let name: String
     private var position = 0
-    private var number = 0
+    private var lineNumber = 0
 
     /// - Parameters:
     ///   - text: the file's contents, which must be valid UTF-8 outside comments.
@@ -33,9 +33,9 @@ struct ConfigurationLines {
     private mutating func move(to offset: Int) {
         while position < text.count {
             let end = end(from: position)
-            let isPair = end + 1 < text.count && text[end] == UInt8(ascii: "\r") && text[end + 1] == UInt8(ascii: "\n")
-            position = min(end + (isPair ? 2 : 1), text.count)
-            number += 1
+            let isCRLF = end + 1 < text.count && text[end] == UInt8(ascii: "\r") && text[end + 1] == UInt8(ascii: "\n")
+            position = min(end + (isCRLF ? 2 : 1), text.count)
+            lineNumber += 1
             if end >= offset { return }
         }
     }
@@ -46,14 +46,14 @@ struct ConfigurationLines {
 
     /// Parses a line. Returns nil for a blank line or a comment, and throws for any other line that is not a setting.
     mutating func entry(_ line: Range<Int>) throws(ConfigurationError) -> ConfigurationFile.Entry? {
-        let origin = "\(name):\(number)"
+        let origin = "\(name):\(lineNumber)"
         // Concatenated files can have a byte order mark at the start of any line.
         let start = text[line].starts(with: [0xEF, 0xBB, 0xBF]) ? line.lowerBound + 3 : line.lowerBound
         let comment = text[start..<line.upperBound].firstIndex(of: ConfigurationLines.hash) ?? line.upperBound
         let content = String(decoding: text[start..<comment], as: UTF8.self).trimmed
         if content.isEmpty { return nil }
         guard let equals = text[start..<line.upperBound].firstIndex(of: UInt8(ascii: "=")), equals < comment else {
-            if let path = included(content) { return .include(path, origin: origin) }
+            if let path = includePath(content) { return .include(path, origin: origin) }
             throw ConfigurationError(
                 "\(origin): expected 'key = value', found '\(ConfigurationFile.beginning(of: content))'")
         }
@@ -67,8 +67,8 @@ struct ConfigurationLines {
             throw ConfigurationError("\(origin): \(setting.key): not valid UTF-8; save the file as UTF-8")
         }
         // A multi-line value in triple quotes is deliberate, so it needs no warning.
-        let isBlock = text[equals + 1..<line.upperBound].drop { $0 <= 0x20 }.starts(with: "'''".utf8)
-        if setting.value != loose && !(isBlock && value.end > line.upperBound) {
+        let isTripleQuoted = text[equals + 1..<line.upperBound].drop { $0 <= 0x20 }.starts(with: "'''".utf8)
+        if setting.value != loose && !(isTripleQuoted && value.end > line.upperBound) {
             let difference: LooseReading.Difference =
                 value.end > line.upperBound ? .lines : setting.value.first == "\"" ? .quotes : .hash
             setting.loose = LooseReading(value: loose, difference: difference)
@@ -78,7 +78,7 @@ struct ConfigurationLines {
     }
 
     /// Returns the path of an `include` directive; nil for any other line.
-    private func included(_ content: String) -> String? {
+    private func includePath(_ content: String) -> String? {
         let word = "include"
         guard content.hasPrefix(word), content.dropFirst(word.count).first?.isWhitespace == true else { return nil }
         return content.dropFirst(word.count).trimmed
@@ -89,10 +89,12 @@ struct ConfigurationLines {
         let first = text[start..<lineEnd].firstIndex { !ConfigurationLines.isBlank($0) } ?? lineEnd
         let quotes = text[first..<lineEnd].prefix { $0 == ConfigurationLines.quote }.count
         for count in [3, 1] where quotes >= count {
-            guard let close = closing(count, from: first + count), isEnd(close + count) else { continue }
+            guard let close = closingQuoteOffset(count, from: first + count), isRestBlank(close + count) else {
+                continue
+            }
             let content = String(decoding: text[first + count..<close], as: UTF8.self)
             guard count == 3 else { return (content, close + count) }
-            return (ConfigurationLines.withoutEdges(content), close + count)
+            return (ConfigurationLines.trimTripleQuoted(content), close + count)
         }
         let end = text[first..<lineEnd].firstIndex(of: ConfigurationLines.hash) ?? lineEnd
         let closesEarly = quotes > 0 && text[(first + 1)..<lineEnd].contains(ConfigurationLines.quote)
@@ -100,7 +102,7 @@ struct ConfigurationLines {
     }
 
     /// Returns the offset of the next run of `count` single quotes.
-    private func closing(_ count: Int, from start: Int) -> Int? {
+    private func closingQuoteOffset(_ count: Int, from start: Int) -> Int? {
         var offset = start
         while offset + count <= text.count {
             guard let next = text[offset...].firstIndex(of: ConfigurationLines.quote) else { return nil }
@@ -111,7 +113,7 @@ struct ConfigurationLines {
     }
 
     /// Whether nothing but blanks and a comment follow in the line.
-    private func isEnd(_ offset: Int) -> Bool {
+    private func isRestBlank(_ offset: Int) -> Bool {
         guard let next = text[offset...].first(where: { !ConfigurationLines.isBlank($0) }) else { return true }
         return [UInt8(ascii: "\n"), UInt8(ascii: "\r"), ConfigurationLines.hash].contains(next)
     }
@@ -119,7 +121,7 @@ struct ConfigurationLines {
     private static func isBlank(_ byte: UInt8) -> Bool { byte == UInt8(ascii: " ") || byte == UInt8(ascii: "\t") }
 
     /// Strips leading and trailing line breaks and single quotes from a triple-quoted value.
-    private static func withoutEdges(_ content: String) -> String {
+    private static func trimTripleQuoted(_ content: String) -> String {
         var slice = content[...]
         while let first = slice.first, first.isNewline || first == "'" { slice = slice.dropFirst() }
         while let last = slice.last, last.isNewline || last == "'" { slice = slice.dropLast() }

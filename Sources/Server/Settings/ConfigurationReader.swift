@@ -11,7 +11,7 @@ package struct ConfigurationReader {
     /// The maximum nesting depth of includes and of references.
     private static let depth = 10
     /// The length limit for expanding a value's references, in bytes.
-    private static let length = 64 << 10
+    private static let maxExpandedLength = 64 << 10
 
     package init(
         file: @escaping (String) -> [UInt8]?, names: @escaping (String) -> [String]?, variables: [String: String]
@@ -26,11 +26,11 @@ package struct ConfigurationReader {
     /// - Parameter problems: gets an error for each unreadable file, malformed line and unresolved reference.
     package func settings(of files: [String], problems: inout [ConfigurationError]) -> [Setting] {
         var settings: [Setting] = []
-        for file in files { settings += read(file, asked: file, depth: 0, problems: &problems) }
+        for file in files { settings += read(file, errorLabel: file, depth: 0, problems: &problems) }
         let values = Dictionary(settings.map { ($0.key, $0) }) { $1 }
         return settings.map { setting in
             do throws(ConfigurationError) {
-                return try resolved(setting, values, expanding: [])
+                return try resolvingReferences(setting, values, expanding: [])
             } catch {
                 guard !ConfigurationReader.mayBeUnresolved(setting) else {
                     // Use an empty value, which causes a warning and closes the listeners that depend on the setting.
@@ -52,10 +52,10 @@ package struct ConfigurationReader {
     }
 
     private func read(
-        _ path: String, asked: String, depth: Int, problems: inout [ConfigurationError]
+        _ path: String, errorLabel: String, depth: Int, problems: inout [ConfigurationError]
     ) -> [Setting] {
         guard let bytes = file(path) else {
-            problems.append(ConfigurationError("\(asked): cannot be read"))
+            problems.append(ConfigurationError("\(errorLabel): cannot be read"))
             return []
         }
         return ConfigurationFile.entries(bytes, name: path, problems: &problems).flatMap { entry -> [Setting] in
@@ -67,7 +67,7 @@ package struct ConfigurationReader {
                     return []
                 }
                 return files(pattern, beside: path).flatMap {
-                    read($0, asked: "\(origin): include \(pattern)", depth: depth + 1, problems: &problems)
+                    read($0, errorLabel: "\(origin): include \(pattern)", depth: depth + 1, problems: &problems)
                 }
             }
         }
@@ -94,7 +94,7 @@ package struct ConfigurationReader {
     /// Returns the setting with its `$(...)` references expanded.
     ///
     /// - Parameter expanding: the keys that are being expanded, for detecting cycles.
-    private func resolved(
+    private func resolvingReferences(
         _ setting: Setting, _ values: [String: Setting], expanding: [String]
     ) throws(ConfigurationError) -> Setting {
         guard setting.value.contains("$("), ServerConfiguration.isSupportedRabbitMQKey(Correction.key(meantBy: setting))
@@ -104,7 +104,7 @@ package struct ConfigurationReader {
         var result = setting
         result.template = setting.value
         result.value = try text(setting.value, of: setting, values, expanding: expanding)
-        result.remark = PasswordText.warning(for: result.value).map { "\(setting.origin): \(setting.key): \($0)" }
+        result.parseWarning = PasswordText.warning(for: result.value).map { "\(setting.origin): \(setting.key): \($0)" }
         if let loose = setting.loose {
             result.loose?.value = try text(loose.value, of: setting, values, expanding: expanding)
         }
@@ -121,7 +121,8 @@ package struct ConfigurationReader {
             let name = rest[start.upperBound..<end].trimmed
             result += try self.value(name, of: setting, values, expanding: expanding)
             rest = rest[rest.index(after: end)...]
-            guard expanding.count < ConfigurationReader.depth, result.utf8.count < ConfigurationReader.length else {
+            guard expanding.count < ConfigurationReader.depth, result.utf8.count < ConfigurationReader.maxExpandedLength
+            else {
                 throw ConfigurationError(
                     "\(setting.origin): \(setting.key): its references are nested too deeply or expand to too "
                         + "much text")
@@ -147,7 +148,7 @@ package struct ConfigurationReader {
             guard !expanding.contains(name), name != setting.key else {
                 throw ConfigurationError("\(location): circular reference")
             }
-            return try resolved(other, values, expanding: expanding + [setting.key]).value
+            return try resolvingReferences(other, values, expanding: expanding + [setting.key]).value
         }
         guard let variable = variables[name] else {
             throw ConfigurationError("\(location): there is no such key and no such environment variable")

@@ -7,14 +7,15 @@ enum ConfigurationText {
         if bytes.starts(with: [0xEF, 0xBB, 0xBF]) {
             text = Array(bytes.dropFirst(3))
         } else if bytes.starts(with: [0xFF, 0xFE, 0, 0]) || bytes.starts(with: [0, 0, 0xFE, 0xFF]) {
-            text = Array(String(decoding: words(bytes, of: UInt32.self, 4, bytes[0] == 0), as: UTF32.self).utf8)
-        } else if let isBigEndian = byteOrder(bytes) {
-            text = Array(String(decoding: words(bytes, of: UInt16.self, 2, isBigEndian), as: UTF16.self).utf8)
+            text = Array(String(decoding: codeUnits(bytes, of: UInt32.self, 4, bytes[0] == 0), as: UTF32.self).utf8)
+        } else if let isBigEndian = isBigEndianUTF16(bytes) {
+            text = Array(String(decoding: codeUnits(bytes, of: UInt16.self, 2, isBigEndian), as: UTF16.self).utf8)
         } else {
             text = bytes
         }
-        let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
-        return text.contains(0) ? nil : text.starts(with: mark) ? Array(text.dropFirst(mark.count)) : text
+        let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
+        return text.contains(0)
+            ? nil : text.starts(with: byteOrderMark) ? Array(text.dropFirst(byteOrderMark.count)) : text
     }
 
     /// Whether the text begins with an Erlang list, ignoring leading comments.
@@ -25,7 +26,7 @@ enum ConfigurationText {
     }
 
     /// Whether UTF-16 text is big-endian, judged by its byte order mark or first ASCII character; nil if not UTF-16.
-    private static func byteOrder(_ bytes: [UInt8]) -> Bool? {
+    private static func isBigEndianUTF16(_ bytes: [UInt8]) -> Bool? {
         guard bytes.count >= 2, bytes.count.isMultiple(of: 2) else { return nil }
         switch (bytes[0], bytes[1]) {
         case (0xFE, 0xFF), (0, 1...): return true
@@ -34,7 +35,7 @@ enum ConfigurationText {
         }
     }
 
-    private static func words<Word: FixedWidthInteger>(
+    private static func codeUnits<Word: FixedWidthInteger>(
         _ bytes: [UInt8], of: Word.Type, _ size: Int, _ isBigEndian: Bool
     ) -> [Word] {
         stride(from: 0, through: bytes.count - size, by: size).map { start in

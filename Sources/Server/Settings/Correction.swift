@@ -28,9 +28,9 @@ struct Correction {
         if let key = Correction.authorizationKey(original) {
             setting.key = key
         } else if let (section, name) = Correction.backendTLSKey(original.key) {
-            let model = AccessKey.backendTLSSections[0] + "."
-            guard match(model + name), setting.key.hasPrefix(model) else { return nil }
-            setting.key = section + setting.key.dropFirst(model.count)
+            let referenceSection = AccessKey.backendTLSSections[0] + "."
+            guard match(referenceSection + name), setting.key.hasPrefix(referenceSection) else { return nil }
+            setting.key = section + setting.key.dropFirst(referenceSection.count)
         } else {
             guard !ServerConfiguration.hasEffect(original), match(original.key) else { return nil }
         }
@@ -76,7 +76,7 @@ struct Correction {
     ///
     /// For loopback users, all candidates are returned, because a wrong choice would leave the intended user
     /// unrestricted.
-    func readings(among settings: [Setting]) -> [Correction] {
+    func candidateCorrections(among settings: [Setting]) -> [Correction] {
         var keys = [setting.key] + alternatives
         if !setting.key.hasPrefix("loopback_users.") {
             func element(_ key: String) -> String { key.replacing(".authn", with: "").replacing(".authz", with: "") }
@@ -93,18 +93,18 @@ struct Correction {
     /// Whether the correction names the user for anonymous clients, who could gain permissions by it.
     var namesAnonymousUser: Bool {
         let prefixes = ["anonymous_login_", "mqtt.default_", "stomp.default_", "amqp1_0.default_"]
-        let meansNobody =
+        let disablesAnonymous =
             ["anonymous_login_user", "amqp1_0.default_user"].contains(setting.key) && setting.word == "none"
-        return prefixes.contains(where: setting.key.hasPrefix) && !meansNobody
+        return prefixes.contains(where: setting.key.hasPrefix) && !disablesAnonymous
     }
 
     /// Returns why the configuration is safer without this correction; nil if it is not.
-    func objection(among settings: [Setting]) -> String? {
+    func reasonToSkip(among settings: [Setting]) -> String? {
         guard isMisspelt, !["none", "false"].contains(setting.word), setting.key != EnabledPlugins.fileName,
-            let rival = settings.last(where: { $0.key == setting.key }),
-            AccessKey.restricts(rival)
+            let competitor = settings.last(where: { $0.key == setting.key }),
+            AccessKey.restricts(competitor)
         else { return nil }
-        return "\(rival.origin) sets that key"
+        return "\(competitor.origin) sets that key"
     }
 
     /// Whether the correction would replace the default user with users that must not be created on a guess: one with
@@ -129,43 +129,44 @@ struct Correction {
 
     /// Splits a TLS key of a login backend. The backends ignore unknown keys in these sections.
     private static func backendTLSKey(_ key: String) -> (section: String, name: String)? {
-        guard key.hasPrefix("auth_"), let mark = key.firstRange(of: ".ssl_options.") ?? key.firstRange(of: ".https.")
+        guard key.hasPrefix("auth_"),
+            let sectionRange = key.firstRange(of: ".ssl_options.") ?? key.firstRange(of: ".https.")
         else { return nil }
-        return (String(key[..<mark.upperBound]), String(key[mark.upperBound...]))
+        return (String(key[..<sectionRange.upperBound]), String(key[sectionRange.upperBound...]))
     }
 
     /// Keys that restrict nothing. A misspelling that is closer to one of these is not corrected.
-    private static let otherKeys: [Spelling] = {
-        let names = ServerConfiguration.singleKeys + RabbitMQKeys.names
+    private static let nonRestrictingKeys: [Spelling] = {
+        let names = ServerConfiguration.nonListKeys + RabbitMQKeys.names
         let backends = AccessKey.backendTLSSections.map { $0 + ".certfile" }
         return Set(names + backends).subtracting(AccessKey.all.map(\.name)).map(Spelling.init)
     }()
 
     /// Sets the key to the most similar one that restricts access with this value. Returns false if there is none.
     private mutating func match(_ key: String) -> Bool {
-        let longForms = ["_password": 4, "_passwd": 2, "_username": 4]
-        let excess = longForms.first { key.hasSuffix($0.key) }?.value ?? 0
-        let spelling = Spelling(String(key.dropLast(excess)))
+        let longSuffixes = ["_password": 4, "_passwd": 2, "_username": 4]
+        let extraSuffixLength = longSuffixes.first { key.hasSuffix($0.key) }?.value ?? 0
+        let spelling = Spelling(String(key.dropLast(extraSuffixLength)))
         let word = setting.word
         var matches: [(keys: [String], distance: Int, rank: Int)] = []
         // A reference that could not be resolved leaves an empty value.
         for candidate in AccessKey.all where word.isEmpty || candidate.restricts(word) {
             let name = Spelling(candidate.name)
-            if !candidate.isList, let distance = spelling.distance(to: name, limit: candidate.toleratedMistakes) {
+            if !candidate.isList, let distance = spelling.distance(to: name, limit: candidate.maxEditDistance) {
                 matches.append(([candidate.name], distance, 2 * distance))
-            } else if candidate.isList, let (distance, lengths) = spelling.beginnings(near: name) {
+            } else if candidate.isList, let (distance, lengths) = spelling.closestPrefixes(candidates: name) {
                 let keys = lengths.map { candidate.name + String(decoding: key.utf8.dropFirst($0), as: UTF8.self) }
                 // Any name matches a list, so prefer a complete key even if it needs one more edit.
                 matches.append((keys, distance, 2 * distance + 3))
             }
         }
         guard let best = matches.min(by: { $0.rank < $1.rank }) else { return false }
-        let rival = Correction.otherKeys.compactMap { spelling.distance(to: $0) }.min() ?? .max
-        guard best.distance <= rival else { return false }
+        let competitor = Correction.nonRestrictingKeys.compactMap { spelling.distance(to: $0) }.min() ?? .max
+        guard best.distance <= competitor else { return false }
         setting.key = best.keys[0]
         alternatives = Array(best.keys.dropFirst())
-        isMisspelt = best.distance > 0 || excess > 0
-        isAmbiguous = best.distance == rival
+        isMisspelt = best.distance > 0 || extraSuffixLength > 0
+        isAmbiguous = best.distance == competitor
         return true
     }
 }

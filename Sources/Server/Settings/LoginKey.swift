@@ -34,8 +34,9 @@ enum LoginKey {
         var result = setting
         result.key = setting.key.split(separator: ".").joined(separator: ".")
         guard result.key != setting.key, BackendConfiguration.owns(setting.key) else { return setting }
-        let written = outcome(of: setting.key, setting.value)
-        return written != .unknown && written == outcome(of: result.key, setting.value) ? result : setting
+        let outcomeAsWritten = outcome(of: setting.key, setting.value)
+        return outcomeAsWritten != .unknown && outcomeAsWritten == outcome(of: result.key, setting.value)
+            ? result : setting
     }
 
     /// Returns a warning if a setting applies although its key has a dot too many.
@@ -60,13 +61,13 @@ enum LoginKey {
         for word in words.dropFirst() {
             keys = keys.map { "\($0).\(word)" } + (Int(word) == nil ? keys.map { "\($0)_\(word)" } : [])
         }
-        let effective = keys.filter { key in
+        let effectiveKeys = keys.filter { key in
             switch outcome(of: key, value) {
             case .applied?, .invalid?, .unsupported?: true
             case .ignored?: includesIgnored
             case .unknown?, nil: false
             }
         }
-        return effective.min { $0.split(separator: ".").count < $1.split(separator: ".").count }
+        return effectiveKeys.min { $0.split(separator: ".").count < $1.split(separator: ".").count }
     }
 }

@@ -7,11 +7,11 @@ package struct ReportedSetting: Hashable, Sendable {
 
     package init(_ setting: Setting) {
         let parts = setting.key.split(separator: ".")
-        let general = parts.map { $0 == "default" || $0.allSatisfy(\.isNumber) ? "N" : $0 }.joined(separator: ".")
-        let isListed = [setting.key, general].contains { Self.publicKeys.contains($0[...]) }
+        let keyPattern = parts.map { $0 == "default" || $0.allSatisfy(\.isNumber) ? "N" : $0 }.joined(separator: ".")
+        let isListed = [setting.key, keyPattern].contains { Self.publicKeys.contains($0[...]) }
         // A stray quote or a missing line break makes the next settings part of a value.
-        let isSingle = !setting.value.contains { $0 == "=" || $0.isNewline }
-        let isPublic = (isListed || ["true", "false"].contains(setting.value)) && isSingle && !setting.isSecret
+        let isSingleValue = !setting.value.contains { $0 == "=" || $0.isNewline }
+        let isPublic = (isListed || ["true", "false"].contains(setting.value)) && isSingleValue && !setting.isSecret
         key = setting.key
         value = isPublic ? setting.value : nil
         origin = setting.origin

@@ -6,11 +6,11 @@ extension ServerConfiguration {
     static let amqp10Section = "AMQP 1.0"
     static let anonymousLoginSection = "anonymous login"
 
-    /// RabbitMQ 3's key for the anonymous user. `settleAMQP10` reads its value.
-    private static let formerUserKey = "amqp1_0.default_user"
+    /// RabbitMQ 3's key for the anonymous user. `resolveAMQP10` reads its value.
+    private static let legacyUserKey = "amqp1_0.default_user"
 
     static let amqp10Keys: [String: Parser] = [
-        formerUserKey: { _, _ in nil },
+        legacyUserKey: { _, _ in nil },
         "session_max_per_connection": number(\.broker.amqp10.sessionsPerConnection, 1...Int(UInt16.max)),
         "link_max_per_session": number(\.broker.amqp10.linksPerSession, 1...Int(UInt32.max)),
         "deprecated_features.permit.amqp_address_v1": flag(\.broker.amqp10.acceptsV1Addresses),
@@ -30,9 +30,9 @@ extension ServerConfiguration {
     ]
 
     /// Applies the general keys that affect AMQP 1.0.
-    mutating func settleAMQP10(_ settings: [Setting]) {
+    mutating func resolveAMQP10(_ settings: [Setting]) {
         broker.amqp10.defaultVirtualHost = firstUser.virtualHost
-        if let user = settings.last(where: { $0.key == ServerConfiguration.formerUserKey }) {
+        if let user = settings.last(where: { $0.key == ServerConfiguration.legacyUserKey }) {
             if user.word == "none" || user.value.isEmpty {
                 broker.amqp10.anonymousUser = nil
             } else if keyOrigins["anonymous_login_user"] == nil {

@@ -18,30 +18,30 @@ extension ServerConfiguration {
         }
         let effectiveSettings = configuration.withoutContradictions(last(of: settings))
         // These sections inherit `ssl_options`, so their own keys are applied after it.
-        let inheriting = [managementTLSSection, "web_stomp.ssl", "web_amqp.ssl", "web_mqtt.ssl"]
-        let inherits = { (setting: Setting) in inheriting.contains { setting.key.hasPrefix($0 + ".") } }
+        let inheritingSections = [managementTLSSection, "web_stomp.ssl", "web_amqp.ssl", "web_mqtt.ssl"]
+        let inherits = { (setting: Setting) in inheritingSections.contains { setting.key.hasPrefix($0 + ".") } }
         for setting in effectiveSettings where !inherits(setting) { try? configuration.apply(setting) }
-        configuration.settleCiphers(\.tls, &problems)
-        configuration.settleCiphers(\.peerTLS, &problems)
+        configuration.resolveCiphers(\.tls, &problems)
+        configuration.resolveCiphers(\.peerTLS, &problems)
         configuration.managementTLS = configuration.tls.inherited(by: managementTLSSection)
-        configuration.listeners.webSTOMP.tls = configuration.tls.inherited(by: inheriting[1])
-        configuration.listeners.webAMQP.tls = configuration.tls.inherited(by: inheriting[2])
-        configuration.listeners.webMQTT.tls = configuration.tls.inherited(by: inheriting[3])
+        configuration.listeners.webSTOMP.tls = configuration.tls.inherited(by: inheritingSections[1])
+        configuration.listeners.webAMQP.tls = configuration.tls.inherited(by: inheritingSections[2])
+        configuration.listeners.webMQTT.tls = configuration.tls.inherited(by: inheritingSections[3])
         for setting in effectiveSettings where inherits(setting) { try? configuration.apply(setting) }
-        configuration.settleInheritedVerification(Set(effectiveSettings.map(\.key)))
-        configuration.settleCiphers(\.managementTLS, &problems)
-        configuration.settleTrustStore(effectiveSettings, &problems)
-        configuration.settleOptionalTLS()
-        configuration.settleAMQP10(effectiveSettings)
-        configuration.settleLogins(effectiveSettings, &problems)
-        configuration.settlePasswordRule(effectiveSettings, &problems)
+        configuration.resolveInheritedVerification(Set(effectiveSettings.map(\.key)))
+        configuration.resolveCiphers(\.managementTLS, &problems)
+        configuration.resolveTrustStore(effectiveSettings, &problems)
+        configuration.resolveOptionalTLS()
+        configuration.resolveAMQP10(effectiveSettings)
+        configuration.resolveLogins(effectiveSettings, &problems)
+        configuration.resolvePasswordRule(effectiveSettings, &problems)
         configuration.broker.clusterName = configuration.clusterName
-        configuration.settleDiscovery(effectiveSettings, on: machine, &problems)
-        configuration.settle(on: machine, &problems)
-        configuration.settlePeerInterface(on: machine)
-        configuration.settlePortClashes()
-        configuration.settleDisabledSections(effectiveSettings)
-        configuration.settleRestrictions(effectiveSettings)
+        configuration.resolveDiscovery(effectiveSettings, on: machine, &problems)
+        configuration.checkCombinedSettings(on: machine, &problems)
+        configuration.resolvePeerInterface(on: machine)
+        configuration.resolvePortClashes()
+        configuration.reportDisabledSections(effectiveSettings)
+        configuration.resolveRestrictions(effectiveSettings)
         return (configuration, problems)
     }
 
@@ -59,35 +59,35 @@ extension ServerConfiguration {
     /// Decides whether the management API inherits the client certificate requirement of `ssl_options`. It does not if
     /// its own peer verification is off. Implicit inheritance causes a warning, because it differs from RabbitMQ and
     /// locks users without a certificate out of the console.
-    private mutating func settleInheritedVerification(_ given: Set<String>) {
+    private mutating func resolveInheritedVerification(_ configuredKeys: Set<String>) {
         let key = ServerConfiguration.managementTLSSection + ".fail_if_no_peer_cert"
-        guard managementTLS.requiresCertificate, !given.contains(key) else { return }
+        guard managementTLS.requiresCertificate, !configuredKeys.contains(key) else { return }
         if !managementTLS.verifiesPeer {
             managementTLS.requiresCertificate = false
             return
         }
-        guard secureManagement != nil, !given.contains("management.ssl.verify") else { return }
+        guard secureManagement != nil, !configuredKeys.contains("management.ssl.verify") else { return }
         warnings.append(
-            located(
+            errorWithOrigin(
                 "ssl_options.fail_if_no_peer_cert also applies to the management API; set \(key) = false to exempt it"
             )
             .description)
     }
 
-    private mutating func settleCiphers(
+    private mutating func resolveCiphers(
         _ options: WritableKeyPath<ServerConfiguration, TLSOptions>, _ problems: inout [ConfigurationError]
     ) {
         do throws(ConfigurationError) {
-            guard let warning = try self[keyPath: options].settleCiphers() else { return }
-            warnings.append(located(warning).description)
+            guard let warning = try self[keyPath: options].resolveCiphers() else { return }
+            warnings.append(errorWithOrigin(warning).description)
         } catch {
-            problems.append(located(error.description))
+            problems.append(errorWithOrigin(error.description))
         }
     }
 
     /// Checks the constraints that involve several settings.
-    private mutating func settle(on machine: Machine, _ problems: inout [ConfigurationError]) {
-        do throws(ConfigurationError) { try settleNodes(on: machine) } catch { problems.append(error) }
+    private mutating func checkCombinedSettings(on machine: Machine, _ problems: inout [ConfigurationError]) {
+        do throws(ConfigurationError) { try resolveNodes(on: machine) } catch { problems.append(error) }
         var servers = listeners.amqp.encrypted.names.prefix(1).map { (tls, "listeners.ssl.\($0)") }
         if encryptsPeers { servers.append((peerTLS, "cluster.ssl_options")) }
         if secureManagement != nil { servers.append((managementTLS, "management.ssl.port")) }
@@ -95,26 +95,27 @@ extension ServerConfiguration {
             do throws(ConfigurationError) {
                 try options.check(for: key)
             } catch {
-                problems.append(located(error.description))
+                problems.append(errorWithOrigin(error.description))
             }
         }
         if let origin = keyOrigins["default_user"], keyOrigins["default_pass"] == nil, firstUser.password == "guest" {
             warnings.append("\(origin): default_user: the password is 'guest', because default_pass is not set")
         }
         if !log.console.isOn && log.filePath == nil {
-            warnings.append(located("log.console: logging is off, so only fatal errors are printed").description)
+            warnings.append(
+                errorWithOrigin("log.console: logging is off, so only fatal errors are printed").description)
         }
         if broker.logins.mechanisms.isEmpty {
             problems.append(
-                located("auth_mechanisms: only AMQP 1.0 has ANONYMOUS, so no AMQP 0-9-1 client could log in"))
+                errorWithOrigin("auth_mechanisms: only AMQP 1.0 has ANONYMOUS, so no AMQP 0-9-1 client could log in"))
         }
     }
 
     /// Prefixes a message with the origin (such as file and line) of the key that it begins with, if that key is set.
-    package func located(_ complaint: String) -> ConfigurationError {
-        let key = String(complaint.prefix { $0 != " " && $0 != ":" })
+    package func errorWithOrigin(_ message: String) -> ConfigurationError {
+        let key = String(message.prefix { $0 != " " && $0 != ":" })
         let origin = keyOrigins[key] ?? keyOrigins.filter { $0.key.hasPrefix(key + ".") }.min { $0.key < $1.key }?.value
-        return ConfigurationError(origin.map { "\($0): \(complaint)" } ?? complaint)
+        return ConfigurationError(origin.map { "\($0): \(message)" } ?? message)
     }
 
     // MARK: Contradictions
@@ -157,13 +158,13 @@ extension ServerConfiguration {
 extension [Setting] {
     /// Renames the legacy keys `nodename` and `management.listener`. The latter's `ssl` key selects HTTP or HTTPS.
     fileprivate var withoutOldNames: [Setting] {
-        let old = "management.listener."
-        let isSecure = last { $0.key == old + "ssl" }?.value.lowercased().contains("true") == true
+        let legacyPrefix = "management.listener."
+        let isSecure = last { $0.key == legacyPrefix + "ssl" }?.value.lowercased().contains("true") == true
         return map { setting in
-            guard setting.key.hasPrefix(old) || setting.key == "nodename" else { return setting }
+            guard setting.key.hasPrefix(legacyPrefix) || setting.key == "nodename" else { return setting }
             var setting = setting
             if setting.key == "nodename" { setting.key = "node.name" }
-            let name = setting.key.dropFirst(old.count)
+            let name = setting.key.dropFirst(legacyPrefix.count)
             if name == "port" || name == "ip" { setting.key = "management.\(isSecure ? "ssl" : "tcp").\(name)" }
             if isSecure && name.hasPrefix("ssl_opts.") {
                 setting.key = "management.ssl." + name.dropFirst("ssl_opts.".count)

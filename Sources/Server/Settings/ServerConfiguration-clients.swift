@@ -14,27 +14,27 @@ extension ServerConfiguration {
             return nil
         },
         "heartbeat": number(\.broker.heartbeatSeconds, 0...65_535),
-        "channel_max": channels,
-        "max_channels_per_connection": channels,
+        "channel_max": channelMaxParser,
+        "max_channels_per_connection": channelMaxParser,
         "frame_max": { configuration, value in
             // As in RabbitMQ, the units of this key are powers of 1,024.
             let digits = value.prefix { $0.isNumber }
             let unit = ["": 0, "kb": 10, "mb": 20, "gb": 30][value.dropFirst(digits.count).lowercased()]
             let bytes = Int(digits).flatMap { number in unit.map { number.multipliedReportingOverflow(by: 1 << $0) } }
-            let most = BrokerConfiguration.unlimitedFrameMax
-            return number(\.broker.frameMax, 8_192...Int(most), unlimited: (["0"], most))(
+            let maxFrameSize = BrokerConfiguration.unlimitedFrameMax
+            return number(\.broker.frameMax, 8_192...Int(maxFrameSize), unlimited: (["0"], maxFrameSize))(
                 &configuration, bytes.map { $0.overflow ? value : "\($0.partialValue)" } ?? value)
         },
         "max_message_size": { configuration, value in
             guard let size = Int(value), 1...(512 << 20) ~= size else { return "a number from 1 to \(512 << 20)" }
-            configuration.broker.maxMessageSize = min(size, largestMessage)
-            guard size > largestMessage else { return nil }
-            configuration.warnings.append("max_message_size: messages are limited to \(largestMessage) bytes")
+            configuration.broker.maxMessageSize = min(size, messageSizeLimit)
+            guard size > messageSizeLimit else { return nil }
+            configuration.warnings.append("max_message_size: messages are limited to \(messageSizeLimit) bytes")
             return nil
         },
-        "max_connections": connections,
-        "connection_max": connections,
-        "handshake_timeout": milliseconds(\.broker.handshakeTimeout, from: 1, never: .milliseconds(longest)),
+        "max_connections": connectionMaxParser,
+        "connection_max": connectionMaxParser,
+        "handshake_timeout": milliseconds(\.broker.handshakeTimeout, from: 1, never: .milliseconds(maxMilliseconds)),
         "consumer_timeout": milliseconds(\.broker.consumerTimeout, from: 0, never: .zero),
         "consumer_max_per_channel": { configuration, value in
             guard value == "infinity" || (Int(value) ?? 0) > 0 else { return "a number from 1, or infinity" }
@@ -49,11 +49,11 @@ extension ServerConfiguration {
     ]
 
     /// The largest message that fits in a Raft log entry, in bytes.
-    private static let largestMessage = 100 << 20
+    private static let messageSizeLimit = 100 << 20
 
-    private static let channels = number(
+    private static let channelMaxParser = number(
         \.broker.channelMax, 1...65_535, unlimited: (["0"], BrokerConfiguration.unlimitedChannelMax))
-    private static let connections = number(
+    private static let connectionMaxParser = number(
         \.broker.connectionLimit, 1...1_000_000, unlimited: (["infinity"], 1_000_000))
 
     static func noListeners(_ path: Path<NamedListeners>, _ key: String) -> Parser {
@@ -84,7 +84,7 @@ extension ServerConfiguration {
 
     /// The list elements that are looked up in the environment, where each key needs a known variable name.
     static var clientListKeys: [String] {
-        ["loopback_users.guest", tagList + "administrator"]
+        ["loopback_users.guest", tagPrefix + "administrator"]
             + (["auth_mechanisms.", "listeners.tcp.", "listeners.ssl."] + tlsLists + protocolLists.keys.sorted())
             .flatMap { list in
                 (1...4).map { "\(list)\($0)" }
@@ -92,11 +92,11 @@ extension ServerConfiguration {
     }
 
     static func clientParser(_ key: String) -> Parser? {
-        [lists, protocolLists].joined().first { key.hasPrefix($0.key) && key.count > $0.key.count }?.value(key)
+        [listParsers, protocolLists].joined().first { key.hasPrefix($0.key) && key.count > $0.key.count }?.value(key)
     }
 
     /// The parsers of keys that end in a user-chosen name or number, by prefix.
-    private static let lists: [String: @Sendable (_ key: String) -> Parser] = [
+    private static let listParsers: [String: @Sendable (_ key: String) -> Parser] = [
         "loopback_users.": { key in
             let user = String(key.dropFirst("loopback_users.".count))
             return { configuration, value in
@@ -119,7 +119,7 @@ extension ServerConfiguration {
                 }
                 if !configuration.hasMechanisms { configuration.broker.logins.mechanisms = [] }
                 configuration.hasMechanisms = true
-                // Only AMQP 1.0 has ANONYMOUS, and `settleAMQP10` looks for it.
+                // Only AMQP 1.0 has ANONYMOUS, and `resolveAMQP10` looks for it.
                 if let mechanism { configuration.broker.logins.mechanisms.insert(mechanism) }
                 return nil
             }

@@ -66,11 +66,13 @@ extension ServerConfiguration {
     }()
 
     /// Reads the options, and makes this node the only one until discovery has found the others.
-    mutating func settleDiscovery(_ settings: [Setting], on machine: Machine, _ problems: inout [ConfigurationError]) {
+    mutating func resolveDiscovery(_ settings: [Setting], on machine: Machine, _ problems: inout [ConfigurationError]) {
         let backend = ServerConfiguration.backendKey
-        let isPod = settings.contains { $0.key == backend && StatefulSet.backendNames.contains($0.value.lowercased()) }
-        if isPod { settleStatefulSet(settings, on: machine, &problems) }
-        for setting in settings where !(isPod && StatefulSet.keys.contains(setting.key)) {
+        let usesKubernetes = settings.contains {
+            $0.key == backend && StatefulSet.backendNames.contains($0.value.lowercased())
+        }
+        if usesKubernetes { resolveStatefulSet(settings, on: machine, &problems) }
+        for setting in settings where !(usesKubernetes && StatefulSet.keys.contains(setting.key)) {
             if [StatefulSet.startKey, StatefulSet.suffixKey].contains(setting.key) {
                 warnings.append("\(setting.origin): \(setting.key) has no effect: \(backend) is not k8s")
             }
@@ -81,7 +83,7 @@ extension ServerConfiguration {
                 continue
             }
             if let expected = parse(&options, setting.value) {
-                problems.append(ConfigurationError("\(setting.origin): \(setting.shown): expected \(expected)"))
+                problems.append(ConfigurationError("\(setting.origin): \(setting.redactedText): expected \(expected)"))
             }
             discovery = options
         }
@@ -89,18 +91,20 @@ extension ServerConfiguration {
         let required =
             [ServerConfiguration.hostNameKey] + (discovery.founders.isEmpty ? [ServerConfiguration.sizeKey] : [])
         for key in required where keyOrigins[key] == nil {
-            problems.append(located("\(backend) = dns requires \(key)"))
+            problems.append(errorWithOrigin("\(backend) = dns requires \(key)"))
         }
         if !hasPeerSecret {
-            problems.append(located("\(backend) = dns requires cluster.secret or cluster.secret_file"))
+            problems.append(errorWithOrigin("\(backend) = dns requires cluster.secret or cluster.secret_file"))
         }
         if !nodes.isEmpty {
-            warnings.append(located("cluster_formation.classic_config has no effect: \(backend) is dns").description)
+            warnings.append(
+                errorWithOrigin("cluster_formation.classic_config has no effect: \(backend) is dns").description)
         }
         let name = discoveryName(on: machine)
         nodeName = String(name.map { $0 == "@" ? "-" : $0 })
         if !DiscoveryOptions.isValid(nodeName: nodeName) {
-            problems.append(located("node.name = \(name): expected at most 253 ASCII characters without spaces"))
+            problems.append(
+                errorWithOrigin("node.name = \(name): expected at most 253 ASCII characters without spaces"))
         }
         let address = ListenAddress(host: discovery.listenHost ?? ListenAddress.everywhere, port: Int(discovery.port))
         nodes = [ConfiguredNode(id: NodeID(1), name: nodeName, address: address)]
@@ -110,12 +114,12 @@ extension ServerConfiguration {
         hasNodeName ? nodeName : machine.nodeName ?? (machine.hostName.isEmpty ? nodeName : machine.hostName)
     }
 
-    private mutating func settleStatefulSet(
+    private mutating func resolveStatefulSet(
         _ settings: [Setting], on machine: Machine, _ problems: inout [ConfigurationError]
     ) {
         if !nodes.isEmpty {
             let warning = "cluster_formation.classic_config has no effect: \(ServerConfiguration.backendKey) is k8s"
-            warnings.append(located(warning).description)
+            warnings.append(errorWithOrigin(warning).description)
         }
         do throws(ConfigurationError) {
             let pods = try StatefulSet(nodeName: discoveryName(on: machine), settings: settings)
@@ -123,7 +127,7 @@ extension ServerConfiguration {
             nodeName = pods.ownName
             ownNodeID = pods.own.id
         } catch {
-            problems.append(located(error.description))
+            problems.append(errorWithOrigin(error.description))
         }
     }
 

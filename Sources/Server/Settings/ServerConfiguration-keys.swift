@@ -8,19 +8,19 @@ import Topology
 extension ServerConfiguration {
     /// The keys for files, `--set` and the environment. Lists also accept higher numbers and other user names.
     package static var keys: [String] {
-        singleKeys + (1...9).map { nodePrefix + "\($0)" } + (1...4).map { secretList + "\($0)" }
-            + clientListKeys + ["administrator", "monitoring", "policymaker", "management"].map { tagList + $0 }
+        nonListKeys + (1...9).map { nodePrefix + "\($0)" } + (1...4).map { secretList + "\($0)" }
+            + clientListKeys + ["administrator", "monitoring", "policymaker", "management"].map { tagPrefix + $0 }
     }
 
-    private static let tables = [
+    private static let parserTables = [
         table, clientKeys, userKeys, logKeys, managementKeys, peerKeys, tlsKeys, protocolKeys, discoveryKeys,
         trustStoreKeys, metricsKeys,
     ]
 
-    static let singleKeys = tables.flatMap { Array($0.keys) }.sorted()
+    static let nonListKeys = parserTables.flatMap { Array($0.keys) }.sorted()
 
     static func parser(_ key: String) -> Parser? {
-        for table in tables {
+        for table in parserTables {
             if let parser = table[key] { return parser }
         }
         return clientParser(key) ?? secretParser(key) ?? tlsListParser(key) ?? nodeParser(key) ?? tagParser(key)
@@ -58,15 +58,15 @@ extension ServerConfiguration {
                 report(ignored: "\(setting.origin): \(setting.key) has no effect: there is no such setting\(hint)")
             case .refused(let reason)?:
                 throw ConfigurationError(
-                    "\(setting.origin): \(setting.shown) cannot be taken over from RabbitMQ: \(reason)")
+                    "\(setting.origin): \(setting.redactedText) cannot be taken over from RabbitMQ: \(reason)")
             case nil: throw ServerConfiguration.unknown(setting)
             }
             return
         }
-        warnings += [setting.remark].compactMap { $0 }
+        warnings += [setting.parseWarning].compactMap { $0 }
         let count = warnings.count
-        if let allowed = parse(&self, setting.value) {
-            let problem = ConfigurationError("\(setting.origin): \(setting.shown): expected \(allowed)")
+        if let expectation = parse(&self, setting.value) {
+            let problem = ConfigurationError("\(setting.origin): \(setting.redactedText): expected \(expectation)")
             guard let section = ServerConfiguration.optionalSection(of: setting.key) else { throw problem }
             return disable(section, because: problem)
         }
@@ -77,8 +77,8 @@ extension ServerConfiguration {
     }
 
     private static func unknown(_ setting: Setting) -> ConfigurationError {
-        let known = singleKeys + ["\(nodePrefix)N", "cluster.secrets.N"] + RabbitMQKeys.names
-        let nearest = setting.key.nearest(of: known).map { "; did you mean '\($0)'?" } ?? ""
+        let knownKeys = nonListKeys + ["\(nodePrefix)N", "cluster.secrets.N"] + RabbitMQKeys.names
+        let nearest = setting.key.nearest(of: knownKeys).map { "; did you mean '\($0)'?" } ?? ""
         return ConfigurationError("\(setting.origin): unknown key '\(setting.key)'\(nearest)")
     }
 
@@ -98,10 +98,11 @@ extension ServerConfiguration {
             var trial = ServerConfiguration()
             return parse(&trial, value) == nil
         }
-        func reading(_ value: String, _ remark: String? = nil) -> Setting {
+        func withValue(_ value: String, _ parseWarning: String? = nil) -> Setting {
             var result = setting
             result.value = value
-            result.remark = remark.map { "\(setting.origin): \(setting.key): \($0)" } ?? setting.remark
+            result.parseWarning =
+                parseWarning.map { "\(setting.origin): \(setting.key): \($0)" } ?? setting.parseWarning
             result.loose = nil
             return result
         }
@@ -109,17 +110,17 @@ extension ServerConfiguration {
         let keepsQuotes = keepsQuotes.contains(setting.key)
         guard let loose = setting.loose, accepts(loose.value) else {
             let plain = setting.value.withoutTypographicQuotes
-            guard plain != setting.value else { return reading(plain) }
-            if !keepsQuotes && !isOwn && accepts(plain) { return reading(plain) }
-            return reading(
+            guard plain != setting.value else { return withValue(plain) }
+            if !keepsQuotes && !isOwn && accepts(plain) { return withValue(plain) }
+            return withValue(
                 setting.value, "typographic quotes become part of the value; use straight single quotes instead")
         }
-        guard accepts(setting.value) else { return reading(loose.value) }
+        guard accepts(setting.value) else { return withValue(loose.value) }
         switch loose.difference {
-        case .quotes where isOwn || !keepsQuotes: return reading(loose.value)
+        case .quotes where isOwn || !keepsQuotes: return withValue(loose.value)
         case .hash where isOwn:
-            return reading(loose.value, "the '#' is part of the value; put a space before it to start a comment")
-        default: return reading(setting.value, loose.difference.rawValue)
+            return withValue(loose.value, "the '#' is part of the value; put a space before it to start a comment")
+        default: return withValue(setting.value, loose.difference.rawValue)
         }
     }
 

@@ -8,13 +8,14 @@ extension ServerConfiguration {
         return { _, _ in nil }
     }
 
-    mutating func settleLogins(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
-        let own = settings.filter { BackendConfiguration.owns($0.key) }
-        let count = problems.count
-        let console = settings.filter { $0.key.hasPrefix(ConsoleLoginOptions.keyPrefix) }
-        var ordered = (0...2).flatMap { rank in own.filter { BackendConfiguration.rank(of: $0.key) == rank } }
-        ordered += console.filter { $0.key == ConsoleLoginOptions.enablingKey }
-        ordered += console.filter { $0.key != ConsoleLoginOptions.enablingKey }
+    mutating func resolveLogins(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
+        let backendSettings = settings.filter { BackendConfiguration.owns($0.key) }
+        let initialProblemCount = problems.count
+        let consoleSettings = settings.filter { $0.key.hasPrefix(ConsoleLoginOptions.keyPrefix) }
+        var ordered = (0...2).flatMap { rank in backendSettings.filter { BackendConfiguration.rank(of: $0.key) == rank }
+        }
+        ordered += consoleSettings.filter { $0.key == ConsoleLoginOptions.enablingKey }
+        ordered += consoleSettings.filter { $0.key != ConsoleLoginOptions.enablingKey }
         for setting in ordered {
             let outcome =
                 BackendConfiguration.owns(setting.key)
@@ -24,20 +25,20 @@ extension ServerConfiguration {
             case .applied: break
             case .ignored(let reason): warnings.append("\(setting.origin): \(setting.key) has no effect: \(reason)")
             case .invalid(let expected):
-                problems.append(ConfigurationError("\(setting.origin): \(setting.shown): expected \(expected)"))
+                problems.append(ConfigurationError("\(setting.origin): \(setting.redactedText): expected \(expected)"))
             case .unsupported(let reason):
                 problems.append(
                     ConfigurationError(
-                        "\(setting.origin): \(setting.shown) cannot be taken over from RabbitMQ: \(reason)"))
+                        "\(setting.origin): \(setting.redactedText) cannot be taken over from RabbitMQ: \(reason)"))
             case .unknown: problems.append(ConfigurationError("\(setting.origin): unknown key '\(setting.key)'"))
             }
         }
         warnings += loginBackends.warnings
         // Skip these checks after an invalid value, which they would report again as missing.
-        if problems.count == count { problems += loginBackends.problems.map { located($0) } }
-        if problems.count == count {
+        if problems.count == initialProblemCount { problems += loginBackends.problems.map { errorWithOrigin($0) } }
+        if problems.count == initialProblemCount {
             let backend = loginBackends.options(OAuth2Options.self)
-            problems += managementOptions.consoleLogin.problems(with: backend).map { located($0) }
+            problems += managementOptions.consoleLogin.problems(with: backend).map { errorWithOrigin($0) }
         }
     }
 }

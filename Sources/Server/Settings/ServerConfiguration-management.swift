@@ -13,18 +13,18 @@ extension ServerConfiguration {
         },
         "management.ssl.port": { configuration, value in
             guard let port = Int(value), 0...65_535 ~= port else { return "a number from 0 to 65535" }
-            configuration.serveSecurely(port: port)
+            configuration.enableHTTPS(port: port)
             return nil
         },
         "management.ssl.ip": { configuration, value in
             guard !value.isEmpty else { return "a non-empty string" }
-            configuration.serveSecurely(host: value)
+            configuration.enableHTTPS(host: value)
             return nil
         },
         // Legacy key. `withoutOldNames` renames the related address and TLS keys according to its value.
         "management.listener.ssl": { configuration, value in
             guard let isOn = flag(value) else { return "true or false" }
-            if isOn { configuration.serveSecurely() }
+            if isOn { configuration.enableHTTPS() }
             return nil
         },
         "management.trusted_origins": { configuration, value in
@@ -43,7 +43,7 @@ extension ServerConfiguration {
             configuration.managementOptions.acceptsBasic = !isOn
             return nil
         },
-        // Earlier releases accepted any value, so an invalid one is only reported, by `settleRestrictions`.
+        // Earlier releases accepted any value, so an invalid one is only reported, by `resolveRestrictions`.
         "management.login_session_timeout": { configuration, value in
             configuration.managementOptions.sessionMinutes = UInt32(value).flatMap { $0 > 0 ? $0 : nil }
             return nil
@@ -62,11 +62,11 @@ extension ServerConfiguration {
         },
     ]
 
-    /// `settleRestrictions` reads these keys together. Any value is accepted, as in earlier releases.
+    /// `resolveRestrictions` reads these keys together. Any value is accepted, as in earlier releases.
     static let metricsKeys = Dictionary(uniqueKeysWithValues: MetricsHosts.keys.map { ($0, anyValue) })
 
     /// Enables HTTPS, by default on RabbitMQ's port.
-    private mutating func serveSecurely(host: String? = nil, port: Int? = nil) {
+    private mutating func enableHTTPS(host: String? = nil, port: Int? = nil) {
         secureManagement = ListenAddress(
             host: host ?? secureManagement?.host ?? ListenAddress.everywhere,
             port: port ?? secureManagement?.port ?? 15_671)

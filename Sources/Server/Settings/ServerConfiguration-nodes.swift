@@ -66,14 +66,15 @@ extension ServerConfiguration {
 
     /// Returns this server's entry in the node list. Throws if no configured node has this node's name.
     package func ownNode() throws(ConfigurationError) -> ConfiguredNode {
-        guard let own = nodes.first(where: { ownNodeID == nil ? $0.name == nodeName : $0.id == ownNodeID }) else {
-            throw located("node.name = \(nodeName): no \(ServerConfiguration.nodePrefix)N has this name")
+        guard let localEntry = nodes.first(where: { ownNodeID == nil ? $0.name == nodeName : $0.id == ownNodeID })
+        else {
+            throw errorWithOrigin("node.name = \(nodeName): no \(ServerConfiguration.nodePrefix)N has this name")
         }
-        return own
+        return localEntry
     }
 
     /// Sorts the nodes and finds this one.
-    mutating func settleNodes(on machine: Machine) throws(ConfigurationError) {
+    mutating func resolveNodes(on machine: Machine) throws(ConfigurationError) {
         guard nodes.count <= GroupDescriptor.nodeLimit else {
             throw ConfigurationError(
                 "\(ServerConfiguration.nodePrefix)N: \(nodes.count) nodes; a cluster has at most "
@@ -82,8 +83,8 @@ extension ServerConfiguration {
         nodes.sort { $0.id < $1.id }
         guard ownNodeID == nil else { return }
         let isNamed = hasNodeName || nodes.isEmpty || nodes.contains { $0.name == nodeName }
-        let wanted = isNamed ? nodeName : machine.nodeName ?? ""
-        let parts = wanted.split(separator: "@", maxSplits: 1).map { String($0) }
+        let wantedName = isNamed ? nodeName : machine.nodeName ?? ""
+        let parts = wantedName.split(separator: "@", maxSplits: 1).map { String($0) }
         if nodes.isEmpty {
             let address = ListenAddress(host: "127.0.0.1", port: 25_672)
             nodes = [ConfiguredNode(id: NodeID(1), name: parts.first ?? nodeName, address: address)]
@@ -93,30 +94,32 @@ extension ServerConfiguration {
             return node.name == name && (parts.count < 2 || nodes.count == 1 || node.address.hasHost(parts[1]))
         }
         guard let first = candidates.first else {
-            throw located("node.name = \(wanted): no \(ServerConfiguration.nodePrefix)N has this name")
+            throw errorWithOrigin("node.name = \(wantedName): no \(ServerConfiguration.nodePrefix)N has this name")
         }
-        let own = candidates.count == 1 ? first : try localNode(candidates, machine)
-        ownNodeID = own.id
+        let localEntry = candidates.count == 1 ? first : try localNode(candidates, machine)
+        ownNodeID = localEntry.id
         // The name appears in the log, so it must identify the node when the logs of several nodes are aggregated.
-        let isAlone = nodes.count { $0.name == own.name } == 1
-        if !hasNodeName || !isAlone { nodeName = isAlone ? own.name : "\(own.name)@\(own.address.host)" }
+        let isNameUnique = nodes.count { $0.name == localEntry.name } == 1
+        if !hasNodeName || !isNameUnique {
+            nodeName = isNameUnique ? localEntry.name : "\(localEntry.name)@\(localEntry.address.host)"
+        }
     }
 
     /// Selects the candidate that is on this machine, by host name or else by address.
     private func localNode(
         _ candidates: [ConfiguredNode], _ machine: Machine
     ) throws(ConfigurationError) -> ConfiguredNode {
-        var found = candidates.filter { !machine.hostName.isEmpty && $0.address.hasHost(machine.hostName) }
-        if found.isEmpty { found = candidates.filter { machine.isHere($0.address.host) } }
-        if found.count == 1 { return found[0] }
+        var localCandidates = candidates.filter { !machine.hostName.isEmpty && $0.address.hasHost(machine.hostName) }
+        if localCandidates.isEmpty { localCandidates = candidates.filter { machine.isHere($0.address.host) } }
+        if localCandidates.count == 1 { return localCandidates[0] }
         let lines = candidates.map { "nodes.\($0.id.rawValue) = \($0.name)@\($0.address)" }.joined(separator: ", ")
         let example = "\(candidates[0].name)@\(candidates[0].address.host)"
-        let areApart = Set(candidates.map(\.address.host)).count > 1
-        throw located(
+        let haveDistinctHosts = Set(candidates.map(\.address.host)).count > 1
+        throw errorWithOrigin(
             "node.name\(hasNodeName ? " = \(nodeName)" : ""): this "
                 + "machine\(machine.hostName.isEmpty ? "" : ", ")\(machine.hostName), matches "
-                + "\(found.isEmpty ? "none" : "several") of \(lines): "
-                + (areApart
+                + "\(localCandidates.isEmpty ? "none" : "several") of \(lines): "
+                + (haveDistinctHosts
                     ? "identify this node, for example with node.name = \(example)"
                     : "nodes on the same host need different names"))
     }

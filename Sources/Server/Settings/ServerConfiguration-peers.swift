@@ -35,15 +35,15 @@ extension ServerConfiguration {
     private static let interfaceKey = "distribution.listener.interface"
 
     /// Applies `distribution.listener.interface`, unless the node could then not start or not reach its peers.
-    mutating func settlePeerInterface(on machine: Machine) {
-        guard let host = peers.interface.take(), let own = try? ownNode().address else { return }
-        let interface = ListenAddress(host: host, port: own.port)
-        let isNamed = !PeerAddress(host: own.host, port: 0).isNumeric
-        let bound = discovery == nil && !isNamed ? own.host : discovery?.listenHost
-        if interface.isWildcard || own.isLoopback || bound == host { return }
+    mutating func resolvePeerInterface(on machine: Machine) {
+        guard let host = peers.interface.take(), let ownPeer = try? ownNode().address else { return }
+        let interface = ListenAddress(host: host, port: ownPeer.port)
+        let hasHostName = !PeerAddress(host: ownPeer.host, port: 0).isNumeric
+        let boundHost = discovery == nil && !hasHostName ? ownPeer.host : discovery?.listenHost
+        if interface.isWildcard || ownPeer.isLoopback || boundHost == host { return }
         let reason: String
-        if let bound {
-            reason = "the node listens for its peers on \(bound)"
+        if let boundHost {
+            reason = "the node listens for its peers on \(boundHost)"
         } else if !PeerAddress(host: host, port: 0).isNumeric || !machine.isHere(host) {
             reason = "\(host) is not an IP address of this machine"
         } else if interface.isLoopback && (discovery != nil || nodes.count > 1) {
@@ -53,7 +53,7 @@ extension ServerConfiguration {
             peers.interface = host
             return
         }
-        report(ignored: located("\(ServerConfiguration.interfaceKey) has no effect: \(reason)").description)
+        report(ignored: errorWithOrigin("\(ServerConfiguration.interfaceKey) has no effect: \(reason)").description)
     }
 
     static let secretList = "cluster.secrets."
@@ -85,11 +85,11 @@ extension ServerConfiguration {
     ///
     /// - Throws: if peer traffic would cross a network in plain text without `cluster.allow_unencrypted`.
     package func checkPeerEncryption() throws(ConfigurationError) {
-        let own = try ownNode()
+        let ownPeer = try ownNode()
         let hasPeers = nodes.count > 1 || hasPeerSecret
-        guard hasPeers && !own.address.isLoopback && !peers.allowsUnencrypted && !encryptsPeers else { return }
+        guard hasPeers && !ownPeer.address.isLoopback && !peers.allowsUnencrypted && !encryptsPeers else { return }
         throw ConfigurationError(
-            "\(own.name) would connect to its peers at \(own.address) without encryption: set "
+            "\(ownPeer.name) would connect to its peers at \(ownPeer.address) without encryption: set "
                 + "cluster.ssl_options, or set cluster.allow_unencrypted = true if the network is trusted")
     }
 

@@ -30,10 +30,10 @@ extension ServerConfiguration {
     }
 
     /// Makes the health checks report each disabled section that would have had a listener.
-    mutating func settleDisabledSections(_ settings: [Setting]) {
+    mutating func reportDisabledSections(_ settings: [Setting]) {
         var trial = listeners
         trial.disabledSections = [:]
-        let wanted = trial.all(tls: tls)
+        let configuredListeners = trial.all(tls: tls)
         for (section, warning) in listeners.disabledSections.sorted(by: { $0.key < $1.key }) {
             trial.disabledSections = [section: warning]
             // The invalid value may be the listener's own address.
@@ -41,7 +41,7 @@ extension ServerConfiguration {
                 $0.key.hasPrefix(section + ".") && $0.value != "none"
                     && ($0.key.contains(".listener") || $0.key.hasSuffix(".port"))
             }
-            if namesListener || trial.all(tls: tls) != wanted {
+            if namesListener || trial.all(tls: tls) != configuredListeners {
                 managementOptions.faults.closedListeners.append(warning)
             }
         }
@@ -182,54 +182,55 @@ extension ServerConfiguration {
     }
 
     /// Closes the optional listeners whose port is needed for something else, so that they cannot take it first.
-    mutating func settlePortClashes() {
-        var used = [plainManagement, secureManagement, (try? ownNode())?.address].compactMap(\.self)
+    mutating func resolvePortClashes() {
+        var usedAddresses = [plainManagement, secureManagement, (try? ownNode())?.address].compactMap(\.self)
         for listener in clientListeners {
             let address = listener.address
-            if used.contains(where: address.clashes) && !listener.isRequired {
+            if usedAddresses.contains(where: address.clashes) && !listener.isRequired {
                 listeners.closed.insert(listener)
                 let name = listener.kind.displayName
                 report(closure: "port \(address.port) is used by another listener; the \(name) listener stays closed")
             } else {
-                used.append(address)
+                usedAddresses.append(address)
             }
         }
     }
 
     /// Closes the TLS listeners of optional protocols whose certificate settings are incomplete.
-    mutating func settleOptionalTLS() {
+    mutating func resolveOptionalTLS() {
         func problem(_ options: inout TLSOptions, _ key: String) -> String? {
             do throws(ConfigurationError) {
-                _ = try options.settleCiphers()
+                _ = try options.resolveCiphers()
                 try options.check(for: key)
                 return nil
             } catch {
-                return "\(located(error.description)); the listener stays closed"
+                return "\(errorWithOrigin(error.description)); the listener stays closed"
             }
         }
-        var shared = tls
-        var settled = listeners
+        var sharedTLS = tls
+        var checkedListeners = listeners
         // As for the management API, `verify_none` overrides an inherited demand for a client certificate.
         let webListeners = [\ClientListeners.webSTOMP, \.webAMQP, \.webMQTT]
-        for web in webListeners where !settled[keyPath: web].tls.verifiesPeer {
-            let key = settled[keyPath: web].tls.section + ".fail_if_no_peer_cert"
-            if keyOrigins[key] == nil { settled[keyPath: web].tls.requiresCertificate = false }
+        for web in webListeners where !checkedListeners[keyPath: web].tls.verifiesPeer {
+            let key = checkedListeners[keyPath: web].tls.section + ".fail_if_no_peer_cert"
+            if keyOrigins[key] == nil { checkedListeners[keyPath: web].tls.requiresCertificate = false }
         }
         var problems: [String] = []
         for tcp in [\ClientListeners.stomp, \.stream, \.mqtt] {
-            guard let key = settled[keyPath: tcp].encrypted.names.first, let problem = problem(&shared, key) else {
+            guard let key = checkedListeners[keyPath: tcp].encrypted.names.first, let problem = problem(&sharedTLS, key)
+            else {
                 continue
             }
             problems.append(problem)
-            settled[keyPath: tcp].encrypted.close()
+            checkedListeners[keyPath: tcp].encrypted.close()
         }
-        for web in webListeners where settled[keyPath: web].encrypted.address() != nil {
-            let key = settled[keyPath: web].tls.section + ".port"
-            guard let problem = problem(&settled[keyPath: web].tls, key) else { continue }
+        for web in webListeners where checkedListeners[keyPath: web].encrypted.address() != nil {
+            let key = checkedListeners[keyPath: web].tls.section + ".port"
+            guard let problem = problem(&checkedListeners[keyPath: web].tls, key) else { continue }
             problems.append(problem)
-            settled[keyPath: web].encrypted.isOff = true
+            checkedListeners[keyPath: web].encrypted.isOff = true
         }
-        listeners = settled
+        listeners = checkedListeners
         for problem in problems { report(closure: problem) }
     }
 }

@@ -33,17 +33,17 @@ extension ServerConfiguration {
         switch section {
         case "amqp_client", "amqp10_client", "cluster", "credential_validator", "distribution": break
         case "prometheus": managementOptions.metricsHosts = .none
-        case "management", "http_dispatch": confineManagement(because: reason)
+        case "management", "http_dispatch": restrictManagementToLoopback(because: reason)
         case "listeners", "proxy_protocol": closeListeners(because: reason, where: \.isRequired)
         case "web_stomp", "web_mqtt", "web_amqp":
             closeListeners(because: reason) { $0.kind.protocolName.hasSuffix(section.replacing("_", with: "-")) }
         case "mqtt", "stomp", "stream": closeListeners(because: reason) { $0.clientProtocol.rawValue == section }
         case "ssl_options", "ssl_cert_login_from", "trust_store", "enabled_plugins":
             closeListeners(because: reason) { $0.tls != nil }
-            if secureManagement != nil && key.hasPrefix("ssl_options") { confineManagement(because: reason) }
+            if secureManagement != nil && key.hasPrefix("ssl_options") { restrictManagementToLoopback(because: reason) }
         default:
             closeListeners(because: reason) { _ in true }
-            confineManagement(because: reason)
+            restrictManagementToLoopback(because: reason)
         }
     }
 
@@ -56,7 +56,7 @@ extension ServerConfiguration {
         if key.hasPrefix("stomp.") { broker.stomp.defaultUser = "" }
     }
 
-    private mutating func confineManagement(because reason: String) {
+    private mutating func restrictManagementToLoopback(because reason: String) {
         if !management.isLoopback { management.host = "127.0.0.1" }
         if secureManagement?.isLoopback == false { secureManagement?.host = "127.0.0.1" }
         report(closure: "\(reason); the management API is closed to other machines")
@@ -112,21 +112,22 @@ extension ServerConfiguration {
     // MARK: RabbitMQ's keys
 
     /// Applies the metrics restrictions, and handles the RabbitMQ restrictions that are invalid or not enforced.
-    mutating func settleRestrictions(_ settings: [Setting]) {
+    mutating func resolveRestrictions(_ settings: [Setting]) {
         managementOptions.metricsHosts = MetricsHosts(settings, tls: managementTLS)
         if managementOptions.metricsHosts.plain.isEmpty
             && (secureManagement == nil || managementOptions.metricsHosts.secure.isEmpty)
         {
             let line = "prometheus: no management listener meets these restrictions, so metrics are served only locally"
-            warnings.append(located(line).description)
+            warnings.append(errorWithOrigin(line).description)
         }
         for setting in settings {
             if setting.key.hasPrefix("web_") && setting.key.hasSuffix(".crl_check") && setting.word != "false" {
-                closeListeners(because: "\(setting.origin): \(setting.shown): revocation lists are not checked") {
+                closeListeners(because: "\(setting.origin): \(setting.redactedText): revocation lists are not checked")
+                {
                     $0.tls.map { $0.verifiesPeer && setting.key.hasPrefix($0.section) } ?? false
                 }
             } else if let expected = expectedValue(of: setting) {
-                report(ignored: "\(setting.origin): \(setting.shown): expected \(expected)")
+                report(ignored: "\(setting.origin): \(setting.redactedText): expected \(expected)")
             } else if isUnenforced(setting) {
                 managementOptions.faults.ignored.append(
                     "\(setting.origin): \(setting.key) restricts access in RabbitMQ, but Warren does not enforce it")

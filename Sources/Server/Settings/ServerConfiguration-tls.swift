@@ -29,7 +29,7 @@ extension ServerConfiguration {
                 configuration[keyPath: options].verifiesPeer = value == "verify_peer"
                 return nil
             }
-            // Earlier releases accepted any value, so an invalid one is only reported, by `settleRestrictions`.
+            // Earlier releases accepted any value, so an invalid one is only reported, by `resolveRestrictions`.
             keys["\(name).depth"] = { configuration, value in
                 if let depth = UInt8(value) { configuration[keyPath: options].depth = depth }
                 return nil

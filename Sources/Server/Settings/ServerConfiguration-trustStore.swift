@@ -5,22 +5,22 @@ extension ServerConfiguration {
     private static let directoryKey = "trust_store.directory"
     private static let intervalKey = "trust_store.refresh_interval"
 
-    /// `settleTrustStore` reads the values.
+    /// `resolveTrustStore` reads the values.
     static let trustStoreKeys: [String: Parser] = [directoryKey: { _, _ in nil }, intervalKey: { _, _ in nil }]
 
     /// Applies the trust store to `ssl_options`. Other sections do not inherit it, as in RabbitMQ.
-    mutating func settleTrustStore(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
-        let own = settings.filter { $0.key.hasPrefix("trust_store.") }
+    mutating func resolveTrustStore(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
+        let trustStoreSettings = settings.filter { $0.key.hasPrefix("trust_store.") }
         guard listeners.plugins.contains(EnabledPlugins.trustStore) else {
-            for setting in own where ServerConfiguration.trustStoreKeys[setting.key] != nil {
+            for setting in trustStoreSettings where ServerConfiguration.trustStoreKeys[setting.key] != nil {
                 warnings.append(
                     "\(setting.origin): \(setting.key) has no effect: rabbitmq_trust_store is not in enabled_plugins")
             }
             return
         }
         var options = TrustStoreOptions(directory: dataDirectory + "/trust_store/whitelist")
-        var invalid: [String] = []
-        for setting in own {
+        var invalidValues: [String] = []
+        for setting in trustStoreSettings {
             var expected: String?
             if setting.key == ServerConfiguration.directoryKey {
                 options.directory = setting.value
@@ -32,7 +32,7 @@ extension ServerConfiguration {
                 let isFile = ["file", "rabbit_trust_store_file_provider"].contains(setting.value)
                 if !isFile { expected = "file, because certificates are read only from a directory" }
             }
-            if let expected { invalid.append("\(setting.origin): \(setting.shown): expected \(expected)") }
+            if let expected { invalidValues.append("\(setting.origin): \(setting.redactedText): expected \(expected)") }
         }
         tls.trustStore = options
         tls.verifiesPeer = true
@@ -40,8 +40,8 @@ extension ServerConfiguration {
         // Earlier releases did not recognize the plugin in Erlang syntax, so that form must not prevent the start.
         let plugins = settings.last { $0.key == EnabledPlugins.fileName }?.value ?? ""
         if plugins.split(whereSeparator: { $0 == "," || $0 == " " }).contains(EnabledPlugins.trustStore[...]) {
-            problems += invalid.map { ConfigurationError($0) }
-        } else if let reason = invalid.first {
+            problems += invalidValues.map { ConfigurationError($0) }
+        } else if let reason = invalidValues.first {
             closeListeners(because: reason) { $0.tls?.trustStore != nil }
         }
     }

@@ -17,10 +17,10 @@ extension ServerConfiguration {
     ]
 
     /// Sets the password rule. Only the keys of the selected validator are read.
-    mutating func settlePasswordRule(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
+    mutating func resolvePasswordRule(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
         func setting(_ name: String) -> Setting? { settings.last { $0.key == "credential_validator." + name } }
         func refuse(_ setting: Setting, _ expected: String) {
-            let problem = "\(setting.origin): \(setting.shown): expected \(expected)"
+            let problem = "\(setting.origin): \(setting.redactedText): expected \(expected)"
             // Earlier releases ignored the variable, so it must not prevent the start.
             let origins = [setting.origin, keyOrigins["credential_validator.validation_backend"] ?? ""]
             guard origins.contains(where: { $0.hasPrefix("WARREN_") }) else {
@@ -31,18 +31,25 @@ extension ServerConfiguration {
         }
         guard let backend = setting("validation_backend") else {
             guard setting("min_length") != nil || setting("regexp") != nil else { return }
-            return warnings.append(located("credential_validator has no effect without validation_backend").description)
+            return warnings.append(
+                errorWithOrigin("credential_validator has no effect without validation_backend").description)
         }
         switch backend.word.trimmingPrefix("rabbit_credential_validator_") {
         case "accept_everything": break
         case "min_password_length":
-            let given = setting("min_length")
-            guard let length = UInt16(given?.word ?? "5") else { return refuse(given ?? backend, "a number") }
+            let validatorSetting = setting("min_length")
+            guard let length = UInt16(validatorSetting?.word ?? "5") else {
+                return refuse(validatorSetting ?? backend, "a number")
+            }
             managementOptions.passwordRule = .minimumLength(Int(length))
         case "password_regexp":
-            guard let given = setting("regexp") else { return refuse(backend, "credential_validator.regexp as well") }
-            guard PermissionPattern.isValid(given.value) else { return refuse(given, "a regular expression") }
-            managementOptions.passwordRule = .pattern(PermissionPattern(given.value))
+            guard let validatorSetting = setting("regexp") else {
+                return refuse(backend, "credential_validator.regexp as well")
+            }
+            guard PermissionPattern.isValid(validatorSetting.value) else {
+                return refuse(validatorSetting, "a regular expression")
+            }
+            managementOptions.passwordRule = .pattern(PermissionPattern(validatorSetting.value))
         default:
             refuse(backend, "rabbit_credential_validator_min_password_length, _password_regexp or _accept_everything")
         }
@@ -56,12 +63,12 @@ extension ServerConfiguration {
         }
     }
 
-    static let tagList = "default_user_tags."
+    static let tagPrefix = "default_user_tags."
 
     /// The first configured tag replaces the user's default tags.
     static func tagParser(_ key: String) -> Parser? {
-        guard key.hasPrefix(tagList), key.count > tagList.count else { return nil }
-        let tag = String(key.dropFirst(tagList.count))
+        guard key.hasPrefix(tagPrefix), key.count > tagPrefix.count else { return nil }
+        let tag = String(key.dropFirst(tagPrefix.count))
         return { configuration, value in
             guard let isOn = flag(value) else { return "true or false" }
             if !configuration.firstUser.hasTags { configuration.firstUser.tags = [] }

@@ -60,11 +60,11 @@ extension ServerConfiguration {
                 configuration[keyPath: path] = unlimited.value
                 return nil
             }
-            guard let number = Int(value), range.contains(number), let fitting = T(exactly: number) else {
+            guard let number = Int(value), range.contains(number), let converted = T(exactly: number) else {
                 let words = unlimited?.words.map { ", or \($0) for no limit" }.joined() ?? ""
                 return "a number from \(range.lowerBound) to \(range.upperBound)\(words)"
             }
-            configuration[keyPath: path] = fitting
+            configuration[keyPath: path] = converted
             return nil
         }
     }
@@ -72,21 +72,21 @@ extension ServerConfiguration {
     /// Parses a duration of up to about 34 years, so that sums of times cannot overflow.
     ///
     /// - Parameter never: what `infinity` stands for, when it is allowed.
-    static func milliseconds(_ path: Path<Interval>, from least: UInt64, never: Interval? = nil) -> Parser {
+    static func milliseconds(_ path: Path<Interval>, from minimum: UInt64, never: Interval? = nil) -> Parser {
         { configuration, value in
             if let never, value == "infinity" {
                 configuration[keyPath: path] = never
                 return nil
             }
-            guard let milliseconds = UInt64(value), least...longest ~= milliseconds else {
-                return least == 0 ? "milliseconds, 0 for never" : "milliseconds, from \(least)"
+            guard let milliseconds = UInt64(value), minimum...maxMilliseconds ~= milliseconds else {
+                return minimum == 0 ? "milliseconds, 0 for never" : "milliseconds, from \(minimum)"
             }
             configuration[keyPath: path] = .milliseconds(milliseconds)
             return nil
         }
     }
 
-    static let longest: UInt64 = 1 << 40
+    static let maxMilliseconds: UInt64 = 1 << 40
 
     static func fraction(_ path: Path<ResourceLimit>, upTo limit: Double) -> Parser {
         { configuration, value in

@@ -10,7 +10,7 @@ package struct Setting: Hashable, Sendable {
     /// The leniently parsed value, if it differs from the value under RabbitMQ's rules.
     var loose: LooseReading?
     /// A warning that the value may not have been parsed as intended.
-    var remark: String?
+    var parseWarning: String?
     /// RabbitMQ's precedence rules between keys apply only to settings from files. Otherwise the later setting wins.
     var isFromFile = false
     /// The value as it was written, if it refers to other keys, variables or files.
@@ -47,15 +47,16 @@ extension Setting {
     func refers(to variable: String) -> Bool { template?.filter { $0 != " " }.contains("$(\(variable))") ?? false }
 
     /// The setting as it appears in error messages, with any secret hidden.
-    var shown: String { "\(key) = \(isSecret ? "********" : value)" }
+    var redactedText: String { "\(key) = \(isSecret ? "********" : value)" }
 
     /// The value in lower case and without quotes, for comparing it with a keyword.
     var word: String { value.withoutTypographicQuotes.filter { $0 != "\"" }.lowercased() }
 
     var isSecret: Bool {
         let name = key.split(separator: ".").last ?? ""
-        let hasLogin = value.contains("://") && (value.contains("@") || value.contains("password="))
-        return hasLogin || !name.hasSuffix("_file") && ["pass", "secret", ".key.", "psk"].contains { key.contains($0) }
+        let hasCredentials = value.contains("://") && (value.contains("@") || value.contains("password="))
+        return hasCredentials
+            || !name.hasSuffix("_file") && ["pass", "secret", ".key.", "psk"].contains { key.contains($0) }
     }
 
     private var writtenKey: String {

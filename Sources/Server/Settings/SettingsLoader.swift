@@ -41,17 +41,17 @@ package struct SettingsLoader {
 
     /// Reads only the file of `--config` and the `conf.d` beside it.
     package static func loadOwnFiles(config: String?, reader: ConfigurationReader) -> MergedSettings {
-        var own = MergedSettings()
-        guard let config else { return own }
-        let fragments = reader.files(ConfigurationReader.directory(of: config) + "conf.d/*.conf", beside: "")
-        own.base = reader.settings(of: [config] + fragments, problems: &own.problems)
-        return own
+        var warrenOwn = MergedSettings()
+        guard let config else { return warrenOwn }
+        let confDFiles = reader.files(ConfigurationReader.directory(of: config) + "conf.d/*.conf", beside: "")
+        warrenOwn.base = reader.settings(of: [config] + confDFiles, problems: &warrenOwn.problems)
+        return warrenOwn
     }
 
     /// The file that `rabbitmq-plugins` changes.
     package static func pluginsFile(variables: [String: String]) -> String {
-        let named = RabbitMQEnvironment(variables).value(of: "ENABLED_PLUGINS_FILE")
-        return named ?? withSlash(variables[directoryVariable] ?? "/etc/rabbitmq") + EnabledPlugins.fileName
+        let namedFile = RabbitMQEnvironment(variables).value(of: "ENABLED_PLUGINS_FILE")
+        return namedFile ?? withSlash(variables[directoryVariable] ?? "/etc/rabbitmq") + EnabledPlugins.fileName
     }
 
     private static func withSlash(_ directory: String) -> String {
@@ -64,7 +64,7 @@ package struct SettingsLoader {
         }
         let directory = config.map(ConfigurationReader.directory)
         let ownMain = config.map { [$0] } ?? []
-        let ownFragments = directory.map { fragments(in: $0 + "conf.d") } ?? []
+        let ownFragments = directory.map { confDFiles(in: $0 + "conf.d") } ?? []
         let main = locate("CONFIG_FILE", or: "rabbitmq", suffixes: [".conf", ".config"]) ?? locate("CONF_FILE")
         let isClassic = main?.hasSuffix(".config") == true && main != config
         var others = rabbitMQFragments()
@@ -93,13 +93,15 @@ package struct SettingsLoader {
             ]
             return names.lazy.compactMap { setting.key.firstRange(of: $0) }.first.map { setting.key[..<$0.upperBound] }
         }
-        let own = merged.settings.filter(merged.isOwn) + merged.loginVariables
-        for setting in merged.base where !own.contains(setting) {
-            guard let name = list(of: setting), let winner = own.last(where: { list(of: $0) == name }) else { continue }
+        let warrenOwn = merged.settings.filter(merged.isOwn) + merged.loginVariables
+        for setting in merged.base where !warrenOwn.contains(setting) {
+            guard let name = list(of: setting), let winner = warrenOwn.last(where: { list(of: $0) == name }) else {
+                continue
+            }
             // Keep the other role (`authn` or `authz`) of a chain position, because it adds no backend.
             let position = setting.key.dropLast(".authn".count)
             let isRole = setting.key.hasSuffix(".authn") || setting.key.hasSuffix(".authz")
-            if isRole, own.contains(where: { $0.key.hasPrefix(position + ".auth") }) { continue }
+            if isRole, warrenOwn.contains(where: { $0.key.hasPrefix(position + ".auth") }) { continue }
             merged.discard(setting, because: winner)
         }
     }
@@ -107,16 +109,20 @@ package struct SettingsLoader {
     /// A user is limited to loopback if Warren's files or RabbitMQ's say so. The image's own file opens `guest` to the
     /// network, and `loopback_users = none` would win in any order.
     private mutating func keepLoopbackUsers() {
-        let foreign = merged.base.filter { $0.key.hasPrefix("loopback_users") && !merged.isOwn($0) }
-        let limits = foreign.filter { limit in limit.word == "true" && foreign.last { $0.key == limit.key } == limit }
+        let fromRabbitMQ = merged.base.filter { $0.key.hasPrefix("loopback_users") && !merged.isOwn($0) }
+        let limits = fromRabbitMQ.filter { limit in
+            limit.word == "true" && fromRabbitMQ.last { $0.key == limit.key } == limit
+        }
         for (index, setting) in merged.base.enumerated() where !limits.isEmpty && merged.isOwn(setting) {
             guard setting.key == "loopback_users" else { continue }
             merged.base[index] = Setting(key: "loopback_users.guest", value: "false", origin: setting.origin)
         }
-        let own = merged.base.filter { $0.key.hasPrefix("loopback_users.") && merged.isOwn($0) }
-        merged.base.removeAll { setting in own.contains(setting) && limits.contains { $0.key == setting.key } }
-        guard let limit = own.last(where: { $0.word != "false" }) else { return }
-        for lifting in foreign where lifting.key == "loopback_users" { merged.discard(lifting, because: limit) }
+        let warrenOwn = merged.base.filter { $0.key.hasPrefix("loopback_users.") && merged.isOwn($0) }
+        merged.base.removeAll { setting in warrenOwn.contains(setting) && limits.contains { $0.key == setting.key } }
+        guard let limit = warrenOwn.last(where: { $0.word != "false" }) else { return }
+        for liftingSetting in fromRabbitMQ where liftingSetting.key == "loopback_users" {
+            merged.discard(liftingSetting, because: limit)
+        }
     }
 
     /// Outside the image, a variable may be meant for another program.
@@ -130,9 +136,11 @@ package struct SettingsLoader {
             return merged.warnings.append("\(path) has no effect: it cannot be read")
         }
         readTerms(path, precedence: .leftover)
-        let own = merged.base.filter { $0.origin == path }
-        let missing = own.first { KeyPattern("ssl_options.*file").matches($0.key) && reader.file($0.value) == nil }
-        let listeners = own.filter { $0.key.hasPrefix("listeners.ssl.") }
+        let warrenOwn = merged.base.filter { $0.origin == path }
+        let missing = warrenOwn.first {
+            KeyPattern("ssl_options.*file").matches($0.key) && reader.file($0.value) == nil
+        }
+        let listeners = warrenOwn.filter { $0.key.hasPrefix("listeners.ssl.") }
         guard let missing, !listeners.isEmpty else { return }
         merged.base.removeAll { listeners.contains($0) }
         merged.warnings.append("\(path): listeners.ssl has no effect: \(missing.value) cannot be read")
@@ -200,8 +208,8 @@ package struct SettingsLoader {
             let setting = EnabledPlugins.setting(Array(names.utf8), origin: RabbitMQEnvironment.prefix + name)
             return setting.map { [$0] } ?? []
         }
-        let own = directory.map { $0 + EnabledPlugins.fileName }
-        guard let path = locate("ENABLED_PLUGINS_FILE", or: EnabledPlugins.fileName) ?? own, exists(path) else {
+        let warrenOwn = directory.map { $0 + EnabledPlugins.fileName }
+        guard let path = locate("ENABLED_PLUGINS_FILE", or: EnabledPlugins.fileName) ?? warrenOwn, exists(path) else {
             return []
         }
         guard let bytes = reader.file(path) else {
@@ -224,14 +232,14 @@ package struct SettingsLoader {
     /// `RABBITMQ_CONFIG_FILES` is a directory or a pattern.
     private mutating func rabbitMQFragments() -> [String] {
         guard let path = environment.take("CONFIG_FILES") else {
-            return rabbitMQDirectory.map { fragments(in: $0 + "conf.d") } ?? []
+            return rabbitMQDirectory.map { confDFiles(in: $0 + "conf.d") } ?? []
         }
-        let files = reader.names(path) == nil ? reader.files(path, beside: "").filter(exists) : fragments(in: path)
+        let files = reader.names(path) == nil ? reader.files(path, beside: "").filter(exists) : confDFiles(in: path)
         if files.isEmpty { merged.warnings.append("RABBITMQ_CONFIG_FILES has no effect: \(path) names no .conf file") }
         return files
     }
 
-    private mutating func fragments(in directory: String) -> [String] {
+    private mutating func confDFiles(in directory: String) -> [String] {
         if exists(directory) && reader.names(directory) == nil {
             merged.problems.append(ConfigurationError("\(directory): cannot be read"))
         }

@@ -19,19 +19,21 @@ struct Spelling: Sendable {
     /// The prefixes of this name that are most similar to `prefix` and leave at least one letter, most likely first.
     ///
     /// A prefix that is followed by a number ranks first, and a prefix that ends with a separator ranks second.
-    func beginnings(near prefix: Spelling) -> (distance: Int, lengths: [Int])? {
+    func closestPrefixes(candidates prefix: Spelling) -> (distance: Int, lengths: [Int])? {
         let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
         func rank(_ length: Int) -> Int {
             if digits.contains(letters[length]) && !digits.contains(letters[length - 1]) { return 0 }
             return letters[length - 1] == UInt8(ascii: "_") ? 1 : 2
         }
-        let near = [0, -1, 1, -2, 2].compactMap { shift -> (distance: Int, length: Int)? in
+        let candidates = [0, -1, 1, -2, 2].compactMap { shift -> (distance: Int, length: Int)? in
             let length = prefix.letters.count + shift
             guard length > 0, length < letters.count, !UTF8.isContinuation(letters[length]) else { return nil }
             return Spelling.distance(letters.prefix(length), prefix.letters, limit: Spelling.limit).map { ($0, length) }
         }
-        guard let least = near.map(\.distance).min() else { return nil }
-        return (least, near.filter { $0.distance == least }.map(\.length).sorted { rank($0) < rank($1) })
+        guard let minDistance = candidates.map(\.distance).min() else { return nil }
+        return (
+            minDistance, candidates.filter { $0.distance == minDistance }.map(\.length).sorted { rank($0) < rank($1) }
+        )
     }
 
     private static func distance(_ one: ArraySlice<UInt8>, _ other: ArraySlice<UInt8>, limit: Int) -> Int? {

@@ -13,7 +13,7 @@ package struct StaticShovelSettings: Sendable {
         "dest-message-annotations",
     ]
 
-    private var terms: [String: String] = [:]
+    private var erlangTerms: [String: String] = [:]
     /// The values of each shovel, by the rest of their keys.
     private var fields: [String: [String: String]] = [:]
     /// Why a key has no value, by the part after the prefix.
@@ -40,7 +40,7 @@ package struct StaticShovelSettings: Sendable {
 
     private mutating func set(_ path: String, to value: String) {
         guard let dot = path.firstIndex(of: "."), !value.hasPrefix("[{") else {
-            terms[path] = value
+            erlangTerms[path] = value
             return
         }
         fields[String(path[..<dot]), default: [:]][String(path[dot...].dropFirst())] = value
@@ -52,14 +52,14 @@ package struct StaticShovelSettings: Sendable {
         brokenReferences[String(setting.key.dropFirst(Self.prefix.count))] = setting.isUnresolved ? setting.origin : nil
     }
 
-    fileprivate var names: [String] { Set(terms.keys).union(fields.keys).sorted() }
+    fileprivate var names: [String] { Set(erlangTerms.keys).union(fields.keys).sorted() }
 
     /// Keys complete or override the term of the same name.
     fileprivate func definition(of name: String) throws(ConfigurationError) -> TopologyValue {
-        let broken = brokenReferences.filter { $0.key == name || $0.key.hasPrefix(name + ".") }
-        if let reason = broken.values.min() { throw ConfigurationError(reason) }
+        let brokenKeys = brokenReferences.filter { $0.key == name || $0.key.hasPrefix(name + ".") }
+        if let reason = brokenKeys.values.min() { throw ConfigurationError(reason) }
         var values: [String: TopologyValue] = [:]
-        if let term = terms[name] { values = try ErlangShovel(name, parsing: term).values }
+        if let term = erlangTerms[name] { values = try ErlangShovel(name, parsing: term).values }
         var members: [String: [String: String]] = [:]
         for (path, value) in fields[name] ?? [:] {
             let parts = path.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)

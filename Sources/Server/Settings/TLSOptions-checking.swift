@@ -21,12 +21,12 @@ extension TLSOptions {
     ///
     /// - Returns: a warning that lists the unsupported suites, if there are any.
     /// - Throws: if only TLS 1.3 suites remain and that version is disabled.
-    mutating func settleCiphers() throws(ConfigurationError) -> String? {
+    mutating func resolveCiphers() throws(ConfigurationError) -> String? {
         guard !configuredCiphers.isEmpty else { return nil }
-        let older = configuredCiphers.filter { !$0.hasPrefix("TLS_") }
+        let preTLS13Ciphers = configuredCiphers.filter { !$0.hasPrefix("TLS_") }
         // A name without a hyphen is an alias for a group of suites.
-        let missing = older.filter { $0.contains("-") && !TLSOptions.suites.contains($0) }
-        ciphers = older.filter { !missing.contains($0) }
+        let unsupportedCiphers = preTLS13Ciphers.filter { $0.contains("-") && !TLSOptions.suites.contains($0) }
+        ciphers = preTLS13Ciphers.filter { !unsupportedCiphers.contains($0) }
         if ciphers.isEmpty {
             guard versions.contains(.tls13) else {
                 throw ConfigurationError(
@@ -35,8 +35,8 @@ extension TLSOptions {
             }
             versions = [.tls13]
         }
-        guard !missing.isEmpty else { return nil }
-        return "\(section).ciphers: the TLS library does not support \(missing.joined(separator: ", "))"
+        guard !unsupportedCiphers.isEmpty else { return nil }
+        return "\(section).ciphers: the TLS library does not support \(unsupportedCiphers.joined(separator: ", "))"
             + (ciphers.isEmpty ? ", so clients need TLS 1.3" : "")
     }
 

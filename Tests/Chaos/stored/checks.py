@@ -6,7 +6,7 @@ from waiting import waiter
 wait_for = waiter(120)
 
 
-def expect(what, found, expected):
+def assert_equal(what, found, expected):
     assert found == expected, f"{what}: found {str(found)[:500]}, expected {str(expected)[:500]}"
 
 
@@ -20,16 +20,16 @@ def await_queues(node):
     wait_for(lambda: all(queue["state"] == "running" for queue in node.get("queues")), what="the queues")
 
 
-def ready(node, queue):
+def ready_count(node, queue):
     return node.get(f"queues/%2F/{queue}").get("messages_ready")
 
 
-def listed(node, queue, state="ready"):
+def list_messages(node, queue, state="ready"):
     return node.get(f"queues/%2F/{queue}/messages?state={state}")["messages"]
 
 
-def browse(node, queue, state="ready"):
-    return [message["payload"] for message in listed(node, queue, state)]
+def browse_payloads(node, queue, state="ready"):
+    return [message["payload"] for message in list_messages(node, queue, state)]
 
 
 def send(channel, key, *bodies, exchange="", priority=None, **headers):
@@ -39,7 +39,7 @@ def send(channel, key, *bodies, exchange="", priority=None, **headers):
             delivery_mode=2, priority=priority, headers={"key": body[0], **headers}))
 
 
-def take(channel, queue, acknowledges=True):
+def fetch_bodies(channel, queue, acknowledges=True):
     """Fetches and returns the bodies that the queue can deliver now."""
     bodies = []
     for method, _, body in iter(lambda: channel.basic_get(queue), (None, None, None)):
@@ -66,8 +66,9 @@ def expect_stream(node, stream, bodies):
     """Checks the stream's offsets and bodies. Publishes one more message to mark the end of the stream."""
     node.publish(stream, [b"the end"])
     found, expected = read_log(node, stream, b"the end"), list(enumerate([*bodies, b"the end"]))
-    expect(f"the length of {stream}", len(found), len(expected))
-    expect(f"the offsets that differ in {stream}", [a[0] for a, b in zip(found, expected, strict=True) if a != b], [])
+    assert_equal(f"the length of {stream}", len(found), len(expected))
+    assert_equal(
+        f"the offsets that differ in {stream}", [a[0] for a, b in zip(found, expected, strict=True) if a != b], [])
 
 
 def pad_metadata(node):

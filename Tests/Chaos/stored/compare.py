@@ -2,16 +2,16 @@
 import difflib
 import json
 
-from stored.checks import expect
-from stored.look import look
-from stored.nodes import STORED
+from stored.checks import assert_equal
+from stored.look import capture_state
+from stored.nodes import STORED_DATA_DIRECTORY
 
 
-def load(folder, name):
-    return json.loads((STORED / folder / name).read_bytes())
+def load_document(folder, name):
+    return json.loads((STORED_DATA_DIRECTORY / folder / name).read_bytes())
 
 
-def text(document):
+def to_canonical_json(document):
     return json.dumps(document, indent=1, sort_keys=True, ensure_ascii=False) + "\n"
 
 
@@ -21,19 +21,21 @@ def without_members(document):
 
 
 def check(cluster, is_restored):
-    found = look(cluster, is_restored)
-    expected, ledger = load(cluster.folder, "expected.json"), load(cluster.folder, "ledger.json")
+    found = capture_state(cluster, is_restored)
+    expected, ledger = load_document(cluster.folder, "expected.json"), load_document(cluster.folder, "ledger.json")
     if is_restored:
-        for section, value in load(cluster.folder, "restored.json").items():
+        for section, value in load_document(cluster.folder, "restored.json").items():
             expected[section] = expected[section] | value if isinstance(value, dict) else value
         found, expected = without_members(found), without_members(expected)
     accept_differences(cluster.folder, expected, found, ledger, is_restored)
     difference = "\n".join(difflib.unified_diff(
-        text(expected).splitlines(), text(found).splitlines(), "expected", "found", lineterm=""))
+        to_canonical_json(expected).splitlines(), to_canonical_json(found).splitlines(), "expected", "found",
+        lineterm=""))
     assert not difference, difference
-    stored = found["messages"] | {"/ keeps-its-dead": found["dead letters sent back"]}
+    stored_messages = found["messages"] | {"/ keeps-its-dead": found["dead letters sent back"]}
     for queue, bodies in ledger.items():
-        expect(f"the bodies in {queue}", sorted(message["body"] for message in stored[queue]), sorted(bodies))
+        assert_equal(
+            f"the bodies in {queue}", sorted(message["body"] for message in stored_messages[queue]), sorted(bodies))
 
 
 def accept_differences(folder, expected, found, ledger, is_restored):

@@ -5,7 +5,7 @@ import itertools
 import pika
 
 from peers import quote
-from stored.checks import open_channel, ready, wait_for
+from stored.checks import open_channel, ready_count, wait_for
 from stored.typed_properties import Properties, keeping_types
 
 PASSWORDS = {
@@ -20,7 +20,7 @@ QUEUE_FIELDS = [
 NEVER_DUE = 1
 
 
-def look(cluster, is_restored):
+def capture_state(cluster, is_restored):
     """Returns the document. This modifies the cluster, because some state is visible only in a queue's behaviour."""
     node = cluster[0]
     queues = await_idle_queues(node)
@@ -37,14 +37,16 @@ def look(cluster, is_restored):
                 {key: queue[key] for key in QUEUE_FIELDS} | {"members": sorted(queue["members"])} for queue in queues}}
     with keeping_types():
         found["messages"] = {
-            f"{queue['vhost']} {queue['name']}": read(node, queue["name"], queue["vhost"]) for queue in queues}
+            f"{queue['vhost']} {queue['name']}": peek_ready_messages(node, queue["name"], queue["vhost"])
+            for queue in queues}
         node.require("POST", "queues/%2F/keeps-its-dead/dead-letters/requeue")
         await_idle_queues(node)
-        found["dead letters sent back"] = read(node, "keeps-its-dead")
+        found["dead letters sent back"] = peek_ready_messages(node, "keeps-its-dead")
         publish_again(cluster[1], "numbered", "fill", [4, 5])
         publish_again(cluster[1], "snapshot", "s", [9, 10, 11])
         found["numbered messages afterwards"] = {
-            f"/ {name}": [message["begins"] for message in read(node, name)] for name in ["numbered", "snapshot"]}
+            f"/ {name}": [message["begins"] for message in peek_ready_messages(node, name)]
+            for name in ["numbered", "snapshot"]}
         if "/ hidden-keys" in found["queues"]:
             found["afterwards"] = effects_of_level_10(cluster, is_restored)
     return found
@@ -80,7 +82,7 @@ def describe_message(method, properties, body):
         "redelivered": method.redelivered, "properties": properties.typed}
 
 
-def read(node, name, vhost="/"):
+def peek_ready_messages(node, name, vhost="/"):
     """Returns all ready messages, and requeues them."""
     queue = node.get(f"queues/{quote(vhost)}/{quote(name)}")
     with node.channel(vhost) as channel:
@@ -113,12 +115,13 @@ def effects_of_level_10(cluster, is_restored):
         for queue, exchange in [("bound-later", "recent"), ("way", "no-way-yet")]:
             channel.queue_declare(queue, durable=True)
             channel.queue_bind(queue, exchange)
-    wait_for(lambda: ready(node, "hidden-keys.dead") == 1, what="the dead letter that is routed by its BCC key")
-    wait_for(lambda: ready(node, "way") == 2, what="the dead letters that had no route")
+    wait_for(lambda: ready_count(node, "hidden-keys.dead") == 1, what="the dead letter that is routed by its BCC key")
+    wait_for(lambda: ready_count(node, "way") == 2, what="the dead letters that had no route")
     # A backup does not have an exchange's recent history.
-    wait_for(lambda: is_restored or ready(node, "bound-later") == 3, what="the exchange's recent history")
+    wait_for(lambda: is_restored or ready_count(node, "bound-later") == 3, what="the exchange's recent history")
     # The headers are left out, because those of a new dead letter contain the current time.
     found = {
-        name: [[message["begins"], message["exchange"], message["routing_key"]] for message in read(node, name)]
+        name: [[message["begins"], message["exchange"], message["routing_key"]]
+               for message in peek_ready_messages(node, name)]
         for name in ["numbered-with-gaps", "hidden-keys.dead", "bound-later", "way"]}
     return found | {"deleting the protected virtual host": node.ask("DELETE", "vhosts/protected")[0]}

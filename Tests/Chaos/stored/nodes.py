@@ -8,9 +8,9 @@ import time
 
 from peers import Broker, Cluster
 from single import BINARY, free_port
-from stored.checks import expect, wait_for
+from stored.checks import assert_equal, wait_for
 
-STORED = pathlib.Path(__file__).parent
+STORED_DATA_DIRECTORY = pathlib.Path(__file__).parent
 DAY = 86_400
 
 
@@ -69,12 +69,13 @@ class StoredCluster(Cluster):
 
         By then the short delays are over, and the messages with the longest expiration, 49 days, are still there.
         """
-        folder = STORED / self.folder
+        folder = STORED_DATA_DIRECTORY / self.folder
         subprocess.run(
             ["tar", "-C", self.directory, "--no-same-owner", *options, "-xJf", folder / "data.tar.xz"], check=True)
         library = self.directory / "clock.so"
         subprocess.run(
-            [shutil.which("clang") or "cc", "-shared", "-fPIC", "-o", library, STORED / "clock.c", "-ldl"], check=True)
+            [shutil.which("clang") or "cc", "-shared", "-fPIC", "-o", library, STORED_DATA_DIRECTORY / "clock.c",
+             "-ldl"], check=True)
         shift = int((folder / "written").read_text()) + DAY - int(time.time())
         self.environment |= {"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(shift)}
 
@@ -106,7 +107,8 @@ class StoredCluster(Cluster):
             store = node.get(f"nodes/{node.name}/recovery")["store"]
             assert store["records"] > 0 and store["damaged_records"] == store["lost_frames"] == 0, (node.name, store)
             assert "rejoins" not in node.log(), node.log()
-        expect("the nodes that set data aside", [node for node in self[0].get("nodes") if node.get("set_aside")], [])
+        assert_equal(
+            "the nodes that set data aside", [node for node in self[0].get("nodes") if node.get("set_aside")], [])
 
 
 def is_ready(node):

@@ -10,21 +10,21 @@ import amqp10
 import stream_wire
 from mqtt_clients import TIMEOUT, Paho, accepts_mqtt, properties
 from socket_client import open_socket
-from stored.checks import await_queues, expect, expect_stream, open_channel, read_log, ready, wait_for
+from stored.checks import assert_equal, await_queues, expect_stream, open_channel, read_log, ready_count, wait_for
 
 YEARS = 10 * 365 * 24 * 3600
 EVENTS = [f"event {n} ".encode() * 40 if n % 3 else random.Random(n).randbytes(400) for n in range(300)]
-NUMBERED = [f"numbered {n}".encode() for n in range(1, 51)]
-ACKNOWLEDGED = [f"job {n}".encode() for n in range(10)]
+NUMBERED_BODIES = [f"numbered {n}".encode() for n in range(1, 51)]
+ACKNOWLEDGED_BODIES = [f"job {n}".encode() for n in range(10)]
 FOR_DEVICE = [("plant/a.b/1", b"first", 1), ("plant/2", b"second", 2), ("plant/3", b"third", 1)]
-RETAINED = {"state/door": b"open", "state/with.dot": bytes(range(256))}
+RETAINED_BY_TOPIC = {"state/door": b"open", "state/with.dot": bytes(range(256))}
 UNITS = [("unit", "bar"), ("unit", "psi")]
 
 
 @contextlib.contextmanager
 def stream_client(node):
     with contextlib.closing(stream_wire.StreamWire(open_socket(node.stream, 60))) as client:
-        expect("the login", client.log_in(), 1)
+        assert_equal("the login", client.log_in(), 1)
         yield client
 
 
@@ -46,7 +46,7 @@ def retain(publisher, topic, body, **values):
     publisher.client.publish(topic, body, 1, True, properties("PUBLISH", **values)).wait_for_publish(TIMEOUT)
 
 
-def received(client, count, topic):
+def receive_messages(client, count, topic):
     """Returns at least `count` messages, and any further ones that precede an end marker published to `topic`."""
     messages = [client.message() for _ in range(count)]
     client.publish(topic, b"the end", qos=2)
@@ -75,7 +75,7 @@ def fill(cluster):
     with mqtt(node, "publisher") as publisher:
         for topic, body, qos in FOR_DEVICE:
             publisher.publish(topic, body, qos, UserProperty=UNITS, ContentType="text/plain")
-        for topic, body in [*RETAINED.items(), ("state/gone", b"x"), ("state/gone", b"")]:
+        for topic, body in [*RETAINED_BY_TOPIC.items(), ("state/gone", b"x"), ("state/gone", b"")]:
             retain(publisher, topic, body, UserProperty=UNITS, ContentType="text/plain")
 
     channel.queue_declare("typed", durable=True)
@@ -99,8 +99,8 @@ def fill_streams(node, channel):
         client.declare_publisher(0, "numbered", "writer")
         client.publish(0, [
             (number, stream_wire.entry(b"\0\x53\x75\xa0" + bytes([len(body)]) + body))
-            for number, body in enumerate(NUMBERED, 1)])
-        client.confirms(len(NUMBERED))
+            for number, body in enumerate(NUMBERED_BODIES, 1)])
+        client.confirms(len(NUMBERED_BODIES))
         client.send(
             stream_wire.STORE_OFFSET, stream_wire.text("reader") + stream_wire.text("numbered") + struct.pack(">Q", 17))
         wait_for(lambda: stored_number(client, stream_wire.QUERY_OFFSET, "reader") == 17, what="the stored offset")
@@ -108,11 +108,11 @@ def fill_streams(node, channel):
     node.put(
         "policies/%2F/history", {"pattern": "^jobs$", "apply-to": "queues", "definition": {"history-max-bytes": 10**9}})
     channel.queue_declare("jobs", durable=True)
-    for body in [*ACKNOWLEDGED, b"waiting"]:
+    for body in [*ACKNOWLEDGED_BODIES, b"waiting"]:
         channel.basic_publish("", "jobs", body)
-    for _ in ACKNOWLEDGED:
+    for _ in ACKNOWLEDGED_BODIES:
         channel.basic_ack(channel.basic_get("jobs")[0].delivery_tag)
-    read_log(node, "jobs", ACKNOWLEDGED[-1])
+    read_log(node, "jobs", ACKNOWLEDGED_BODIES[-1])
 
 
 def fill_links(node, channel):
@@ -126,7 +126,7 @@ def fill_links(node, channel):
             "value": {"src-uri": "amqp://", "src-queue": source, "dest-uri": "amqp://", "dest-queue": "to"}})
     node.put("shovels/%2F/paused/pause")
     channel.basic_publish("", "from", b"moved before")
-    wait_for(lambda: ready(node, "to") == 1, what="the shovel")
+    wait_for(lambda: ready_count(node, "to") == 1, what="the shovel")
     channel.basic_publish("", "paused.from", b"stays")
     channel.exchange_declare("news", "fanout", durable=True)
     channel.queue_bind("news", "news")
@@ -135,22 +135,23 @@ def fill_links(node, channel):
         "pattern": "^news$", "apply-to": "exchanges", "definition": {"federation-upstream": "far"}})
     wait_for(lambda: any(each["source"] == "news" for each in node.get("bindings/far")), what="the federation link")
     far.basic_publish("news", "", b"federated before")
-    wait_for(lambda: ready(node, "news") == 1, what="the federated message")
+    wait_for(lambda: ready_count(node, "news") == 1, what="the federated message")
 
 
 def check(cluster, is_restored):
     node = cluster[0]
     await_queues(node)
     with stream_client(node) as client:
-        expect("the publisher's sequence", stored_number(client, stream_wire.QUERY_SEQUENCE, "writer"), 50)
-        expect("the stored offset", stored_number(client, stream_wire.QUERY_OFFSET, "reader"), 17)
+        assert_equal("the publisher's sequence", stored_number(client, stream_wire.QUERY_SEQUENCE, "writer"), 50)
+        assert_equal("the stored offset", stored_number(client, stream_wire.QUERY_OFFSET, "reader"), 17)
     expect_stream(node, "events", EVENTS)
-    expect_stream(node, "numbered", NUMBERED)
-    expect("the waiting job", ready(node, "jobs"), 1)
+    expect_stream(node, "numbered", NUMBERED_BODIES)
+    assert_equal("the waiting job", ready_count(node, "jobs"), 1)
     # A backup of 0.2.0 has no histories.
     if not is_restored:
         node.take("jobs", 1)
-        expect("the history", [body for _, body in read_log(node, "jobs", b"waiting")], [*ACKNOWLEDGED, b"waiting"])
+        assert_equal(
+            "the history", [body for _, body in read_log(node, "jobs", b"waiting")], [*ACKNOWLEDGED_BODIES, b"waiting"])
     check_mqtt(node)
     check_amqp10(node, is_restored)
 
@@ -158,34 +159,37 @@ def check(cluster, is_restored):
     if not is_restored:
         node.publish("from", [b"moved afterwards"])
         node.publish("", [b"federated afterwards"], exchange="news", vhost="far")
-        wait_for(lambda: ready(node, "to") >= 2 and ready(node, "news") >= 2, what="the shovel and the federation link")
+        wait_for(lambda: ready_count(node, "to") >= 2 and ready_count(node, "news") >= 2,
+                 what="the shovel and the federation link")
     links = [each["name"] for each in node.get("parameters") if each["component"] in ("shovel", "federation-upstream")]
-    expect("the links", sorted(links), ["far", "paused", "running"])
-    counts = [ready(node, name) for name in ["to", "news", "paused.from"]]
-    expect("the links' queues", counts, [1, 1, 1] if is_restored else [2, 2, 1])
+    assert_equal("the links", sorted(links), ["far", "paused", "running"])
+    counts = [ready_count(node, name) for name in ["to", "news", "paused.from"]]
+    assert_equal("the links' queues", counts, [1, 1, 1] if is_restored else [2, 2, 1])
 
 
 def check_mqtt(node):
     with mqtt(node, "device", is_persistent=True) as device:
-        expect("the MQTT session", device.found_session, True)
+        assert_equal("the MQTT session", device.found_session, True)
         device.publish("plant/4", b"new")
-        messages = received(device, len(FOR_DEVICE) + 1, "plant/end")
-    expect(
+        messages = receive_messages(device, len(FOR_DEVICE) + 1, "plant/end")
+    assert_equal(
         "the session's messages", sorted((each.topic, each.payload, each.qos) for each in messages),
         sorted([*FOR_DEVICE, ("plant/4", b"new", 1)]))
     with mqtt(node, "watcher") as watcher:
-        messages = received(watcher.subscribe("state/#", qos=2), len(RETAINED), "state/end")
-    expect("the retained messages", sorted((each.topic, each.payload) for each in messages), sorted(RETAINED.items()))
-    expect("their properties", [each.properties.UserProperty for each in messages], [UNITS] * len(RETAINED))
+        messages = receive_messages(watcher.subscribe("state/#", qos=2), len(RETAINED_BY_TOPIC), "state/end")
+    assert_equal("the retained messages", sorted((each.topic, each.payload) for each in messages),
+                 sorted(RETAINED_BY_TOPIC.items()))
+    assert_equal(
+        "their properties", [each.properties.UserProperty for each in messages], [UNITS] * len(RETAINED_BY_TOPIC))
 
 
 def check_amqp10(node, is_restored):
     with amqp10_client(node) as client:
         [found], sent = client.take("/queues/typed"), typed_message()
     for field in ["body", "id", "subject", "group_id", "group_sequence", "correlation_id", "creation_time"]:
-        expect(f"the AMQP 1.0 message's {field}", getattr(found, field), getattr(sent, field))
-    expect("its application properties", repr(dict(found.properties)), repr(dict(sent.properties)))
-    expect("its annotation", found.annotations.get("x-opt-mine"), "kept")
+        assert_equal(f"the AMQP 1.0 message's {field}", getattr(found, field), getattr(sent, field))
+    assert_equal("its application properties", repr(dict(found.properties)), repr(dict(sent.properties)))
+    assert_equal("its annotation", found.annotations.get("x-opt-mine"), "kept")
     if not is_restored:
-        expect("the annotation that a consumer added", found.annotations.get("x-opt-reason"), "later")
-        expect("its delivery count", found.delivery_count, 1)
+        assert_equal("the annotation that a consumer added", found.annotations.get("x-opt-reason"), "later")
+        assert_equal("its delivery count", found.delivery_count, 1)

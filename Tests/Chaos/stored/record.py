@@ -7,19 +7,19 @@ import tempfile
 import time
 
 from stored import fill, protocols, transit, work
-from stored.compare import text, without_members
-from stored.look import look
-from stored.nodes import STORED, StoredCluster, kind_of
+from stored.compare import to_canonical_json, without_members
+from stored.look import capture_state
+from stored.nodes import STORED_DATA_DIRECTORY, StoredCluster, kind_of
 
 
 def record(folder, scratch):
-    target, cluster, kind = STORED / folder, StoredCluster(scratch / "new", folder), kind_of(folder)
+    target, cluster, kind = STORED_DATA_DIRECTORY / folder, StoredCluster(scratch / "new", folder), kind_of(folder)
     if target.exists():
         sys.exit(f"{target} exists already")
     if kind:
         cluster.configure("shards=4")
     else:
-        shutil.copy(STORED / "definitions.json", cluster.directory)
+        shutil.copy(STORED_DATA_DIRECTORY / "definitions.json", cluster.directory)
         cluster.load_definitions()
     with cluster:
         if kind:
@@ -37,7 +37,7 @@ def record(folder, scratch):
     (target / "written").write_text(f"{int(time.time())}\n")
     pack(cluster.directory, target / "data.tar.xz")
     if not kind:
-        (target / "ledger.json").write_text(text(ledger))
+        (target / "ledger.json").write_text(to_canonical_json(ledger))
         record_expectations(folder, scratch)
 
 
@@ -52,18 +52,18 @@ def pack(directory, archive):
 
 def record_expectations(folder, scratch):
     with StoredCluster(scratch / "opened", folder).with_data() as cluster:
-        expected = look(cluster, is_restored=False)
-    (STORED / folder / "expected.json").write_text(text(expected))
+        expected = capture_state(cluster, is_restored=False)
+    (STORED_DATA_DIRECTORY / folder / "expected.json").write_text(to_canonical_json(expected))
     with StoredCluster(scratch / "restored", folder).with_backup() as cluster:
-        restored = without_members(look(cluster, is_restored=True))
+        restored_state = without_members(capture_state(cluster, is_restored=True))
     differences = {}
     for section, before in without_members(expected).items():
-        after = restored[section]
+        after = restored_state[section]
         if after != before and isinstance(after, dict):
             differences[section] = {key: value for key, value in after.items() if value != before.get(key)}
         elif after != before:
             differences[section] = after
-    (STORED / folder / "restored.json").write_text(text(differences))
+    (STORED_DATA_DIRECTORY / folder / "restored.json").write_text(to_canonical_json(differences))
 
 
 if __name__ == "__main__":

@@ -13,7 +13,9 @@ import time
 import pika
 
 from single import BINARY
-from stored.checks import await_queues, browse, expect, listed, open_channel, pad_metadata, ready, send, take, wait_for
+from stored.checks import (
+    assert_equal, await_queues, browse_payloads, fetch_bodies, list_messages, open_channel, pad_metadata, ready_count,
+    send, wait_for)
 
 # This file records the due times with their jitter, and the number of jobs that each worker completed.
 NOTES = "notes.jsonl"
@@ -51,7 +53,7 @@ def fail_again(node, channel, queue):
     """Fails the delayed message once more, and returns its new due time."""
     node.require("POST", f"queues/%2F/{queue}/messages/requeue", {"state": "delayed", "all": True})
     channel.basic_nack(channel.basic_get(queue)[0].delivery_tag)
-    return wait_for(lambda: listed(node, queue, "delayed"), what="the retry")[0]["due"]
+    return wait_for(lambda: list_messages(node, queue, "delayed"), what="the retry")[0]["due"]
 
 
 def force_snapshot(node, queue, exchange=""):
@@ -101,7 +103,8 @@ def fill(cluster):
     # The API does not show when the snapshots are written.
     time.sleep(10)
     for prefix in PREFIXES:
-        assert [bool(message.get("moving")) for message in listed(node, prefix + "moving")] == [True] * 3 + [False]
+        assert [
+            bool(message.get("moving")) for message in list_messages(node, prefix + "moving")] == [True] * 3 + [False]
     assert node.get("warren/moves")["count"] == 2
     (cluster.directory / NOTES).write_text(json.dumps(notes) + "\n")
 
@@ -131,7 +134,7 @@ def fill_queues(node, channel, prefix, notes):
     send(channel, prefix + "letters", "after the recovery")
     for _ in range(2):
         channel.basic_reject(channel.basic_get(prefix + "letters")[0].delivery_tag, requeue=False)
-    wait_for(lambda: ready(node, prefix + "open") == 2, what="the letters")
+    wait_for(lambda: ready_count(node, prefix + "open") == 2, what="the letters")
     send(channel, prefix + "wide", "a1", "a2", "b1")
     send(channel, prefix + "regrouped", "x1", "x2")
     node.put(f"policies/%2F/{prefix}", {
@@ -168,7 +171,7 @@ def fill_limits(node, channel):
     channel.queue_declare("fitting", durable=True, arguments={"x-max-length": 2, "x-delivery-limit": 0})
     send(channel, "fitting", "parked")
     channel.basic_nack(channel.basic_get("fitting")[0].delivery_tag)
-    wait_for(lambda: browse(node, "fitting", "parked"), what="the parked message")
+    wait_for(lambda: browse_payloads(node, "fitting", "parked"), what="the parked message")
     send(channel, "fitting", "f1", "f2")
     assert node.ask("POST", "queues/%2F/fitting/dead-letters/requeue")[0] == 400
     node.delete("queues/%2F/fitting/dead-letters")
@@ -199,7 +202,8 @@ def pause_third_node(cluster, third):
     for prefix in PREFIXES:
         move = {"destination": prefix + "far", "count": 3}
         in_background(node.ask, "POST", f"queues/%2F/{prefix}moving/messages/move", move)
-    wait_for(lambda: all(listed(node, prefix + "moving")[0].get("moving") for prefix in PREFIXES), what="the moves")
+    wait_for(
+        lambda: all(list_messages(node, prefix + "moving")[0].get("moving") for prefix in PREFIXES), what="the moves")
     cluster[2].process.send_signal(signal.SIGSTOP)
     # Wait until the other nodes spool the messages for node 3, that is, keep them in the metadata (hinted handoff).
     time.sleep(15)
@@ -212,17 +216,19 @@ def check(cluster, is_restored):
     channel = open_channel(node)
     for prefix in PREFIXES:
         check_queues(node, channel, prefix, notes, is_restored)
-    expect("the transactions", (browse(node, "shares"), ready(node, "large-shares")), (["t1", "t2", "t3"], 2500))
-    expect("the queue that was full for a requeue", browse(node, "fitting"), ["f1", "f2"])
+    assert_equal("the transactions", (browse_payloads(node, "shares"), ready_count(node, "large-shares")),
+                 (["t1", "t2", "t3"], 2500))
+    assert_equal("the queue that was full for a requeue", browse_payloads(node, "fitting"), ["f1", "f2"])
 
-    expect("deleting the protected user", node.ask("DELETE", "users/monitor")[0], 400)
+    assert_equal("deleting the protected user", node.ask("DELETE", "users/monitor")[0], 400)
     node.put("users/local", {"password": "local", "tags": ["management"]})
-    expect("the loopback user's tags", sorted(node.get("users/local")["tags"]), ["management", "warren-loopback-only"])
+    assert_equal(
+        "the loopback user's tags", sorted(node.get("users/local")["tags"]), ["management", "warren-loopback-only"])
     channel.queue_declare("new", durable=True)
     if not is_restored:
-        expect("the defaults of a new queue", node.get("queues/%2F/new")["delivery_limit"], 20)
+        assert_equal("the defaults of a new queue", node.get("queues/%2F/new")["delivery_limit"], 20)
         term = node.get("warren/raft/%2F/log.open")["nodes"][0]["replica"]["term"]
-        expect("the epoch in an old queue's term", term // 10**9, 1)
+        assert_equal("the epoch in an old queue's term", term // 10**9, 1)
         # An exclusive queue ends with its node's process, so its spooled messages can only be read and dropped.
         wait_for(lambda: not any(queue["exclusive"] for queue in node.get("queues")), what="no exclusive queues")
     check_arrivals(node, is_restored)
@@ -230,31 +236,34 @@ def check(cluster, is_restored):
 
 def check_queues(node, channel, prefix, notes, is_restored):
     def expect_deliveries(name, *expected, **options):
-        expect(f"the deliveries of {prefix}{name}", take(channel, prefix + name, **options), list(expected))
+        assert_equal(
+            f"the deliveries of {prefix}{name}", fetch_bodies(channel, prefix + name, **options), list(expected))
 
     for name, arguments in QUEUES.items():
         channel.queue_declare(prefix + name, durable=True, arguments=arguments)
     send(channel, prefix + "wide", "a3", "b2", "c1")
     expect_deliveries("wide", "a1", "b1", "c1", acknowledges=False)
     expect_deliveries("replaced", "a2", "b1")
-    shift = listed(node, prefix + "retries", "delayed")[0]["due"] - notes[prefix + "due"]
+    shift = list_messages(node, prefix + "retries", "delayed")[0]["due"] - notes[prefix + "due"]
     assert abs(shift) <= (60_000 if is_restored else 0), f"the due time of {prefix}retries has moved by {shift} ms"
     # A restore makes blocked dead letters ready, resets failure counts, and puts all messages into groups.
     if is_restored:
         expect_deliveries("letters", "before the recovery", "after the recovery")
         expect_deliveries("moving", "m1", "m2", "m3", "stays")
-        expect(f"{prefix}regrouped", browse(node, prefix + "regrouped"), ["x1", "x2", "a1", "a2", "a3"])
+        assert_equal(f"{prefix}regrouped", browse_payloads(node, prefix + "regrouped"), ["x1", "x2", "a1", "a2", "a3"])
         return
 
-    expect(f"{prefix}regrouped", sorted(take(channel, prefix + "regrouped", False)), ["a1", "a2", "x1", "x2"])
+    assert_equal(
+        f"{prefix}regrouped", sorted(fetch_bodies(channel, prefix + "regrouped", False)), ["a1", "a2", "x1", "x2"])
     hours = (fail_again(node, channel, prefix + "retries") - notes[prefix + "due"]) / HOUR
     assert 8900 < hours < 10_000, f"the third delay of {prefix}retries ends {hours} hours after the second"
     for body in ["in the way", "before the recovery", "after the recovery"]:
-        expect(f"{prefix}full", wait_for(lambda: browse(node, prefix + "full"), what=f"'{body}'"), [body])
+        assert_equal(
+            f"{prefix}full", wait_for(lambda: browse_payloads(node, prefix + "full"), what=f"'{body}'"), [body])
         channel.basic_get(prefix + "full", auto_ack=True)
     check_fast_worker(node, prefix + "fast", notes[prefix + "fast"])
     wait_for(lambda: not node.get("warren/moves")["count"], what="the joining replicas")
-    expect(f"the replicas of {prefix}joining", len(node.get(f"queues/%2F/{prefix}joining")["online"]), 2)
+    assert_equal(f"the replicas of {prefix}joining", len(node.get(f"queues/%2F/{prefix}joining")["online"]), 2)
     expect_deliveries("joining", "copied")
 
 
@@ -264,14 +273,16 @@ def check_fast_worker(node, queue, done):
     Messages whose acknowledgements were not yet in the log may be redelivered too.
     """
     wait_for(lambda: not node.get(f"queues/%2F/{queue}")["messages_unacknowledged"], what=f"the messages of {queue}")
-    count = ready(node, queue)
+    count = ready_count(node, queue)
     with node.channel() as worker:
         worker.basic_qos(prefetch_count=300)
         deliveries = itertools.islice(worker.consume(queue, inactivity_timeout=60), 300)
         jobs = [(int(body), method.redelivered) for method, _, body in deliveries]
-    first, marked = jobs[0][0], sum(is_marked for _, is_marked in jobs)
-    expect(f"the jobs of {queue}", (count, jobs), (JOBS - first, [(first + n, n < marked) for n in range(300)]))
-    assert 32 < marked < 300 and first <= done <= first + marked, f"{queue} has reserved {marked} from {first} on"
+    first, marked_count = jobs[0][0], sum(is_marked for _, is_marked in jobs)
+    assert_equal(
+        f"the jobs of {queue}", (count, jobs), (JOBS - first, [(first + n, n < marked_count) for n in range(300)]))
+    assert 32 < marked_count < 300 and first <= done <= first + marked_count, \
+        f"{queue} has reserved {marked_count} from {first} on"
 
 
 def check_arrivals(node, is_restored):
@@ -281,11 +292,11 @@ def check_arrivals(node, is_restored):
             queue = node.get(f"queues/%2F/{name}")
             return (queue["messages"], queue["messages_delayed"], queue["messages_dlx"]) == (length, delayed, 0)
 
-        wait_for(has_length, what=f"{length} messages in {name}", describe=lambda: listed(node, name))
+        wait_for(has_length, what=f"{length} messages in {name}", describe=lambda: list_messages(node, name))
 
     await_length("amq.delayed-messages", 0, delayed=len(PREFIXES))
-    waiting = browse(node, "amq.delayed-messages", "delayed")
-    expect("the copies that are not due", waiting, [prefix + "waits" for prefix in PREFIXES])
+    waiting = browse_payloads(node, "amq.delayed-messages", "delayed")
+    assert_equal("the copies that are not due", waiting, [prefix + "waits" for prefix in PREFIXES])
     for prefix in PREFIXES:
         expected = {"early": ["due"], "late": ["due"]}
         if not is_restored:
@@ -296,4 +307,4 @@ def check_arrivals(node, is_restored):
                 "moving": ["stays"]}
         for name, bodies in expected.items():
             await_length(prefix + name, len(bodies))
-            expect(f"the messages of {prefix}{name}", browse(node, prefix + name), bodies)
+            assert_equal(f"the messages of {prefix}{name}", browse_payloads(node, prefix + name), bodies)

@@ -11,8 +11,9 @@ from proton.reactor import DurableSubscription, Selector
 import amqp10
 from mqtt_clients import Paho, properties
 from stored.checks import (
-    await_queues, browse, expect, expect_stream, open_channel, pad_metadata, read_log, ready, send, take, wait_for)
-from stored.protocols import YEARS, amqp10_client, mqtt, received, retain, typed_message
+    await_queues, browse_payloads, assert_equal, expect_stream, open_channel, pad_metadata, read_log, ready_count, send,
+    fetch_bodies, wait_for)
+from stored.protocols import YEARS, amqp10_client, mqtt, receive_messages, retain, typed_message
 
 # In milliseconds. The check takes place one day after the recording.
 WEEKS = 21 * 24 * 3600 * 1000
@@ -63,7 +64,7 @@ def fill(cluster):
     channel.queue_declare("exported", durable=True)
     with amqp10_client(node) as client:
         client.publish("/queues/exported", typed_message())
-        topic = amqp10.Configure(lambda link: link.source.capabilities.put_symbol("topic"))
+        topic = amqp10.CallbackLinkOption(lambda link: link.source.capabilities.put_symbol("topic"))
         client.create_receiver(
             "orders", name="large", credit=0, options=[topic, DurableSubscription(), Selector("amount > 1000")])
     channel.basic_publish("", "exported", bytes(range(256)), pika.BasicProperties(message_id="m", headers=HEADERS))
@@ -75,7 +76,7 @@ def fill(cluster):
     node.put("parameters/shovel/%2F/copy", {"value": {
         "src-uri": "amqp://", "src-queue": "source", "src-consumer-args": {"x-stream-offset": "first"},
         "dest-uri": "amqp://", "dest-queue": "copy"}})
-    wait_for(lambda: ready(node, "copy") == 1, what="the shovel")
+    wait_for(lambda: ready_count(node, "copy") == 1, what="the shovel")
     # The API does not show when a shovel has stored its position.
     time.sleep(12)
     node.put("shovels/%2F/copy/pause")
@@ -99,7 +100,7 @@ def fill_queues(cluster, channel, prefix):
     send(channel, prefix + "replaced", "c", **{"x-cancel": True})
     send(channel, prefix + "blocked", "dead", "moved", "removed", "stays")
     channel.basic_reject(channel.basic_get(prefix + "blocked")[0].delivery_tag, requeue=False)
-    wait_for(lambda: browse(node, prefix + "blocked", "parked") == ["dead"], what="the blocked letter")
+    wait_for(lambda: browse_payloads(node, prefix + "blocked", "parked") == ["dead"], what="the blocked letter")
     # Two bodies contain this text.
     cluster.warren("queue", "move", prefix + "blocked", "--to", prefix + "imported", "--text", "moved")
     node.require("POST", f"queues/%2F/{prefix}imported/messages/import", IMPORT)
@@ -123,7 +124,7 @@ def check(cluster, is_restored):
     node = cluster[0]
     await_queues(node)
     zones = [each.get("zone") for each in sorted(node.get("nodes"), key=lambda each: each["name"])]
-    expect("the zones", zones, ["zone-1", "zone-2", "zone-3"])
+    assert_equal("the zones", zones, ["zone-1", "zone-2", "zone-3"])
     expect_stream(node, "shared", EVENTS)
     channel = open_channel(node)
     for kind in ["snapshot", "log"]:
@@ -131,35 +132,39 @@ def check(cluster, is_restored):
         check_mqtt(node, kind + "/", is_restored)
 
     send(channel, "untyped", "high", priority=9)
-    expect("the queue with classic defaults", take(channel, "untyped"), ["low", "high"])
-    expect("the history", [body for _, body in read_log(node, "untyped", b"high")], [b"done", b"low", b"high"])
+    assert_equal("the queue with classic defaults", fetch_bodies(channel, "untyped"), ["low", "high"])
+    assert_equal("the history", [body for _, body in read_log(node, "untyped", b"high")], [b"done", b"low", b"high"])
 
     channel.queue_declare("from-file", durable=True)
     cluster.warren("queue", "import", "from-file", cluster.directory / "export.jsonl")
     with amqp10_client(node) as client:
         [first], sent = client.take("/queues/from-file"), typed_message()
-    expect(
+    assert_equal(
         "the exported AMQP 1.0 message", (first.body, first.id, repr(dict(first.properties))),
         (sent.body, sent.id, repr(sent.properties)))
     _, second, body = channel.basic_get("from-file")
-    expect("the other exported message", (body, second.message_id, second.headers), (bytes(range(256)), "m", HEADERS))
+    assert_equal(
+        "the other exported message", (body, second.message_id, second.headers), (bytes(range(256)), "m", HEADERS))
 
     for amount in [5, 2500]:
         channel.basic_publish("amq.topic", "orders", str(amount), pika.BasicProperties(headers={"amount": amount}))
     subscriptions = [queue["name"] for queue in node.get("queues") if queue["name"].startswith("jms-durable:")]
-    expect("the subscription with a selector", [take(channel, name) for name in subscriptions], [["2500"]])
+    assert_equal(
+        "the subscription with a selector", [fetch_bodies(channel, name) for name in subscriptions], [["2500"]])
     node.put("shovels/%2F/copy/resume")
-    wait_for(lambda: "while paused" in browse(node, "copy"), what="the shovel")
-    expect("the shovel's copies", take(channel, "copy"), ["before", "while paused"])
+    wait_for(lambda: "while paused" in browse_payloads(node, "copy"), what="the shovel")
+    assert_equal("the shovel's copies", fetch_bodies(channel, "copy"), ["before", "while paused"])
     if not is_restored:
-        wait_for(lambda: browse(node, "snapshot.way") == browse(node, "log.way") == ["dead"], what="blocked letters")
+        wait_for(lambda: browse_payloads(node, "snapshot.way") == browse_payloads(node, "log.way") == ["dead"],
+                 what="blocked letters")
 
 
 def check_queues(cluster, channel, prefix, is_restored):
     node = cluster[0]
 
     def expect_deliveries(name, *expected, **options):
-        expect(f"the deliveries of {prefix}{name}", take(channel, prefix + name, **options), list(expected))
+        assert_equal(
+            f"the deliveries of {prefix}{name}", fetch_bodies(channel, prefix + name, **options), list(expected))
 
     for name, arguments in QUEUES.items():
         channel.queue_declare(prefix + name, durable=True, arguments=arguments)
@@ -170,7 +175,8 @@ def check_queues(cluster, channel, prefix, is_restored):
         expect_deliveries("group-rate", "a2", "b1")
         expect_deliveries("blocked", "dead", "stays")
     else:
-        expect(f"the parked message of {prefix}groups", browse(node, prefix + "groups", "parked"), ["a1"])
+        assert_equal(
+            f"the parked message of {prefix}groups", browse_payloads(node, prefix + "groups", "parked"), ["a1"])
         expect_deliveries("groups", "b1", "c1", acknowledges=False)
         node.require("POST", f"queues/%2F/{prefix}groups/dead-letters/requeue")
         expect_deliveries("groups", "a1", "a2", "a3")
@@ -181,9 +187,9 @@ def check_queues(cluster, channel, prefix, is_restored):
         expect_deliveries("blocked", "stays")
         node.require("POST", f"queues/%2F/{prefix}imported/messages/import", IMPORT)
         send(channel, prefix + "unique", "a3")
-    expect(
+    assert_equal(
         f"what the groups and rates of {prefix}* hold back",
-        [browse(node, prefix + name) for name in ["groups", "rate", "group-rate"]],
+        [browse_payloads(node, prefix + name) for name in ["groups", "rate", "group-rate"]],
         [["a2", "b2", "a3"], ["b1"], []] if is_restored else [["b2"], ["a2", "b1"], ["a2"]])
     expect_deliveries("imported", "moved", "removed", "one")
     expect_deliveries("paused")
@@ -191,10 +197,10 @@ def check_queues(cluster, channel, prefix, is_restored):
     expect_deliveries("paused", "a1", "a2", acknowledges=False)
     send(channel, prefix + "unique", "b2", "c1")
     expect_deliveries("unique", "b1", "c1")
-    expect(f"the delayed job of {prefix}replaced", browse(node, prefix + "replaced", "delayed"), ["d1"])
+    assert_equal(f"the delayed job of {prefix}replaced", browse_payloads(node, prefix + "replaced", "delayed"), ["d1"])
     send(channel, prefix + "replaced", "d", **{"x-cancel": True})
     send(channel, prefix + "replaced", "b2")
-    expect(f"the cancelled job of {prefix}replaced", browse(node, prefix + "replaced", "delayed"), [])
+    assert_equal(f"the cancelled job of {prefix}replaced", browse_payloads(node, prefix + "replaced", "delayed"), [])
     # A backup of 0.3.0 stores a replacement message in publish order, not at the position of the message it replaced.
     is_misplaced = is_restored and cluster.folder == "619b314f-work"
     expect_deliveries("replaced", *(["b2", "e1", "a2"] if is_misplaced else ["a2", "b2", "e1"]))
@@ -204,9 +210,9 @@ def check_mqtt(node, prefix, is_restored):
     # A backup has no wills.
     expected = [POOL] if is_restored else [POOL, b"gone"]
     with mqtt(node, "watcher") as watcher:
-        messages = received(watcher.subscribe(prefix + "#", qos=2), len(expected), prefix + "end")
-    expect(f"the retained messages of {prefix}", sorted(each.payload for each in messages), sorted(expected))
+        messages = receive_messages(watcher.subscribe(prefix + "#", qos=2), len(expected), prefix + "end")
+    assert_equal(f"the retained messages of {prefix}", sorted(each.payload for each in messages), sorted(expected))
     for name in ["one", "two"]:
         with mqtt(node, prefix + name, is_persistent=True) as device:
-            messages = received(device.subscribe(prefix + name, qos=2), 1, prefix + name)
-        expect(f"the messages of {prefix}{name}", [each.payload for each in messages], [POOL])
+            messages = receive_messages(device.subscribe(prefix + name, qos=2), 1, prefix + name)
+        assert_equal(f"the messages of {prefix}{name}", [each.payload for each in messages], [POOL])

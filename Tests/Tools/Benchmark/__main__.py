@@ -11,7 +11,7 @@ from builds import remark
 
 from . import programs, system, tables
 from .clusters import Clusters
-from .loads import Driver
+from .loads import RunSettings
 from .options import parse
 from .plan import SECTIONS, Case, select
 from .results import Results, RunFailed
@@ -28,9 +28,9 @@ def measure(options: argparse.Namespace, cases: dict[Case, list[str]], results: 
         directory = Path(name)
         programs.compile_helpers(directory, with_nats=bool(brokers & {"nats", "nats-sync"}))
         system.isolate()
-        with programs.shared(directory, list(servers.values())), \
+        with programs.mounted_in_chroots(directory, list(servers.values())), \
                 contextlib.closing(Clusters(servers, directory, options.etcd)) as clusters:
-            driver = Driver(servers["warren"].path, directory, options.seconds)
+            driver = RunSettings(servers["warren"].path, directory, options.seconds)
             Runner(driver, clusters, results, options.queues).run(cases, options.runs, options.resume)
 
 

@@ -16,11 +16,11 @@ from .lavinmq import LavinMQCluster
 from .nats import NATSCluster
 from .plan import Setup
 from .programs import Server
-from .system import own_disk
+from .system import loop_device_disk
 
 
 @dataclass
-class Contestant:
+class BrokerUnderTest:
     broker: str
     cluster: Cluster
     # The first node's port for AMQP over TLS.
@@ -64,7 +64,7 @@ def await_members(cluster: Cluster) -> None:
     wait_for(lambda: all(map(sees_all, cluster.nodes)), 90, "all nodes to see each other")
 
 
-def group(node: Broker) -> int:
+def unix_group_id(node: Broker) -> int:
     """Returns the node's Unix group ID, by which the packet filter recognizes its new connections."""
     return node.peer
 
@@ -75,11 +75,11 @@ class Clusters:
     def __init__(self, servers: dict[str, Server], directory: Path, etcd: Path) -> None:
         self.servers, self.directory, self.etcd = servers, directory, etcd
         self.setup = Setup.PLAIN
-        self.running: dict[str, Contestant] = {}
+        self.running: dict[str, BrokerUnderTest] = {}
         self.cleanups = {broker: contextlib.ExitStack() for broker in servers}
         self.certificate, self.key = Authority(directory).sign("node", "/CN=localhost")
 
-    def get(self, broker: str, setup: Setup) -> Contestant:
+    def get(self, broker: str, setup: Setup) -> BrokerUnderTest:
         if setup != self.setup:
             self.close()
             self.setup = setup
@@ -87,7 +87,7 @@ class Clusters:
             stack, tls = self.cleanups[broker], free_port()
             cluster = stack.enter_context(self.start(broker, "source", tls))
             target = stack.enter_context(self.start(broker, "target", free_port())) if setup == Setup.SHOVEL else None
-            self.running[broker] = Contestant(broker, cluster, tls, target)
+            self.running[broker] = BrokerUnderTest(broker, cluster, tls, target)
         return self.running[broker]
 
     def stop(self, broker: str) -> None:
@@ -100,43 +100,44 @@ class Clusters:
 
     @contextlib.contextmanager
     def start(self, broker: str, name: str, tls: int) -> Iterator[Cluster]:
-        home = self.directory / f"{broker}-{name}"
-        secure = [f"listeners.ssl.default=127.0.0.1:{tls}", f"ssl_options.certfile={self.certificate}",
+        cluster_directory = self.directory / f"{broker}-{name}"
+        tls_settings = [f"listeners.ssl.default=127.0.0.1:{tls}", f"ssl_options.certfile={self.certificate}",
                   f"ssl_options.keyfile={self.key}", "ssl_options.verify=verify_none"]
         with contextlib.ExitStack() as stack:
-            stack.callback(shutil.rmtree, home, ignore_errors=True)
+            stack.callback(shutil.rmtree, cluster_directory, ignore_errors=True)
             if broker.startswith("nats"):
-                cluster = NATSCluster(home, syncs=broker == "nats-sync")
+                cluster = NATSCluster(cluster_directory, syncs=broker == "nats-sync")
             elif broker == "lavinmq":
-                cluster = LavinMQCluster(home, self.etcd)
+                cluster = LavinMQCluster(cluster_directory, self.etcd)
             else:
-                cluster = (self.rabbitmq if broker == "rabbitmq" else self.warren)(home, name, secure)
+                cluster = (
+                    self.rabbitmq if broker == "rabbitmq" else self.warren)(cluster_directory, name, tls_settings)
             for node in cluster.nodes:
-                node.command[:1] = self.servers[broker].command(group(node))
+                node.command[:1] = self.servers[broker].command(unix_group_id(node))
                 if self.setup == Setup.SLOW_DISKS:
                     node.command[:0] = [self.directory / "slow-disk", self.directory / "sync-delay"]
                 if self.setup == Setup.OWN_DISKS:
-                    stack.enter_context(own_disk(node.directory / "data"))
+                    stack.enter_context(loop_device_disk(node.directory / "data"))
             yield stack.enter_context(cluster)
 
-    def warren(self, home: Path, name: str, secure: list[str]) -> Cluster:
-        cluster = WarrenCluster(home, 15 if self.setup == Setup.ZONES else 3, name=name)
+    def warren(self, cluster_directory: Path, name: str, tls_settings: list[str]) -> Cluster:
+        cluster = WarrenCluster(cluster_directory, 15 if self.setup == Setup.ZONES else 3, name=name)
         for index, node in enumerate(cluster.nodes):
-            settings = [f"stream.listeners.tcp.1=127.0.0.1:{node.stream}", *(secure if index == 0 else [])]
+            settings = [f"stream.listeners.tcp.1=127.0.0.1:{node.stream}", *(tls_settings if index == 0 else [])]
             if self.setup == Setup.ZONES:
                 settings += [f"node_tags.az=zone-{index % 3}", "segment_size=8MiB"]
             node.command += [word for setting in settings for word in ("--set", setting)]
             node.environment = {"PATH": os.environ["PATH"]}
         return cluster
 
-    def rabbitmq(self, home: Path, name: str, secure: list[str]) -> Cluster:
+    def rabbitmq(self, cluster_directory: Path, name: str, tls_settings: list[str]) -> Cluster:
         os.environ["WARREN_RABBITMQ_SERVER"] = str(self.servers["rabbitmq"].path)
         # A default installation collects no statistics for the management plugin.
         cluster = RabbitMQCluster(
-            home, 3, "management_agent.disable_metrics_collector = true", "collect_statistics_interval = 5000",
-            name=name)
+            cluster_directory, 3, "management_agent.disable_metrics_collector = true",
+            "collect_statistics_interval = 5000", name=name)
         with (cluster[0].directory / "rabbitmq.conf").open("a") as file:
-            file.writelines(line + "\n" for line in secure)
+            file.writelines(line + "\n" for line in tls_settings)
         shovel = ",rabbitmq_shovel" if self.setup == Setup.SHOVEL else ""
         for node in cluster.nodes:
             (node.directory / "plugins").write_text(f"[rabbitmq_management,rabbitmq_stream{shovel}].\n")

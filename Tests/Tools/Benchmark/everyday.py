@@ -10,13 +10,13 @@ from dataclasses import dataclass, field, replace
 import amqp
 
 from . import loads
-from .clusters import Contestant
+from .clusters import BrokerUnderTest
 from .impairments import slow_syncs
 from .plan import Case
-from .results import Figures, RunFailed
+from .results import Metrics, RunFailed
 
 Step = Callable[[], object]
-SMALL = 200
+SMALL_BODY_SIZE = 200
 
 
 @dataclass
@@ -42,7 +42,7 @@ class Application:
         return queue
 
 
-def message(size: int = SMALL, **properties: str) -> amqp.Message:
+def message(size: int = SMALL_BODY_SIZE, **properties: str) -> amqp.Message:
     return amqp.Message(os.urandom(size), delivery_mode=2, **properties)
 
 
@@ -127,28 +127,28 @@ def repeat(step: Step, seconds: float) -> tuple[int, float]:
 
 
 @contextlib.contextmanager
-def slow_disks(driver: loads.Driver, case: Case) -> Iterator[None]:
+def slow_disks(driver: loads.RunSettings, case: Case) -> Iterator[None]:
     with slow_syncs(driver.directory, case.sync_ms) if case.sync_ms else contextlib.nullcontext():
         yield
 
 
-def measure(driver: loads.Driver, contestant: Contestant, case: Case, is_quorum: bool) -> Figures:
+def measure(driver: loads.RunSettings, subject: BrokerUnderTest, case: Case, is_quorum: bool) -> Metrics:
     """Without `is_quorum`, the queues are declared without a type, as most programs do."""
     if case.options not in PROGRAMS:
         # Quorum queues would take ten times as long as the others to drain the same backlog.
         load = replace(case, sync_ms=0, backlog=case.backlog // (8 if is_quorum else 1))
         with slow_disks(driver, case):
-            return loads.measure(driver, contestant, load, "--queue-type", "quorum" if is_quorum else "")
+            return loads.measure(driver, subject, load, "--queue-type", "quorum" if is_quorum else "")
     with contextlib.ExitStack() as stack:
-        ports = [node.amqp for node in contestant.cluster.nodes]
+        ports = [node.amqp for node in subject.cluster.nodes]
         application = Application(ports, {"x-queue-type": "quorum"} if is_quorum else {}, stack)
         step = PROGRAMS[case.options](application)
         with slow_disks(driver, case):
-            early, _ = repeat(step, driver.warmup)
+            warmup_count, _ = repeat(step, driver.warmup)
             count, rate = repeat(step, driver.seconds)
         channel = application.channel()
         # The other programs get no confirms.
         for queue in application.queues if case.options in ("transactions", "fan-out") else []:
-            if (stored := application.declare(channel, queue)) != early + count:
-                raise RunFailed(f"a queue has {stored} of {early + count} confirmed messages")
+            if (stored_count := application.declare(channel, queue)) != warmup_count + count:
+                raise RunFailed(f"a queue has {stored_count} of {warmup_count + count} confirmed messages")
         return {"done_per_s": rate}

@@ -8,12 +8,12 @@ from typing import TextIO
 from peers import Cluster, WarrenCluster
 
 from . import hook
-from .clusters import Contestant, await_members
-from .impairments import partition, stall
+from .clusters import BrokerUnderTest, await_members
+from .impairments import partition, stall_disk
 from .lavinmq import LavinMQCluster
-from .loads import Driver, violations
+from .loads import RunSettings, describe_violations
 from .plan import Case
-from .results import Figures, RunFailed
+from .results import Metrics, RunFailed
 from .system import background
 
 # Erlang declares a silent node down after at most 75 seconds.
@@ -38,7 +38,7 @@ def serve(cluster: Cluster, words: list[str], source: TextIO, sink: TextIO) -> N
             await_members(cluster)
         case ["fault", name, number]:
             node = cluster[int(number) - 1]
-            fault = stall(node) if name == "stall" else partition(cluster, node)
+            fault = stall_disk(node) if name == "stall" else partition(cluster, node)
             print("armed", file=sink, flush=True)
             if source.readline():
                 with fault:
@@ -48,8 +48,8 @@ def serve(cluster: Cluster, words: list[str], source: TextIO, sink: TextIO) -> N
                     source.read()
 
 
-def measure(driver: Driver, contestant: Contestant, case: Case) -> Figures:
-    cluster = contestant.cluster
+def measure(driver: RunSettings, subject: BrokerUnderTest, case: Case) -> Metrics:
+    cluster = subject.cluster
     # The first node declares the queue and leads it, so this gives each trial another victim.
     cluster.nodes.append(cluster.nodes.pop(0))
     command = [driver.warren, "failover", "--amqp", ",".join(cluster.uris()), *case.options.split(),
@@ -73,10 +73,10 @@ def measure(driver: Driver, contestant: Contestant, case: Case) -> Figures:
                     connection.send(b"ok")
     trial = driver.read_report()["trials"][0]
     # LavinMQ does not replicate the redelivered flag, so its redeliveries count as duplicates and as out of order.
-    is_excused = isinstance(cluster, LavinMQCluster) and not trial["problems"] and not any(
+    has_only_redelivery_violations = isinstance(cluster, LavinMQCluster) and not trial["problems"] and not any(
         trial["integrity"][kind] for kind in ("lost", "unconfirmed", "corrupt", "foreign"))
-    if not (trial["ok"] or is_excused):
-        raise RunFailed("; ".join(trial["problems"]) or violations(trial["integrity"]))
+    if not (trial["ok"] or has_only_redelivery_violations):
+        raise RunFailed("; ".join(trial["problems"]) or describe_violations(trial["integrity"]))
     waits = trial["longest_waits"]
     # Unlike `unavailability_ms`, this outage needs no event journal, so it follows the same rule for every broker.
     return {"outage_ms": trial["longest_outage_ms"], "longest_wait_ms": max(waits["confirm_ms"], waits["delivery_ms"]),

@@ -6,7 +6,7 @@ from pathlib import Path
 from peers import Broker, Cluster
 from waiting import wait_for
 
-from .clusters import group
+from .clusters import unix_group_id
 from .system import background, connections, run
 
 
@@ -20,7 +20,7 @@ def slow_syncs(directory: Path, milliseconds: float) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def filtered(rules: list[str]) -> Iterator[None]:
+def packet_filter(rules: list[str]) -> Iterator[None]:
     run("iptables-restore", feed="\n".join(["*filter", *rules, "COMMIT\n"]))
     try:
         yield
@@ -28,7 +28,7 @@ def filtered(rules: list[str]) -> Iterator[None]:
         run("iptables-restore", feed="*filter\nCOMMIT\n")
 
 
-def between_nodes(cluster: Cluster) -> str:
+def peer_traffic_match(cluster: Cluster) -> str:
     return "-p tcp -m multiport --ports " + ",".join(str(node.peer) for node in cluster.nodes)
 
 
@@ -37,22 +37,23 @@ def slow_network(cluster: Cluster, directory: Path, milliseconds: float) -> Iter
     log = directory / "slow-network.log"
     with background(directory / "slow-network", milliseconds, output=log):
         wait_for(lambda: "ready" in log.read_text(), 10, "the packet queue", describe=log.read_text)
-        with filtered([f"-A INPUT {between_nodes(cluster)} -j NFQUEUE"]):
+        with packet_filter([f"-A INPUT {peer_traffic_match(cluster)} -j NFQUEUE"]):
             yield
 
 
 def partition(cluster: Cluster, node: Broker) -> contextlib.AbstractContextManager[None]:
     """Drops packets on arrival, because a sender notices the packets that its own filter drops."""
-    rules = [f"-A OUTPUT {between_nodes(cluster)} --syn -m owner --gid-owner {group(node)} -j DROP",
+    rules = [f"-A OUTPUT {peer_traffic_match(cluster)} --syn -m owner --gid-owner {unix_group_id(node)} -j DROP",
              f"-A INPUT -p tcp -m multiport --ports {node.peer} -j DROP"]
-    for here, there in connections(node.process.pid):
-        if any(there == other.peer for other in cluster.nodes):
-            rules += [f"-A INPUT -p tcp --sport {a} --dport {b} -j DROP" for a, b in ((here, there), (there, here))]
-    return filtered(rules)
+    for local_port, remote_port in connections(node.process.pid):
+        if any(remote_port == other.peer for other in cluster.nodes):
+            rules += [f"-A INPUT -p tcp --sport {a} --dport {b} -j DROP"
+                      for a, b in ((local_port, remote_port), (remote_port, local_port))]
+    return packet_filter(rules)
 
 
 @contextlib.contextmanager
-def stall(node: Broker) -> Iterator[None]:
+def stall_disk(node: Broker) -> Iterator[None]:
     data = node.directory / "data"
     assert data.is_mount(), "only a node's own file system may be frozen"
     try:

@@ -15,15 +15,15 @@ from peers import Cluster
 from waiting import wait_for
 
 from . import nats
-from .clusters import Contestant
+from .clusters import BrokerUnderTest
 from .impairments import slow_network, slow_syncs
 from .plan import Case
-from .results import Figures, RunFailed
-from .system import background, counter, trusting
+from .results import Metrics, RunFailed
+from .system import background, proc_counter, trusting_authority
 
 
 @dataclass(frozen=True)
-class Driver:
+class RunSettings:
     """The settings that all runs share."""
 
     warren: Path
@@ -48,31 +48,31 @@ class Driver:
         return json.loads(self.report.read_text())
 
 
-def violations(integrity: dict[str, Any]) -> str:
+def describe_violations(integrity: dict[str, Any]) -> str:
     kinds = ("lost", "unconfirmed", "duplicates_unexplained", "reordered", "corrupt", "foreign")
     found = ", ".join(f"{integrity[kind]} {kind.replace('_', ' ')}" for kind in kinds if integrity[kind])
     return f"the check of the messages failed: {found or integrity['offsets']}"
 
 
-def option(case: Case, name: str, default: int) -> int:
+def integer_option(case: Case, name: str, default: int) -> int:
     words = case.options.split()
     return int(words[words.index(name) + 1]) if name in words else default
 
 
 @contextlib.contextmanager
-def client_command(driver: Driver, contestant: Contestant, case: Case) -> Iterator[list[object]]:
-    cluster = contestant.cluster
+def client_command(driver: RunSettings, subject: BrokerUnderTest, case: Case) -> Iterator[list[object]]:
+    cluster = subject.cluster
     if isinstance(cluster, nats.NATSCluster):
-        with cluster.streams(option(case, "--queues", 1), as_queues=case.route != "stream") as (name, leader):
+        with cluster.streams(integer_option(case, "--queues", 1), as_queues=case.route != "stream") as (name, leader):
             ports = ",".join(str(node.amqp) for node in sorted(cluster.nodes, key=lambda node: node is not leader))
             yield [driver.directory / "nats-load", "--ports", ports, "--name", name, f"--ack={case.route != 'stream'}",
-                   "--pids", ",".join(map(str, contestant.processes))]
+                   "--pids", ",".join(map(str, subject.processes))]
         return
     # Both brokers let the node that declares a queue lead it.
     uris = cluster.uris()
-    yield [driver.warren, "bench", "--pid", *contestant.processes, "--amqp", *{
+    yield [driver.warren, "bench", "--pid", *subject.processes, "--amqp", *{
         "leader": [",".join(uris)], "followers": [uris[0], "--publish-to", uris[1], "--consume-from", uris[2]],
-        "tls": [f"amqps://127.0.0.1:{contestant.tls}"],
+        "tls": [f"amqps://127.0.0.1:{subject.tls}"],
         "stream": [uris[0], "--stream-protocol", f"127.0.0.1:{cluster[0].stream}"]}[case.route]]
 
 
@@ -104,35 +104,36 @@ def quiet_latency(client: ConfirmingClient | nats.Client, queue: str, seconds: f
     return median(latencies) * 1000
 
 
-def measure(driver: Driver, contestant: Contestant, case: Case, *further: str) -> Figures:
-    figures, processes = {}, contestant.processes
+def measure(driver: RunSettings, subject: BrokerUnderTest, case: Case, *extra_options: str) -> Metrics:
+    metrics, processes = {}, subject.processes
     warmup = max(driver.warmup, 20 * case.sync_ms / 1000)
     options = [*case.options.split(), "--seconds", driver.seconds, "--warmup", warmup, "--json", driver.report]
     options += ["--backlog", round(case.backlog * driver.seconds)] if case.backlog else []
     driver.report.unlink(missing_ok=True)
     with contextlib.ExitStack() as stack:
-        command = stack.enter_context(client_command(driver, contestant, case))
-        quiet = stack.enter_context(quiet_queue(contestant.cluster)) if case.sync_ms else None
+        command = stack.enter_context(client_command(driver, subject, case))
+        quiet = stack.enter_context(quiet_queue(subject.cluster)) if case.sync_ms else None
         if case.route == "tls":
-            stack.enter_context(trusting(driver.directory / "ca.pem"))
+            stack.enter_context(trusting_authority(driver.directory / "ca.pem"))
         if case.network_ms:
-            stack.enter_context(slow_network(contestant.cluster, driver.directory, case.network_ms))
-        before = counter(processes, "io", "write_bytes")
-        load = stack.enter_context(background(*command, *options, *further, output=driver.log))
+            stack.enter_context(slow_network(subject.cluster, driver.directory, case.network_ms))
+        before = proc_counter(processes, "io", "write_bytes")
+        load = stack.enter_context(background(*command, *options, *extra_options, output=driver.log))
         if quiet:
             # The disks are slowed only after the first messages, because declaring the queues would take too long.
-            wait_for(lambda: load.poll() is not None or counter([load.pid], "io", "wchar") > 200_000, 120, "the load")
+            wait_for(
+                lambda: load.poll() is not None or proc_counter([load.pid], "io", "wchar") > 200_000, 120, "the load")
             with slow_syncs(driver.directory, case.sync_ms):
                 time.sleep(warmup)
-                figures["quiet_ms"] = quiet_latency(*quiet, driver.seconds)
+                metrics["quiet_ms"] = quiet_latency(*quiet, driver.seconds)
         load.wait(120 + 10 * driver.seconds)
-        written = counter(processes, "io", "write_bytes") - before
+        bytes_written = proc_counter(processes, "io", "write_bytes") - before
         report = driver.read_report()
         if not report["ok"]:
-            raise RunFailed(report["failure"] or violations(report["integrity"]))
-    size = option(case, "--size", 1024)
-    return figures | {name: report.get(name) or 0 for name in (
+            raise RunFailed(report["failure"] or describe_violations(report["integrity"]))
+    size = integer_option(case, "--size", 1024)
+    return metrics | {name: report.get(name) or 0 for name in (
         "confirmed_per_s", "delivered_per_s", "drained_per_s", "client_cpu_s")} | {
         "megabytes_per_s": report["confirmed_per_s"] * size / 1e6, "cpu_us": report["server_cpu_s_per_million"] or 0,
         "median_ms": report["confirm_latency"]["p50_ms"], "p99_ms": report["confirm_latency"]["p99_ms"],
-        "written": written / len(processes) / (report["integrity"]["confirmed"] * size)}
+        "written": bytes_written / len(processes) / (report["integrity"]["confirmed"] * size)}

@@ -9,7 +9,7 @@ from pathlib import Path
 from . import programs
 from .plan import BROKERS, CASES, SECTIONS
 
-HOME = programs.ROOT / ".build/benchmark"
+BENCHMARK_DIRECTORY = programs.ROOT / ".build/benchmark"
 
 
 def parse() -> argparse.Namespace:
@@ -24,11 +24,13 @@ def parse() -> argparse.Namespace:
     add("--resume", action="store_true", help="keep earlier runs with the same programs and settings")
     add("--write", action="store_true", help="rewrite the marked tables in docs/benchmarks.md and README.md")
     for name, default, text in [
-        ("results", HOME / "results.json", "the file of all runs (default: .build/benchmark/results.json)"),
-        ("data", HOME, "a directory on the disk to measure (default: .build/benchmark)"),
+        ("results", BENCHMARK_DIRECTORY / "results.json",
+         "the file of all runs (default: .build/benchmark/results.json)"),
+        ("data", BENCHMARK_DIRECTORY, "a directory on the disk to measure (default: .build/benchmark)"),
         ("warren", os.environ.get("WARREN_BINARY"), "the server and load client (default: WARREN_BINARY, or a build)"),
         ("other", None, "a second Warren to compare, such as a release or another kind of build"),
-        ("peers", HOME / "peers", "a Debian system with both peers, installed if missing (default: in .build)"),
+        ("peers", BENCHMARK_DIRECTORY / "peers",
+         "a Debian system with both peers, installed if missing (default: in .build)"),
         ("rabbitmq", os.environ.get("WARREN_RABBITMQ_SERVER"), "a rabbitmq-server to use instead"),
         ("nats", None, "a nats-server, 2.10 or newer, to use instead"),
         ("lavinmq", None, "a lavinmq executable, 2.9 or newer; without it, LavinMQ is left out"),

@@ -15,7 +15,7 @@ ROOT = HERE.parents[2]
 PACKAGES = {"cc": "gcc", "ip": "iproute2", "iptables": "iptables", "mkfs.ext4": "e2fsprogs", "openssl": "openssl"}
 # The stable releases of Debian have old versions of both peers.
 SUITE, MIRROR = "forky", "http://deb.debian.org/debian"
-IN_DEBIAN = {"rabbitmq": "/usr/lib/rabbitmq/bin/rabbitmq-server", "nats": "/usr/sbin/nats-server"}
+DEBIAN_SERVER_PATHS = {"rabbitmq": "/usr/lib/rabbitmq/bin/rabbitmq-server", "nats": "/usr/sbin/nats-server"}
 
 
 @dataclass(frozen=True)
@@ -49,37 +49,37 @@ def shell_function(*words: str) -> None:
     subprocess.run(["bash", "-c", 'source Cluster/common.sh; "$@"', "benchmark", *words], cwd=ROOT, check=True)
 
 
-def require(packages: dict[str, str]) -> None:
+def install_missing(packages: dict[str, str]) -> None:
     if missing := [package for command, package in packages.items() if not shutil.which(command)]:
         shell_function("install_packages", *missing)
 
 
 def install_peers(root: Path) -> None:
-    require({"debootstrap": "debootstrap", "gpgv": "gpgv"})
+    install_missing({"debootstrap": "debootstrap", "gpgv": "gpgv"})
     print(f"Installing RabbitMQ and NATS from Debian {SUITE} into {root}", flush=True)
-    draft = root.with_name(root.name + ".incomplete")
-    shutil.rmtree(draft, ignore_errors=True)
+    partial_root = root.with_name(root.name + ".incomplete")
+    shutil.rmtree(partial_root, ignore_errors=True)
     # The namespaces clean up whatever the packages mount or start.
     run("unshare", "--mount", "--pid", "--fork", "--mount-proc", "debootstrap", "--variant=minbase",
-        "--force-check-gpg", "--include=rabbitmq-server,nats-server", SUITE, draft, MIRROR, "sid")
-    (draft / "etc/hosts").write_text(f"127.0.0.1 localhost {os.uname().nodename}\n")
-    draft.rename(root)
+        "--force-check-gpg", "--include=rabbitmq-server,nats-server", SUITE, partial_root, MIRROR, "sid")
+    (partial_root / "etc/hosts").write_text(f"127.0.0.1 localhost {os.uname().nodename}\n")
+    partial_root.rename(root)
 
 
-def find(broker: str, given: dict[str, Path | None], peers: Path) -> Server:
+def find(broker: str, path_options: dict[str, Path | None], peers: Path) -> Server:
     product = "rabbitmq" if broker == "classic" else broker.removesuffix("-sync")
-    if path := given[product]:
+    if path := path_options[product]:
         return Server(path.resolve(strict=True))
     if product == "warren":
         shell_function("eval", 'build_warren "$(fast_kind)"')
         return Server(ROOT / ".build/release/warren")
     if not peers.exists():
         install_peers(peers)
-    return Server(Path(IN_DEBIAN[product]), peers)
+    return Server(Path(DEBIAN_SERVER_PATHS[product]), peers)
 
 
 def compile_helpers(directory: Path, with_nats: bool) -> None:
-    require(PACKAGES | ({"go": "golang-go"} if with_nats else {}))
+    install_missing(PACKAGES | ({"go": "golang-go"} if with_nats else {}))
     for name in ("slow-disk", "slow-network"):
         run("cc", "-O2", "-Wall", "-o", directory / name, HERE / f"{name}.c")
     if with_nats:
@@ -87,7 +87,7 @@ def compile_helpers(directory: Path, with_nats: bool) -> None:
 
 
 @contextlib.contextmanager
-def shared(directory: Path, servers: list[Server]) -> Iterator[None]:
+def mounted_in_chroots(directory: Path, servers: list[Server]) -> Iterator[None]:
     """Bind-mounts a directory, with later mounts in it, into the servers' chroots. Needs a mount namespace."""
     run("mount", "--bind", "--make-shared", directory, directory)
     for root in {server.root for server in servers if server.root}:

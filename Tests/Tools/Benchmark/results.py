@@ -3,7 +3,7 @@ import json
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-Figures = dict[str, float]
+Metrics = dict[str, float]
 
 
 class RunFailed(Exception):
@@ -19,7 +19,7 @@ class Run:
     # Whatever else must be equal for two runs to be comparable, such as the seconds and the executable's checksum.
     settings: dict[str, float | str]
     date: str = ""
-    figures: Figures = field(default_factory=dict)
+    figures: Metrics = field(default_factory=dict)
     failure: str = ""
     # The kind of build that a Warren server reports.
     build: str = ""
@@ -29,7 +29,7 @@ class Run:
         """Both of RabbitMQ's queue types run in one cluster."""
         return "rabbitmq" if self.broker == "classic" else self.broker
 
-    def is_like(self, other: "Run") -> bool:
+    def is_comparable_to(self, other: "Run") -> bool:
         return (self.version, self.machine, self.settings) == (other.version, other.machine, other.settings)
 
 
@@ -44,13 +44,13 @@ class Results:
     def begin(self, planned: Run, resume: bool) -> int:
         """Discards the earlier runs of a series, unless the series can be resumed. Returns how many runs remain."""
         earlier = self.series(planned.case, planned.broker)
-        if resume and all(map(planned.is_like, earlier)):
+        if resume and all(map(planned.is_comparable_to, earlier)):
             return len(earlier)
         self.runs = [run for run in self.runs if run not in earlier]
         return 0
 
     def add(self, run: Run) -> None:
         self.runs.append(run)
-        draft = self.path.with_name(self.path.name + ".new")
-        draft.write_text("[\n" + ",\n".join(json.dumps(asdict(run)) for run in self.runs) + "\n]\n")
-        draft.replace(self.path)
+        temporary_file = self.path.with_name(self.path.name + ".new")
+        temporary_file.write_text("[\n" + ",\n".join(json.dumps(asdict(run)) for run in self.runs) + "\n]\n")
+        temporary_file.replace(self.path)

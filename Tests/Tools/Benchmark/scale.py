@@ -7,61 +7,62 @@ from peers import Cluster
 from scraping import scrape_port, total
 from waiting import waiter
 
-from .clusters import Contestant
-from .results import Figures
-from .system import counter, cpu_seconds
+from .clusters import BrokerUnderTest
+from .results import Metrics
+from .system import cpu_seconds, proc_counter
 
 PAGE = "api/queues?page=1&page_size=100"
 REQUESTS = {"metrics_ms": "metrics", "page_ms": PAGE, "sorted_ms": PAGE + "&sort=messages&sort_reverse=true"}
 wait_for = waiter(300, pause=0.5)
 
 
-def measure_idle(contestant: Contestant, queues: list[str], rest: float) -> Figures:
-    processes = contestant.processes
+def measure_idle(subject: BrokerUnderTest, queues: list[str], idle_seconds: float) -> Metrics:
+    processes = subject.processes
     # Wait until the nodes have released the memory that they used at startup.
-    time.sleep(max(10, rest))
-    empty, began = counter(processes, "status", "VmRSS"), time.monotonic()
-    declare_all([node.amqp for node in contestant.cluster.nodes], queues)
-    declared = time.monotonic() - began
-    time.sleep(rest)
+    time.sleep(max(10, idle_seconds))
+    baseline_kib, began = proc_counter(processes, "status", "VmRSS"), time.monotonic()
+    declare_all([node.amqp for node in subject.cluster.nodes], queues)
+    declare_seconds = time.monotonic() - began
+    time.sleep(idle_seconds)
     before = cpu_seconds(processes)
-    time.sleep(rest)
-    return {"declare_s": declared, "idle_percent": 100 * (cpu_seconds(processes) - before) / rest / len(processes),
-            "resident_kib": (counter(processes, "status", "VmRSS") - empty) / len(queues) / len(processes)}
+    time.sleep(idle_seconds)
+    return {"declare_s": declare_seconds,
+            "idle_percent": 100 * (cpu_seconds(processes) - before) / idle_seconds / len(processes),
+            "resident_kib": (proc_counter(processes, "status", "VmRSS") - baseline_kib) / len(queues) / len(processes)}
 
 
-def measure_busy(cluster: Cluster, queues: list[str], seconds: float) -> Figures:
-    figures, sent, victim = {}, dict.fromkeys(queues, 0), cluster[2]
+def measure_busy(cluster: Cluster, queues: list[str], seconds: float) -> Metrics:
+    metrics, sent, victim = {}, dict.fromkeys(queues, 0), cluster[2]
     with PacedLoad([cluster[0].amqp, cluster[1].amqp], sent, 1000) as load:
         for name, path in REQUESTS.items():
             began = time.monotonic()
             status, _ = http_request("GET", f"http://127.0.0.1:{cluster[0].http}/{path}", timeout=300)
             assert status == 200, f"/{path} answered with {status}"
-            figures[name] = (time.monotonic() - began) * 1000
+            metrics[name] = (time.monotonic() - began) * 1000
         time.sleep(seconds)
         load.await_confirms()
         victim.kill()
         time.sleep(seconds)
-        figures["kill_ms"] = load.await_confirms()
+        metrics["kill_ms"] = load.await_confirms()
         began = time.monotonic()
         victim.start()
         declare_all([victim.amqp], ["probe"], channels=1)
         with PacedLoad([victim.amqp], {"probe": 0}, 100):
-            figures["restart_s"] = time.monotonic() - began
+            metrics["restart_s"] = time.monotonic() - began
         time.sleep(seconds)
-        figures["return_ms"] = load.await_confirms()
+        metrics["return_ms"] = load.await_confirms()
     assert_delivered(victim.amqp, sent)
-    return figures
+    return metrics
 
 
-def many_queues(contestant: Contestant, count: int, seconds: float) -> Figures:
+def many_queues(subject: BrokerUnderTest, count: int, seconds: float) -> Metrics:
     queues = [f"queue-{number}" for number in range(count)]
-    idle = measure_idle(contestant, queues, 5 * seconds)
+    idle = measure_idle(subject, queues, 5 * seconds)
     # The busy queues are the newest, so that a node which works in the order of creation reaches them last.
-    return {"queues": count} | idle | measure_busy(contestant.cluster, queues[-100:], seconds)
+    return {"queues": count} | idle | measure_busy(subject.cluster, queues[-100:], seconds)
 
 
-def zone_loss(cluster: Cluster, count: int) -> Figures:
+def zone_loss(cluster: Cluster, count: int) -> Metrics:
     def are_voters_spread() -> bool:
         zones = [node["zone"] for node in cluster[1].get("nodes") if node["metadata_voter"]]
         return len(zones) in (3, 5) and all(2 * zones.count(zone) < len(zones) for zone in zones)

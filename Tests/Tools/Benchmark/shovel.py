@@ -6,12 +6,12 @@ from peers import Cluster
 from shovels import LOCAL, Shovel
 from waiting import waiter
 
-from .results import Figures
+from .results import Metrics
 
 wait_for = waiter(600, pause=0.02)
 
 
-def measure(source: Cluster, target: Cluster, count: int) -> Figures:
+def measure(source: Cluster, target: Cluster, count: int) -> Metrics:
     queue = f"shovel-{time.monotonic_ns()}"
     for cluster in (source, target):
         cluster[0].declare(queue)

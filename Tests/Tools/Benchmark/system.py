@@ -33,7 +33,7 @@ def isolate() -> None:
     os.environ["no_proxy"] = "127.0.0.1"
 
 
-def describe(directory: Path) -> str:
+def describe_machine(directory: Path) -> str:
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
     file_system = run("findmnt", "--noheadings", "--output", "FSTYPE", "--target", directory).split()[-1]
@@ -41,7 +41,7 @@ def describe(directory: Path) -> str:
             f"{file_system}, Linux {os.uname().release.partition('-')[0]}")
 
 
-def counter(processes: list[int], file: str, name: str) -> int:
+def proc_counter(processes: list[int], file: str, name: str) -> int:
     """The sum of a line of /proc/PID/io or /proc/PID/status."""
     return sum(int(Path(f"/proc/{process}/{file}").read_text().partition(f"\n{name}:")[2].split()[0])
                for process in processes)
@@ -59,10 +59,11 @@ def connections(process: int) -> list[tuple[int, int]]:
         with contextlib.suppress(FileNotFoundError):
             targets.add(os.readlink(descriptor))
     found = re.findall(r":(\d+) +\S+:(\d+) .*ino:(\d+)", run("ss", "-Htne"))
-    return [(int(here), int(there)) for here, there, inode in found if f"socket:[{inode}]" in targets]
+    return [(int(local_port), int(remote_port)) for local_port, remote_port, inode in found
+            if f"socket:[{inode}]" in targets]
 
 
-def await_rest(processes: list[int], directory: Path) -> None:
+def await_idle(processes: list[int], directory: Path) -> None:
     """Waits up to 20 s until the brokers have finished the work left over from a run, and then syncs their files."""
     for _ in range(100):
         before = cpu_seconds(processes)
@@ -83,7 +84,7 @@ def background(*words: object, output: Path) -> Iterator[subprocess.Popen[bytes]
 
 
 @contextlib.contextmanager
-def trusting(authority: Path) -> Iterator[None]:
+def trusting_authority(authority: Path) -> Iterator[None]:
     """Replaces the system's CA bundle within the mount namespace, because `warren bench` trusts only that bundle."""
     bundle = "/etc/ssl/certs/ca-certificates.crt"
     run("mount", "--bind", authority, bundle)
@@ -94,7 +95,7 @@ def trusting(authority: Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def own_disk(directory: Path) -> Iterator[None]:
+def loop_device_disk(directory: Path) -> Iterator[None]:
     image = directory.with_suffix(".img")
     run("mkfs.ext4", "-q", image, "4G")
     directory.mkdir()

@@ -37,7 +37,7 @@ final class CostCluster {
                 try CostNode(
                     id, of: ids, directory: directory, configuration: configuration, shard: shard, cluster: self))
         }
-        let members = nodes.map { GroupDescriptor.Member(node: $0.nodeID, store: $0.shard.store) }
+        let members = nodes.map { GroupDescriptor.Member(node: $0.nodeID, directoryID: $0.shard.directoryID) }
         for node in nodes { node.begin(with: members) }
         try run("the nodes to be ready") { nodes.allSatisfy(\.isReady) }
     }

@@ -52,7 +52,7 @@ final class CostNode {
         self.cluster = cluster
         let disk = try FileDisk(path: "\(directory)/node\(id.rawValue)")
         var random = SeededRandom(seed: UInt64(id.rawValue))
-        let recovered: RecoveredStore
+        let recovered: RecoveredDirectory
         (log, recovered) = try NodeLog.open(disk: disk, randomness: &random)
         reader = EntryReader(disk: disk)
         shard = Shard(
@@ -67,9 +67,9 @@ final class CostNode {
 
     /// The cluster is founded, and all links stand.
     func begin(with members: [GroupDescriptor.Member]) {
-        shard.found(members: members, now: cluster.now)
+        shard.createMetadataGroup(members: members, now: cluster.now)
         for member in members where member.node != nodeID {
-            let identity = PeerIdentity(node: member.node, store: member.store, incarnation: Incarnation(1))
+            let identity = PeerIdentity(node: member.node, directoryID: member.directoryID, incarnation: Incarnation(1))
             links[member.node] = Link()
             shard.peerLinkUp(identity, now: cluster.now)
             shard.nodeUp(member.node, identity.incarnation, now: cluster.now)
@@ -182,7 +182,8 @@ final class CostNode {
         let guest = UserRecord(
             name: "guest", passwordHash: PasswordHash(password: "guest", salt: 1), tags: ["administrator"])
         let record = NodeRecord(
-            id: nodeID, name: "node\(nodeID.rawValue)", store: shard.store, peerAddress: "", clientAddress: "",
+            id: nodeID, name: "node\(nodeID.rawValue)", directoryID: shard.directoryID, peerAddress: "",
+            clientAddress: "",
             managementAddress: "")
         return NodeAnnouncer(self, record: record, defaults: TopologyBootstrap(user: guest))
     }

@@ -53,7 +53,8 @@ private enum AMQP10Target {
             encoded { try? MessageView(buffer).appendAMQP10(isFirstDelivery: true, failures: 2, to: &$0) }
         }
         delivered.withUnsafeBytes { message in
-            promise((try? ArrivedMessage(message, now: .zero)) != nil, "a delivered message can be published again")
+            promise(
+                (try? InboundAMQP10Message(message, now: .zero)) != nil, "a delivered message can be published again")
             promise(bare(message) == bare(input), "the bare message and the footer are delivered unchanged")
         }
     }

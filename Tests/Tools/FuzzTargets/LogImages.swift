@@ -80,7 +80,7 @@ enum LogImages {
                     locations += log.frameDurable(write).flatMap(\.locations)
                 }
             }
-            let mark = SnapshotMark(
+            let mark = SnapshotCommit(
                 group: group, index: LogIndex(50), term: Term(1), byteCount: 6,
                 live: [LogIndex(3)...LogIndex(4), LogIndex(40)...LogIndex(40)])
             let chunks = [0, 3].map { offset in
@@ -97,7 +97,7 @@ enum LogImages {
     }
 
     private static func reclaim(
-        _ log: inout NodeLog<ByteDisk>, _ disk: ByteDisk, _ locations: [EntryLocation], _ mark: SnapshotMark
+        _ log: inout NodeLog<ByteDisk>, _ disk: ByteDisk, _ locations: [EntryLocation], _ mark: SnapshotCommit
     ) {
         func isLive(_ index: LogIndex) -> Bool { index > mark.index || mark.live.contains { $0.contains(index) } }
         log.release(locations.filter { !isLive($0.index) }.map { SegmentRelease($0) })

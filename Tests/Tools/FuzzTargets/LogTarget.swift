@@ -21,7 +21,7 @@ enum LogInput {
 
     /// Looking changes nothing and finds words for everything.
     static func inspect(_ disk: ByteDisk) {
-        guard let inspection = try? StoreInspection(disk: disk) else { return }
+        guard let inspection = try? DirectoryInspection(disk: disk) else { return }
         _ = (try? inspection.verify())?.problems.map(\.description)
         _ = try? inspection.contents()
     }

@@ -119,7 +119,7 @@ enum MachineSeeds {
         .setPermissions(user: "ann", vhost: "v", configure: "^a", write: ".*", read: "(b|c)+"),
         .registerNode(
             NodeRecord(
-                id: NodeID(1), name: "a@h", store: StoreID(high: 1, low: 2), peerAddress: "127.0.0.1:25672",
+                id: NodeID(1), name: "a@h", directoryID: StoreID(high: 1, low: 2), peerAddress: "127.0.0.1:25672",
                 clientAddress: "127.0.0.1:5672", managementAddress: "127.0.0.1:15672")),
         .nodeIncarnation(NodeID(1), Incarnation(2)),
         .declareExchange(
@@ -141,7 +141,8 @@ enum MachineSeeds {
                 arguments: ["x-match": .string("any"), "k": .bool(true), "d": .double(bits: 3)])),
         .raiseFeatureLevel(.newest),
         .storesReached([
-            StoreHighWaterMark(node: NodeID(1), store: StoreID(high: 1, low: 2), incarnation: Incarnation(2), frame: 7)
+            LogHighWaterMark(
+                node: NodeID(1), directoryID: StoreID(high: 1, low: 2), incarnation: Incarnation(2), frame: 7)
         ]),
         .replaceStore(NodeID(1), StoreID(high: 1, low: 2), by: StoreID(high: 3, low: 4)),
         .storeLeft(StoreID(high: 1, low: 2), queues: [8]),

@@ -30,7 +30,8 @@ private enum MessageTarget {
         }
         var head = EnvelopeHead()
         head.begin(
-            exchange: view.exchange, routingKey: view.routingKey, deaths: view.deaths, furtherKeys: view.furtherKeys,
+            exchange: view.exchange, routingKey: view.routingKey, deaths: view.deaths,
+            extraRoutingKeys: view.extraRoutingKeys,
             format: view.format)
         head.finish(properties: view.properties)
         let written = head.message(body: view.body)
@@ -38,7 +39,9 @@ private enum MessageTarget {
         written.withUnsafeBytes { buffer in
             guard let again = try? MessageView(buffer) else { return promise(false, "a written message can be read") }
             promise(parts(again) == parts(view) && again.format == view.format, "the parts survive a round trip")
-            promise(again.deaths == view.deaths && again.furtherKeys == view.furtherKeys, "so do the broker's notes")
+            promise(
+                again.deaths == view.deaths && again.extraRoutingKeys == view.extraRoutingKeys,
+                "so do the broker's notes")
         }
     }
 
@@ -53,10 +56,12 @@ private enum MessageTarget {
         var seeds: [[UInt8]] = [[0, 0, 1], [0, 0, 2, 1, 2, 3]]
         for (properties, format) in [(BasicProperties(), MessageFormat.amqp091), (traced, .amqp091), (traced, .amqp10)]
         {
-            for (deaths, keys) in [(0, nil), (2, nil), (1, FurtherKeys(hidden: [Bytes("b")], replaceCopies: true))] {
+            for (deaths, keys) in [
+                (0, nil), (2, nil), (1, ExtraRoutingKeys(hidden: [Bytes("b")], ignoresCCHeader: true)),
+            ] {
                 var head = EnvelopeHead()
                 Bytes("name").withUnsafeBytes {
-                    head.begin(exchange: $0, routingKey: $0, deaths: deaths, furtherKeys: keys, format: format)
+                    head.begin(exchange: $0, routingKey: $0, deaths: deaths, extraRoutingKeys: keys, format: format)
                 }
                 properties.encoded().withUnsafeBytes { head.finish(properties: $0) }
                 seeds.append(Bytes("body").withUnsafeBytes { head.message(body: $0) }.toArray())

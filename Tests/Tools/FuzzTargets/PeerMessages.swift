@@ -43,7 +43,7 @@ enum PeerMessages {
             promise(count.map { $0 * 2 <= content.count } ?? true, "each node has its bytes")
         case .storeHistories:
             guard let message = try? StartHistoryMessage(decoding: content) else { return }
-            _ = message.startHistories.merged(with: message.startHistories.followed)
+            _ = message.startHistories.merged(with: message.startHistories.startsWithEntries)
             promiseRoundTrip(message, "the histories of data directories") { message in
                 encoded { message.encode(into: &$0) }
             } decode: {

@@ -35,7 +35,7 @@ enum PeerSeeds {
         let heartbeat = encoded {
             Heartbeat(
                 node: NodeID(1), incarnation: Incarnation(2), sequence: 3, sentAt: Instant(nanoseconds: 4),
-                diskAge: .milliseconds(5), loopAge: .milliseconds(6), digest: 7, frame: 8
+                pendingSyncTime: .milliseconds(5), loopStallTime: .milliseconds(6), digest: 7, frame: 8
             ).encode(into: &$0)
         }.toArray()
         seeds.append([3] + [25] + heartbeat + [30] + heartbeat + [255] + heartbeat)
@@ -80,7 +80,7 @@ enum PeerSeeds {
 
     private static let descriptor = GroupDescriptor(
         members: (1...4).map {
-            .init(node: NodeID($0), store: StoreID(high: 1, low: UInt64($0)), role: $0 == 4 ? .learner : .voter)
+            .init(node: NodeID($0), directoryID: StoreID(high: 1, low: UInt64($0)), role: $0 == 4 ? .learner : .voter)
         }, preferredLeader: NodeID(2))
 
     private static func noop(_ index: UInt64) -> Entry {

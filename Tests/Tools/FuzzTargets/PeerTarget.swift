@@ -34,7 +34,7 @@ enum PeerInput {
             let kind = PeerFrameKind(rawValue: reader.byte()) ?? .message
             let flags = reader.byte()
             let payload = reader.bytes(reader.word())
-            PeerFrame(kind: kind, isContinued: flags & 1 != 0, hasTotal: flags & 2 != 0, payload: payload)
+            PeerFrame(kind: kind, isContinued: flags & 1 != 0, hasMessageLength: flags & 2 != 0, payload: payload)
                 .encode(into: &writer)
             count += 1
         }
@@ -92,11 +92,11 @@ enum PeerInput {
         guard let secret = PeerSecret("sesame") else { return nil }
         var parameters = PeerHandshake.Parameters(
             identity: PeerIdentity(
-                node: NodeID(node), store: StoreID(high: 1, low: UInt64(node)), incarnation: Incarnation(1)),
+                node: NodeID(node), directoryID: StoreID(high: 1, low: UInt64(node)), incarnation: Incarnation(1)),
             cluster: ClusterID(high: 1, low: 2), kind: .data, secrets: [secret],
             listen: PeerAddress(host: "localhost", port: 1),
             nonce: Bytes([UInt8](repeating: UInt8(node), count: 32)))
-        parameters.found = StartupLogPosition(incarnation: Incarnation(0), frame: 9)
+        parameters.positionAtStartup = StartupLogPosition(incarnation: Incarnation(0), frame: 9)
         return parameters
     }
 

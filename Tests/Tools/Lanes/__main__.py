@@ -12,7 +12,7 @@ from typing import NoReturn
 
 from . import commands, core, durations, lanes, preparation, process_tests, selection
 from .commands import output_of, shell, succeeds
-from .jobs import LOGS, Job, Script, Seeds, UnitTests, is_ci
+from .jobs import LOGS, Job, Script, SimulatorJob, UnitTests, is_ci
 from .options import ROOT, Options, die, parse
 from .process_tests import ProcessTests
 from .report import Report, print_list
@@ -32,7 +32,7 @@ def prepare(options: Options, report: Report) -> None:
     checks: list[Job] = []
     if "unit" in options.parts and options.stage != "rest":
         checks = [Job("format", "swift format lint --strict --recursive Package.swift Sources Tests".split(),
-                      is_idle=True), Script("lint", ["Tests/lint"], shows="^looked at")]
+                      has_idle_priority=True), Script("lint", ["Tests/lint"], excerpt_pattern="^looked at")]
     python, pool = preparation.python_installation(options), ThreadPoolExecutor()
     checking = pool.submit(lanes.run, checks, 0, report.add)
     installing = pool.submit(Job("python", python).run) if python else None
@@ -43,7 +43,7 @@ def prepare(options: Options, report: Report) -> None:
             report.add_check("warnings", preparation.check_warnings())
         checking.result()
         if installing and (outcome := installing.result()).failures:
-            die("\n".join(["the Python packages could not be installed", *outcome.shown]))
+            die("\n".join(["the Python packages could not be installed", *outcome.log_excerpt]))
 
 
 def unit_jobs(options: Options, targets: list[str]) -> list[Job]:
@@ -61,26 +61,27 @@ def unit_targets(options: Options) -> list[str]:
     return sorted(wanted, key=lambda target: (target != "SimulationTests", target))
 
 
-def computing_jobs(options: Options) -> list[Job]:
+def cpu_bound_jobs(options: Options) -> list[Job]:
     """Returns the CPU-bound jobs. The cost jobs cannot be split among processors, so they go first."""
     # Other tests run at the same time, so only a gross stall counts.
-    growth = Script("growth", "Tests/cost --growth --turn-limit 500".split(), shows=" times the instructions")
-    costs: list[Job] = [Script("cost", ["Tests/cost"], shows=" a message"), growth] if "cost" in options.parts else []
+    growth = Script("growth", "Tests/cost --growth --turn-limit 500".split(), excerpt_pattern=" times the instructions")
+    costs: list[
+        Job] = [Script("cost", ["Tests/cost"], excerpt_pattern=" a message"), growth] if "cost" in options.parts else []
     return costs + (Simulation(options).jobs() if "simulation" in options.parts else [])
 
 
-def with_computing_jobs(processes: list[ProcessTests], computing: list[Job]) -> list[Job]:
+def with_cpu_bound_jobs(processes: list[ProcessTests], cpu_bound: list[Job]) -> list[Job]:
     """Appends the CPU-bound jobs at idle priority. They read no wall clock, so they can run while process tests wait.
     """
-    for job in computing:
-        job.is_idle = bool(processes)
-    return [*processes, *computing]
+    for job in cpu_bound:
+        job.has_idle_priority = bool(processes)
+    return [*processes, *cpu_bound]
 
 
 def limit_time(jobs: list[Job]) -> None:
     """A job that hangs is interrupted, so that the run can still report it. An idle job may wait for a whole stage."""
     for job in jobs:
-        job.limit = 1800 if job.is_idle else max(600, 4 * job.seconds)
+        job.limit = 1800 if job.has_idle_priority else max(600, 4 * job.seconds)
 
 
 @contextlib.contextmanager
@@ -102,8 +103,8 @@ def local_load_paused(options: Options) -> Iterator[None]:
 def run_core(options: Options, report: Report) -> None:
     with local_load_paused(options):
         prepare(options, report)
-        computing = unit_jobs(options, core.UNIT_TESTS) + Simulation(options).jobs()
-        jobs = with_computing_jobs(process_tests.core_jobs(options), computing)
+        cpu_bound = unit_jobs(options, core.UNIT_TESTS) + Simulation(options).jobs()
+        jobs = with_cpu_bound_jobs(process_tests.core_jobs(options), cpu_bound)
         if is_ci():
             limit_time(jobs)
         with report.stage(f"testing the core of a {output_of(shell('built_kind'))} build"):
@@ -114,7 +115,7 @@ def run_core(options: Options, report: Report) -> None:
 def run_parts(options: Options, report: Report) -> None:
     unit = unit_jobs(options, unit_targets(options))
     named, processes = process_tests.named_jobs(options), process_tests.suite_jobs(options)
-    jobs = with_computing_jobs(processes, computing_jobs(options))
+    jobs = with_cpu_bound_jobs(processes, cpu_bound_jobs(options))
     count = 0 if not processes else options.lanes if process_tests.has_namespaces() else 1
     others: list[Job] = []
     if options.minutes is not None:
@@ -130,19 +131,19 @@ def run_parts(options: Options, report: Report) -> None:
         run_until_time_is_used(others, count, report, report.began + 60 * options.minutes)
     if options.record:
         durations.update({
-            process_tests.record_name(job): job.measured_seconds() for job in processes if job.report.exists()})
-        bugs = [turn for turn in report.turns if isinstance(turn.job, PlantedBug)]
-        if bugs and not any(turn.outcome.failures for turn in bugs):
-            record_seeds([turn.job for turn in bugs])
+            process_tests.duration_key(job): job.measured_seconds() for job in processes if job.report.exists()})
+        bugs = [job_run for job_run in report.job_runs if isinstance(job_run.job, PlantedBug)]
+        if bugs and not any(job_run.outcome.failures for job_run in bugs):
+            record_seeds([job_run.job for job_run in bugs])
 
 
 def run_until_time_is_used(jobs: list[Job], lane_count: int, report: Report, deadline: float) -> None:
     change = selection.current_change()
-    changed, others = selection.ranked(jobs, change)
+    changed, others = selection.rank_jobs(jobs, change)
     deadline = max(deadline, time.monotonic() + LEAST_SECONDS_AFTER_GATE)
     with report.stage(f"further tests, in the order of commit {change.commit[:8]}"):
         print_list(f"preferred, as their subject has changed since {change.base[:8]}", [job.name for job in changed])
-        report.left_out = lanes.run(selection.merged(changed, others), lane_count, report.add, deadline=deadline)
+        report.left_out = lanes.run(selection.interleave(changed, others), lane_count, report.add, deadline=deadline)
 
 
 def run_sanitizer(name: str, options: Options, report: Report) -> None:
@@ -153,12 +154,12 @@ def run_sanitizer(name: str, options: Options, report: Report) -> None:
     with report.stage(f"{name} sanitizer"):
         built = Job(f"build-{name}", shell("swiftpm", "build", "--build-tests", *arguments), env).run()
         if built.failures:
-            print(*built.shown, sep="\n")
+            print(*built.log_excerpt, sep="\n")
             succeeds(shell("build_failed"))
             build_failed()
         seeds = [str(scratch / "release/warren-simulator"), "--seeds", options.seeds or "1..10", "--for", "10s"]
         for job in [UnitTests(f"unit-{name}", shell("swiftpm", "test", "--skip-build", *arguments), env),
-                    Seeds(f"simulation-{name}", seeds, env)]:
+                    SimulatorJob(f"simulation-{name}", seeds, env)]:
             lanes.run([job], 0, report.add)
 
 

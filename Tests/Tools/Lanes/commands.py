@@ -12,7 +12,7 @@ from .options import ROOT
 
 # Linux divides the processors among sessions first, and each node has its own session. To yield to the nodes, a command
 # therefore also lowers the priority of its session. Without root, Linux allows that ten times a second.
-WHEN_IDLE = ["sh", "-c", """{
+IDLE_PRIORITY_PREFIX = ["sh", "-c", """{
     for _ in 1 2 3 4 5 6 7 8; do
         [ -w /proc/self/autogroup ] && ! echo 19 >/proc/self/autogroup || break
         sleep 0.11

@@ -4,10 +4,10 @@ They must pass on a demo build and without root, and may use no Python packages 
 """
 UNIT_TESTS = ["LogStoreTests", "RaftTests", "QuorumQueueTests"]
 SEEDS = "13..15"
-BUG = "ack-before-fsync"
+PLANTED_BUG = "ack-before-fsync"
 CONFORMANCE = [f"Tests/Conformance/test_{name}.py" for name in [
     "connection", "consume", "dead_letters", "exchanges", "publish", "queue_arguments", "queues", "transactions",
     "transient_queues"]]
-FAULTS = [f"Tests/Chaos/test_{name}.py" for name in ["chaos", "recovery", "rejoin"]]
-FILES = CONFORMANCE + FAULTS
+CHAOS_FILES = [f"Tests/Chaos/test_{name}.py" for name in ["chaos", "recovery", "rejoin"]]
+FILES = CONFORMANCE + CHAOS_FILES
 PYTHON_PACKAGES = ["pika", "pytest", "pytest-xdist", "websocket-client"]

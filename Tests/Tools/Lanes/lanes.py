@@ -15,7 +15,7 @@ PROGRESS_SECONDS = 10
 
 
 @dataclass
-class Turn:
+class JobRun:
     """Where and when a job has run."""
     job: Job
     worker: str
@@ -24,18 +24,18 @@ class Turn:
     outcome: Outcome = field(default_factory=Outcome)
 
 
-def run(jobs: list[Job], lanes: int, finished: Callable[[Turn], None], *, deadline: float = float("inf"),
+def run(jobs: list[Job], lanes: int, finished: Callable[[JobRun], None], *, deadline: float = float("inf"),
         progress: Callable[[list[Job]], None] = lambda _: None) -> list[Job]:
     """Returns the jobs that were left out, because they would have ended after the deadline."""
     free = [f"worker {number + 1}" for number in range(len(os.sched_getaffinity(0)))]
     free += [f"lane {number + 1}" for number in range(lanes)]
-    waiting, running = list(jobs), dict[Future[Outcome], Turn]()
+    waiting, running = list(jobs), dict[Future[Outcome], JobRun]()
     pool = ThreadPoolExecutor(len(free))
 
     def may_start(job: Job, worker: str) -> bool:
         # The first job ignores the deadline, so that even the longest job runs eventually.
         has_time = job is jobs[0] or time.monotonic() + job.seconds <= deadline
-        has_ports = not job.ports or all(turn.job.ports != job.ports for turn in running.values())
+        has_ports = not job.ports or all(job_run.job.ports != job.ports for job_run in running.values())
         return has_time and has_ports and (worker.startswith("lane") or not job.needs_lane)
 
     while True:
@@ -43,14 +43,14 @@ def run(jobs: list[Job], lanes: int, finished: Callable[[Turn], None], *, deadli
             if job := next((job for job in waiting if may_start(job, worker)), None):
                 waiting.remove(job)
                 free.remove(worker)
-                running[pool.submit(job.run)] = Turn(job, worker, time.monotonic())
+                running[pool.submit(job.run)] = JobRun(job, worker, time.monotonic())
         if not running:
             return waiting
         done = wait(running, PROGRESS_SECONDS, FIRST_COMPLETED).done
         for future in done:
-            turn = running.pop(future)
-            turn.ended, turn.outcome = time.monotonic(), future.result()
-            free.append(turn.worker)
-            finished(turn)
+            job_run = running.pop(future)
+            job_run.ended, job_run.outcome = time.monotonic(), future.result()
+            free.append(job_run.worker)
+            finished(job_run)
         if not done:
-            progress([turn.job for turn in running.values()])
+            progress([job_run.job for job_run in running.values()])

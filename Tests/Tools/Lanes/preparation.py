@@ -76,26 +76,27 @@ def python_installation(options: Options) -> list[str] | None:
     return None
 
 
-def has_tests(options: Options, targets: str) -> bool:
+def has_current_test_build(options: Options, targets: str) -> bool:
     """Whether the executables are up to date, and the unit tests were built with these targets or with all."""
-    tests, mark = options.built / "warrenPackageTests.xctest", options.built / "warrenPackageTests.xctest.checked"
+    tests, marker_file = options.built / "warrenPackageTests.xctest", \
+        options.built / "warrenPackageTests.xctest.checked"
     tools = (f"Tests/Tools/{name}" for name in ["ClientExample", "CostDriver", "FuzzTargets", "TestSeeds"])
-    return (mark.exists() and mark.read_text().strip() in ["all", targets]
+    return (marker_file.exists() and marker_file.read_text().strip() in ["all", targets]
             and succeeds(shell("is_up_to_date", tests, "Tests/UnitTests", *tools)))
 
 
 def build(options: Options) -> bool:
     if options.stage == "core":
         targets = ",".join(["warren", "Simulator", *core.UNIT_TESTS])
-        return has_tests(options, targets) or succeeds(
+        return has_current_test_build(options, targets) or succeeds(
             ["Cluster/build", output_of(shell("any_kind")), f"--only={targets}"])
-    if options.stage == "rest" and has_tests(options, "all"):
+    if options.stage == "rest" and has_current_test_build(options, "all"):
         return True
     kind = "--debug" if options.debug else output_of(shell("fast_kind"))
-    return succeeds(["Cluster/build", kind, *build_choice(options)])
+    return succeeds(["Cluster/build", kind, *build_target_options(options)])
 
 
-def build_choice(options: Options) -> list[str]:
+def build_target_options(options: Options) -> list[str]:
     if "unit" in options.parts:
         return ["--tests"]
     files = [Path(file.partition("::")[0]) for file in options.files]
@@ -116,4 +117,4 @@ def check_warnings() -> Outcome:
     """
     log = re.sub(r"\x1b\[[0-9;]*m", "", (ROOT / ".build/build.log").read_text(errors="replace"))
     warnings = sorted({line for line in re.findall(r"(?m)^\S.*: warning: .*", log) if "/checkouts/" not in line})
-    return Outcome(failures=[Failure("the compiler's warnings")], shown=warnings) if warnings else Outcome(1)
+    return Outcome(failures=[Failure("the compiler's warnings")], log_excerpt=warnings) if warnings else Outcome(1)

@@ -30,7 +30,7 @@ class ProcessTests(Job):
     paths: list[str] = field(default_factory=list)
     extra: list[str] = field(default_factory=list)
     """Options of pytest that are left out when a single test is repeated."""
-    is_named: bool = False
+    is_requested_by_path: bool = False
     """The user has asked for these paths, so it is a failure if they select no test."""
 
     @property
@@ -38,28 +38,30 @@ class ProcessTests(Job):
         return LOGS / f"{self.name}.xml"
 
     def run(self) -> Outcome:
-        cluster, kept = ROOT / ".build" / f"cluster-{self.name}", LOGS / "failed" / self.name
+        cluster, failure_directory = ROOT / ".build" / f"cluster-{self.name}", LOGS / "failed" / self.name
         self.env["WARREN_CLUSTER_DIR"] = str(cluster)
         self.report.unlink(missing_ok=True)
         # Without the `=`, pytest mistakes an existing path for a test path, and does not find Tests/pytest.ini.
         status = self.execute([
             *([] if self.ports else IN_NAMESPACES), "Tests/Tools/Lanes/with-cluster", f"{self.log}-cluster",
-            *self.command, *self.paths, *self.extra, f"--junitxml={self.report}", f"--keep-logs={kept}"])
+            *self.command, *self.paths, *self.extra, f"--junitxml={self.report}", f"--keep-logs={failure_directory}"])
         outcome = self.read_report()
         # pytest exits with 5 if it has run no test, as when all tests of a file are marked `long`.
-        has_none = status == 5 and not self.is_named and (outcome.skipped or " deselected" in self.text())
-        if status != 0 and not has_none:
-            outcome.failures = outcome.failures or [Failure(f"{self.name} (status {status})", self.alone(self.paths))]
-            outcome.shown = self.text().splitlines()[-150:]
-            kept.mkdir(parents=True, exist_ok=True)
+        has_only_skips = status == 5 and not self.is_requested_by_path and (
+            outcome.skipped or " deselected" in self.text())
+        if status != 0 and not has_only_skips:
+            outcome.failures = outcome.failures or [
+                Failure(f"{self.name} (status {status})", self.isolated_rerun(self.paths))]
+            outcome.log_excerpt = self.text().splitlines()[-150:]
+            failure_directory.mkdir(parents=True, exist_ok=True)
             subprocess.run(
-                ["tar", "--sparse", "--one-file-system", "-I", "gzip -1", "-cf", kept / "cluster.tar.gz",
+                ["tar", "--sparse", "--one-file-system", "-I", "gzip -1", "-cf", failure_directory / "cluster.tar.gz",
                  "-C", cluster.parent, cluster.name], stderr=subprocess.DEVNULL)
             for failure in outcome.failures:
-                failure.details.append(f"the nodes' logs and data: {kept.relative_to(ROOT)}")
+                failure.details.append(f"the nodes' logs and data: {failure_directory.relative_to(ROOT)}")
         subprocess.run(["rm", "-rf", "--one-file-system", cluster])
         if self.report.exists():
-            outcome.refuse_skips(self.report)
+            outcome.fail_unlisted_skips(self.report)
         return outcome
 
     def cases(self) -> Iterator[tuple[str, ElementTree.Element]]:
@@ -71,23 +73,24 @@ class ProcessTests(Job):
                 yield "::".join([file, *classes, case.get("name", "")]) if scope else file, case
 
     def read_report(self) -> Outcome:
-        outcome, earlier = Outcome(), []
+        outcome, earlier_tests = Outcome(), []
         for name, case in self.cases():
             problems = case.findall("failure") + case.findall("error")
             if problems:
                 details = problems[0].get("message", "").splitlines()[:5]
-                if earlier:
-                    details.append(f"after these, on the same cluster: {', '.join(earlier[-20:])}")
-                outcome.failures.append(Failure(name, self.alone([name]), details))
+                if earlier_tests:
+                    details.append(f"after these, on the same cluster: {', '.join(earlier_tests[-20:])}")
+                outcome.failures.append(Failure(name, self.isolated_rerun([name]), details))
             elif case.find("skipped") is not None:
                 outcome.skipped += 1
             else:
                 outcome.passed += 1
-            earlier.append(name.partition("::")[2])
+            earlier_tests.append(name.partition("::")[2])
         return outcome
 
-    def alone(self, paths: list[str]) -> "ProcessTests":
-        return replace(self, name=f"{self.name}-alone", env=dict(self.env), paths=paths, extra=[], is_named=True)
+    def isolated_rerun(self, paths: list[str]) -> "ProcessTests":
+        return replace(
+            self, name=f"{self.name}-alone", env=dict(self.env), paths=paths, extra=[], is_requested_by_path=True)
 
     def measured_seconds(self) -> float:
         """The duration of the job's tests, without the start of the cluster and of pytest."""
@@ -97,14 +100,14 @@ class ProcessTests(Job):
         return sum(map(len, re.findall(r"(?m)^[.sFE]+(?= |$)", self.text())))
 
 
-def threads_for(path: str) -> dict[str, str]:
+def thread_environment(path: str) -> dict[str, str]:
     """Runs the conformance suite and three files in five with several event loops and shards, as in production.
 
     The file's name decides, so that a repeated run gets the same settings. The user's own variables take precedence.
     """
-    is_several = path.startswith(CONFORMANCE) or zlib.crc32(path.partition("::")[0].encode()) % 5 < 3
-    is_chosen = any(name in os.environ for name in SEVERAL_THREADS)
-    return SEVERAL_THREADS if is_several and not is_chosen else {}
+    uses_several_threads = path.startswith(CONFORMANCE) or zlib.crc32(path.partition("::")[0].encode()) % 5 < 3
+    is_set_by_user = any(name in os.environ for name in SEVERAL_THREADS)
+    return SEVERAL_THREADS if uses_several_threads and not is_set_by_user else {}
 
 
 def pytest_job(options: Options, suite: str, label: str, paths: list[str], *, on_host: bool, offset: int = 0
@@ -118,7 +121,7 @@ def pytest_job(options: Options, suite: str, label: str, paths: list[str], *, on
     return ProcessTests(
         f"{suite}-{label}", command.split() + selection + tasks,
         env={"WARREN_PORT_OFFSET": str(offset), "WARREN_BINARY": str(options.built / "warren"),
-             **threads_for(paths[0])},
+             **thread_environment(paths[0])},
         needs_lane=True, ports=str(offset) if on_host or not has_namespaces() else "", paths=paths,
         extra=["--numprocesses", "6", f"--table={table}"] if suite == "conformance" and label != "files" else [])
 
@@ -127,7 +130,7 @@ def files_of(suite: str) -> list[str]:
     return sorted(str(path.relative_to(ROOT)) for path in (ROOT / "Tests" / suite.capitalize()).rglob("test_*.py"))
 
 
-def record_name(job: ProcessTests) -> str:
+def duration_key(job: ProcessTests) -> str:
     """The job's name in the file `durations`."""
     return CONFORMANCE if job.paths[0].startswith(CONFORMANCE) else job.paths[0]
 
@@ -146,17 +149,17 @@ def suite_jobs(options: Options) -> list[ProcessTests]:
             jobs.append(pytest_job(options, suite, Path(file).stem.removeprefix("test_"), [file], on_host=downloads))
     recorded = durations.read()
     for job in jobs:
-        job.seconds = recorded.get(record_name(job), durations.UNKNOWN_SECONDS)
+        job.seconds = recorded.get(duration_key(job), durations.UNKNOWN_SECONDS)
     return sorted(jobs, key=lambda job: (not job.ports, -job.seconds))
 
 
 def core_jobs(options: Options) -> list[ProcessTests]:
     """The two clusters are kept apart by their ports, because network namespaces would need root."""
     return [pytest_job(options, "conformance", "core", core.CONFORMANCE, on_host=True),
-            pytest_job(options, "chaos", "core", core.FAULTS, on_host=True, offset=100)]
+            pytest_job(options, "chaos", "core", core.CHAOS_FILES, on_host=True, offset=100)]
 
 
 def named_jobs(options: Options) -> list[ProcessTests]:
     paths = {suite: [f for f in options.files if f.startswith(f"Tests/{suite.capitalize()}/")] for suite in SUITES}
-    return [replace(pytest_job(options, suite, "files", paths[suite], on_host=True), is_named=True)
+    return [replace(pytest_job(options, suite, "files", paths[suite], on_host=True), is_requested_by_path=True)
             for suite in SUITES if paths[suite]]

@@ -7,16 +7,16 @@ from collections.abc import Iterator
 
 from . import lanes
 from .jobs import LOGS, Failure, Job, Outcome, UnitTests
-from .lanes import Turn
+from .lanes import JobRun
 from .options import ROOT
 from .process_tests import ProcessTests
 
 # Only this many failures are repeated, because the first few explain a fault that fails many tests.
-REPEATED_FAILURES = 3
+MAX_REPEATED_FAILURES = 3
 SECONDS_TO_REPEAT = 240
 
 
-def clock(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     return f"{int(seconds) // 60}m{int(seconds) % 60:02}s"
 
 
@@ -29,12 +29,12 @@ def print_list(title: str, names: list[str]) -> None:
 class Report:
     def __init__(self) -> None:
         self.began = time.monotonic()
-        self.turns: list[Turn] = []
+        self.job_runs: list[JobRun] = []
         self.stages: list[tuple[str, float]] = []
         self.left_out: list[Job] = []
 
     def now(self) -> str:
-        return clock(time.monotonic() - self.began)
+        return format_duration(time.monotonic() - self.began)
 
     @contextlib.contextmanager
     def stage(self, name: str) -> Iterator[None]:
@@ -43,64 +43,68 @@ class Report:
         yield
         self.stages.append((name, time.monotonic() - began))
 
-    def add(self, turn: Turn) -> None:
-        self.turns.append(turn)
-        outcome = turn.outcome
+    def add(self, job_run: JobRun) -> None:
+        self.job_runs.append(job_run)
+        outcome = job_run.outcome
         skipped = f", {outcome.skipped} skipped" if outcome.skipped else ""
         counts = f"{outcome.passed} passed, {len(outcome.failures)} failed{skipped}"
-        print(*outcome.shown, f"{self.now():>7} {turn.job.name}: {counts} in {turn.ended - turn.began:.0f} s", sep="\n")
+        print(*outcome.log_excerpt,
+              f"{self.now():>7} {job_run.job.name}: {counts} in {job_run.ended - job_run.began:.0f} s", sep="\n")
 
     def add_check(self, name: str, outcome: Outcome) -> None:
-        self.add(Turn(Job(name, []), "", time.monotonic(), time.monotonic(), outcome))
+        self.add(JobRun(Job(name, []), "", time.monotonic(), time.monotonic(), outcome))
 
     def progress(self, running: list[Job]) -> None:
         counts = ", ".join(f"{job.name} {job.finished_so_far()}" for job in running)
         print(f"{self.now():>7} tests finished in the running jobs: {counts}")
 
-    def failures(self) -> list[tuple[Turn, Failure]]:
-        return [(turn, failure) for turn in self.turns for failure in turn.outcome.failures]
+    def failures(self) -> list[tuple[JobRun, Failure]]:
+        return [(job_run, failure) for job_run in self.job_runs for failure in job_run.outcome.failures]
 
     def repeat_failures(self) -> None:
         """Repeats failures alone, to reveal tests that depend on load or on earlier tests. The failure still counts."""
-        first = {}
-        for turn, failure in self.failures():
-            if failure.again:
-                first.setdefault(turn.job.name, failure)
-        for failure in list(first.values())[:REPEATED_FAILURES]:
-            def note(turn: Turn, failure: Failure = failure) -> None:
-                verdict = "failed again" if turn.outcome.failures else "passed"
-                failure.details.append(f"repeated alone, it {verdict}: {turn.job.log.relative_to(ROOT)}")
+        first_failure_by_job = {}
+        for job_run, failure in self.failures():
+            if failure.retry_job:
+                first_failure_by_job.setdefault(job_run.job.name, failure)
+        for failure in list(first_failure_by_job.values())[:MAX_REPEATED_FAILURES]:
+            def record_rerun(job_run: JobRun, failure: Failure = failure) -> None:
+                verdict = "failed again" if job_run.outcome.failures else "passed"
+                failure.details.append(f"repeated alone, it {verdict}: {job_run.job.log.relative_to(ROOT)}")
 
-            failure.again.limit = SECONDS_TO_REPEAT
+            failure.retry_job.limit = SECONDS_TO_REPEAT
             with self.stage(f"repeating {failure.name} alone"):
-                lanes.run([failure.again], 1, note)
+                lanes.run([failure.retry_job], 1, record_rerun)
 
     def print_times(self, with_tests: bool) -> None:
         print("== time of each stage")
         for name, seconds in self.stages:
-            print(f"{clock(seconds):>7} {name}")
+            print(f"{format_duration(seconds):>7} {name}")
         unit = [
-            (float(seconds), name) for turn in self.turns if isinstance(turn.job, UnitTests) for name, seconds in
-            re.findall(r"(?m)^\S+ Test (?!run with )(.*) (?:passed|failed) after ([\d.]+) seconds", turn.job.text())]
+            (float(seconds), name) for job_run in self.job_runs if isinstance(job_run.job, UnitTests)
+            for name, seconds in
+            re.findall(r"(?m)^\S+ Test (?!run with )(.*) (?:passed|failed) after ([\d.]+) seconds", job_run.job.text())]
         processes = [
-            (float(case.get("time", 0)), name) for turn in self.turns if isinstance(turn.job, ProcessTests)
-            for name, case in turn.job.cases()]
+            (float(case.get("time", 0)), name) for job_run in self.job_runs if isinstance(job_run.job, ProcessTests)
+            for name, case in job_run.job.cases()]
         for title, rows in [("unit tests", unit), ("tests with real processes", processes)]:
             if rows and with_tests:
                 print(f"== slowest {title}")
                 for seconds, name in sorted(rows, reverse=True)[:10]:
                     print(f"{seconds:5.0f} s {name}")
 
-    def print_failure(self, turn: Turn, failure: Failure) -> None:
+    def print_failure(self, job_run: JobRun, failure: Failure) -> None:
         print(f"FAILED {failure.name}")
-        for line in failure.details + ([f"log: {turn.job.log.relative_to(ROOT)}"] if turn.job.command else []):
+        for line in failure.details + ([f"log: {job_run.job.log.relative_to(ROOT)}"] if job_run.job.command else []):
             print(f"   {line}")
-        if turn.job.needs_lane and failure is turn.outcome.failures[0]:
-            so_far = sorted((other for other in self.turns if other.began < turn.ended), key=lambda other: other.began)
-            print_list(f"   order of {turn.worker}", [
-                other.job.name for other in so_far if other.worker == turn.worker])
+        if job_run.job.needs_lane and failure is job_run.outcome.failures[0]:
+            started_runs = sorted(
+                (other for other in self.job_runs if other.began < job_run.ended), key=lambda other: other.began)
+            print_list(f"   order of {job_run.worker}", [
+                other.job.name for other in started_runs if other.worker == job_run.worker])
             print_list("   at the same time", [
-                other.job.name for other in so_far if other.worker != turn.worker and other.ended > turn.began])
+                other.job.name for other in started_runs if other.worker != job_run.worker
+                and other.ended > job_run.began])
 
     def close(self) -> int:
         """Returns the exit status."""
@@ -109,10 +113,10 @@ class Report:
         failures = self.failures()
         if failures:
             print("== failures")
-        for turn, failure in failures:
-            self.print_failure(turn, failure)
+        for job_run, failure in failures:
+            self.print_failure(job_run, failure)
         print(f"== done; logs are in {LOGS.relative_to(ROOT)} ({self.now()})")
-        outcomes = [turn.outcome for turn in self.turns]
+        outcomes = [job_run.outcome for job_run in self.job_runs]
         print(f"{sum(outcome.passed for outcome in outcomes)} passed, {len(failures)} failed, "
               f"{sum(outcome.skipped for outcome in outcomes)} skipped")
         return 1 if failures else 0

@@ -22,7 +22,7 @@ GATE = """
     chaos-disks chaos-backup chaos-network chaos-replica_changes chaos-shards chaos-event_loops""".split()
 
 # Maps patterns of source files, the subjects, to patterns of the jobs that test them.
-SUBJECTS = {
+JOBS_BY_SOURCE = {
     "Sources/Server/CConsoleFiles/* Sources/Server/History/*": "*-console* *-local_ui_* *-browsers *-history",
     "Sources/Clients/LocalCluster/* Sources/Programs/warren/Local/* Chaos/* Cluster/local.sh":
         "*-local_* *-faults *_faults *-released_scripts *-manual_tutorial",
@@ -94,18 +94,19 @@ def is_in_gate(job: Job) -> bool:
     return not isinstance(job, PlantedBug)
 
 
-def ranked(jobs: list[Job], change: Change) -> tuple[list[Job], list[Job]]:
+def rank_jobs(jobs: list[Job], change: Change) -> tuple[list[Job], list[Job]]:
     """Returns the jobs whose subject has changed, and the others, each in the order that the commit selects.
 
     Edited files of tests go before all others. A module of Tests/Support is a subject of the files that import it.
     """
     patterns = [
-        pattern for sources, tests in SUBJECTS.items() if any(matches(file, sources.split()) for file in change.files)
-        for pattern in tests.split()]
+        pattern for sources, tests in JOBS_BY_SOURCE.items()
+        if any(matches(file, sources.split()) for file in change.files) for pattern in tests.split()]
 
     def sort_key(job: Job) -> tuple[int, bytes]:
         files = job.paths if isinstance(job, ProcessTests) else []
-        is_affected = matches(job.name, patterns) or any(imported(file) & set(change.files) for file in files)
+        is_affected = matches(
+            job.name, patterns) or any(imported_support_files(file) & set(change.files) for file in files)
         rank = 0 if set(files) & set(change.files) else 1 if is_affected else 2
         return rank, hashlib.sha256((change.commit + job.name).encode()).digest()
 
@@ -113,7 +114,7 @@ def ranked(jobs: list[Job], change: Change) -> tuple[list[Job], list[Job]]:
     return [job for (rank, _), job in keyed if rank < 2], [job for (rank, _), job in keyed if rank == 2]
 
 
-def merged(changed: list[Job], others: list[Job]) -> list[Job]:
+def interleave(changed: list[Job], others: list[Job]) -> list[Job]:
     """Interleaves one of `others` with every three of `changed`, so that large changes cannot starve the others."""
     order: list[Job] = []
     for number, job in enumerate(others):
@@ -122,5 +123,5 @@ def merged(changed: list[Job], others: list[Job]) -> list[Job]:
 
 
 @functools.cache
-def imported(file: str) -> set[str]:
+def imported_support_files(file: str) -> set[str]:
     return {f"Tests/Support/{name}.py" for name in re.findall(r"(?m)^(?:from|import) (\w+)", (ROOT / file).read_text())}

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from . import core
 from .commands import git, output_of
-from .jobs import Job, Outcome, Script, Seeds
+from .jobs import Job, Outcome, Script, SimulatorJob
 from .options import ROOT, Options, die
 
 PLANTED_SEEDS = ROOT / "Tests/Tools/planted-seeds.txt"
@@ -27,11 +27,11 @@ class PlantedBug(Job):
     """Passes if one of 300 seeds violates the invariant that the planted bug should break."""
     bug: str = ""
     known_seed: str | None = None
-    is_late: bool = False
+    is_caught_late: bool = False
 
     def run(self) -> Outcome:
         # The recorded seed runs first, briefly and then longer, because some invariants are checked only at the end.
-        shortcuts = [] if self.is_late else [f"--seed {self.known_seed or 1} --for 8s"]
+        shortcuts = [] if self.is_caught_late else [f"--seed {self.known_seed or 1} --for 8s"]
         shortcuts += [f"--seed {self.known_seed} --for 60s"] if self.known_seed else []
         if any(self.execute(self.command + shortcut.split()) == 0 for shortcut in shortcuts):
             return Outcome(1)
@@ -39,7 +39,8 @@ class PlantedBug(Job):
         if self.execute(self.command) != 0:
             return self.failed(5)
         is_new_seed = self.known_seed or self.catching_seed() > 3
-        return Outcome(1, shown=[f"for {PLANTED_SEEDS.name}: {self.bug} {self.catching_seed()}"] if is_new_seed else [])
+        return Outcome(
+            1, log_excerpt=[f"for {PLANTED_SEEDS.name}: {self.bug} {self.catching_seed()}"] if is_new_seed else [])
 
     def catching_seed(self) -> int:
         return int(re.findall(r"(?m)^seed (\d+) caught", self.text())[0])
@@ -65,7 +66,8 @@ class Simulation:
         options = self.options
         if options.stage == "core" or (options.debug and not options.long):
             # A small set, because the build may be unoptimized.
-            return [self.seeds("seeds", f"--seeds {options.seeds or core.SEEDS} --for 8s"), *self.planted([core.BUG])]
+            return [self.seeds("seeds", f"--seeds {options.seeds or core.SEEDS} --for 8s"),
+                    *self.planted([core.PLANTED_BUG])]
         jobs = list(self.plain_seeds())
         if not options.seeds:
             # The models take minutes on one processor, so they go first.
@@ -73,19 +75,20 @@ class Simulation:
                     *self.new_seeds(git("rev-parse", "HEAD") or uuid.uuid4().hex),
                     *self.scenarios(shards=1), *self.scenarios(shards=3)]
         bugs = output_of([*self.simulator, "--list-bugs"]).split() or die("the simulator lists no planted bugs")
-        late = {} if options.long or options.record else read_table(PLANTED_LATE.read_text())
+        late_bugs = {} if options.long or options.record else read_table(PLANTED_LATE.read_text())
         return jobs + self.planted(
-            [bug for bug in bugs if late.get(bug) != "long" and (bug != core.BUG or options.stage != "rest")])
+            [bug for bug in bugs if late_bugs.get(bug) != "long"
+             and (bug != core.PLANTED_BUG or options.stage != "rest")])
 
-    def seeds(self, name: str, arguments: str) -> Seeds:
-        return Seeds(f"simulation-{name}", self.simulator + arguments.split())
+    def seeds(self, name: str, arguments: str) -> SimulatorJob:
+        return SimulatorJob(f"simulation-{name}", self.simulator + arguments.split())
 
     def plain_seeds(self) -> Iterator[Job]:
-        twice = self.options.seeds or "1..40"
+        determinism_seeds = self.options.seeds or "1..40"
         if not self.options.seeds and not self.options.long:
-            twice = "3..4"
+            determinism_seeds = "3..4"
             yield self.seeds("5..10", "--seeds 5..10 --for 30s")
-        for part in divide(twice, len(os.sched_getaffinity(0))):
+        for part in split_seed_range(determinism_seeds, len(os.sched_getaffinity(0))):
             yield self.seeds(part, f"--seeds {part} --for 30s --check-determinism")
 
     def workloads(self) -> Iterator[Job]:
@@ -98,9 +101,9 @@ class Simulation:
             else:
                 yield self.seeds(name, f"--{name} --for {time} --seeds 4..{last}")
                 yield self.seeds(f"{name}-3", f"--{name} --for {time} --seed 3 --check-determinism")
-        for nodes, last, last_if_long, more in CLUSTERS:
+        for nodes, last, last_if_long, extra_options in CLUSTERS:
             last = last_if_long if long else last
-            yield self.seeds(f"nodes-{nodes}", f"--nodes {nodes} --seeds 1..{last} --for 8s {more}")
+            yield self.seeds(f"nodes-{nodes}", f"--nodes {nodes} --seeds 1..{last} --for 8s {extra_options}")
         yield self.seeds("amqp10-kills", f"--amqp10 --kill-leader 20 --seeds {'1..4' if long else '2..2'} --for 5s")
 
     def new_seeds(self, commit: str) -> Iterator[Job]:
@@ -122,13 +125,13 @@ class Simulation:
                 f"scenario-{name}-{shards}", f"--scenario {name} --shards {shards} --for 1s --seeds {first}..{last}")
 
     def planted(self, bugs: list[str]) -> list[Job]:
-        known, late = read_table(PLANTED_SEEDS.read_text()), read_table(PLANTED_LATE.read_text())
+        known_seeds, late_bugs = read_table(PLANTED_SEEDS.read_text()), read_table(PLANTED_LATE.read_text())
         return [
-            PlantedBug(f"planted-{bug}", [*self.simulator, "--plant", bug], bug=bug, known_seed=known.get(bug),
-                       is_late=bug in late, seconds=60 if bug in late else 10) for bug in bugs]
+            PlantedBug(f"planted-{bug}", [*self.simulator, "--plant", bug], bug=bug, known_seed=known_seeds.get(bug),
+                       is_caught_late=bug in late_bugs, seconds=60 if bug in late_bugs else 10) for bug in bugs]
 
 
-def divide(seeds: str, count: int) -> list[str]:
+def split_seed_range(seeds: str, count: int) -> list[str]:
     """Divides A..B among processors. Any other text is left for the simulator to accept or refuse."""
     bounds = re.fullmatch(r"([1-9][0-9]*)\.\.([1-9][0-9]*)", seeds)
     if not bounds or int(bounds[1]) > int(bounds[2]):

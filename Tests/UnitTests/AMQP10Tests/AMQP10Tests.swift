@@ -57,8 +57,8 @@ import Testing
             let bytes = encode(value)
             #expect(decode(bytes) == value)
             #expect(skippedLength(bytes + [0x40]) == bytes.count)
-            let cut = Array(bytes.prefix(Int(random.next(below: UInt64(bytes.count)))))
-            #expect(decode(cut) == nil && skippedLength(cut) == nil)
+            let truncatedBytes = Array(bytes.prefix(Int(random.next(below: UInt64(bytes.count)))))
+            #expect(decode(truncatedBytes) == nil && skippedLength(truncatedBytes) == nil)
         }
     }
 

@@ -93,7 +93,7 @@ private final class FakeServer {
         return bytes
     }
 
-    func written() throws -> [String] {
+    func writtenFrames() throws -> [String] {
         try bytes().withUnsafeBytes { buffer in
             var (rest, frames) = (buffer, [String]())
             while let size = try AMQP10Frame.size(in: rest) {
@@ -145,7 +145,7 @@ private final class FakeServer {
     /// Expects that `step` makes the client fail and close the connection with this error condition.
     func expectViolation(_ condition: String, _ step: () throws -> Void) throws {
         #expect(throws: AMQP10ClientFailure.self, performing: step)
-        #expect(try written().last == "close \(condition)")
+        #expect(try writtenFrames().last == "close \(condition)")
     }
 }
 
@@ -159,7 +159,7 @@ private final class FakeServer {
         #expect(server.bytes() == AMQP10ProtocolHeader.sasl.bytes)
         try server.feed(AMQP10ProtocolHeader.sasl.bytes)
         try server.feed(frame: .sasl(.mechanisms(["EXTERNAL", "PLAIN", "ANONYMOUS"])))
-        #expect(try server.written() == [expected])
+        #expect(try server.writtenFrames() == [expected])
         try server.feed(frame: .sasl(.outcome(.ok)))
         #expect(server.bytes().starts(with: AMQP10ProtocolHeader.amqp.bytes))
     }
@@ -189,10 +189,10 @@ private final class FakeServer {
         try server.flow(count: 0, credit: 2)
         #expect((0..<3).map { _ in server.send([1], on: link) } == [0, 1, nil])
         try server.flow(count: 1, credit: 5, drains: true)
-        #expect(try server.written() == ["transfer 0", "transfer 1", "credit 6+0 drain"])
+        #expect(try server.writtenFrames() == ["transfer 0", "transfer 1", "credit 6+0 drain"])
         let unsettled = Performative.Disposition(role: .receiver, first: 0, last: 1, isSettled: false, state: .accepted)
         #expect(try server.feed(.disposition(unsettled)) == ["outcome 0-1"])
-        #expect(try server.written() == ["sender settles 0-1"])
+        #expect(try server.writtenFrames() == ["sender settles 0-1"])
     }
 
     @Test func continuesAMessageWhenTheWindowReopens() throws {
@@ -201,10 +201,10 @@ private final class FakeServer {
         try server.flow(window: 2, count: 0, credit: 9)
         let message = (0..<1_200).map { UInt8(truncatingIfNeeded: $0) }
         #expect(server.send(message, on: link) == 0)
-        #expect(try server.written() == ["transfer 0 more", "transfer - more"])
+        #expect(try server.writtenFrames() == ["transfer 0 more", "transfer - more"])
         #expect(!server.session.canSend(on: link))
         try server.flow(received: 2, window: 2, count: 1, credit: 8)
-        #expect(try server.written() == ["transfer -"])
+        #expect(try server.writtenFrames() == ["transfer -"])
         #expect(server.transferred == message && server.session.canSend(on: link))
     }
 
@@ -217,7 +217,9 @@ private final class FakeServer {
         for id in [UInt32.max, 0, 1] { server.session.settle(id, as: .accepted) }
         server.session.settle(2, as: .released)
         #expect(
-            try server.written() == ["credit 4294967295+3", "receiver settles 4294967295-1", "receiver settles 2-2"])
+            try server.writtenFrames() == [
+                "credit 4294967295+3", "receiver settles 4294967295-1", "receiver settles 2-2",
+            ])
         try server.expectViolation("amqp:link:transfer-limit-exceeded") { try server.transfer(2, "e") }
     }
 
@@ -244,7 +246,7 @@ private final class FakeServer {
         server.session.grant(9, to: try server.attach(.receiver))
         for id: UInt32 in 0..<2 { try server.transfer(id, "a") }
         if reopens {
-            #expect(try server.written().dropFirst() == ["window 0+2", "window 1+2"])
+            #expect(try server.writtenFrames().dropFirst() == ["window 0+2", "window 1+2"])
         } else {
             try server.expectViolation("amqp:session:window-violation") { try server.transfer(2, "a") }
         }
@@ -272,7 +274,7 @@ private final class FakeServer {
             try server.feed(.end(AMQP10Error("b"))) + server.feed(.close(AMQP10Error("c"))) == [
                 "ended b", "closed c",
             ])
-        #expect(try server.written() == ["heartbeat", "detach", "end", "close -"])
+        #expect(try server.writtenFrames() == ["heartbeat", "detach", "end", "close -"])
     }
 
     @Test func discardsMessagesOfALinkThatItDetaches() throws {
@@ -282,7 +284,7 @@ private final class FakeServer {
         server.session.detach(link)
         #expect(
             try server.transfer(0, "a") + server.feed(.detach(handle: 7, isClosed: true, nil)) == ["detached -"])
-        #expect(try server.written() == ["credit 4294967295+1", "detach"])
+        #expect(try server.writtenFrames() == ["credit 4294967295+1", "detach"])
         try server.expectViolation("amqp:session:unattached-handle") { try server.transfer(1, "b") }
     }
 }

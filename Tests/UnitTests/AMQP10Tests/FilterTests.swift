@@ -36,12 +36,12 @@ import Testing
     }
 
     /// The value of an expression in three-valued logic. It is unknown (nil) if neither it nor its negation matches.
-    private func truth(_ sql: String, _ fields: AMQP10Value? = nil) throws -> Bool? {
+    private func evaluate(_ sql: String, _ fields: AMQP10Value? = nil) throws -> Bool? {
         if try matches(filter(0x120, .string(sql)), fields) { return true }
         return try matches(filter(0x120, .string("NOT (\(sql))")), fields) ? false : nil
     }
 
-    private func refusal(_ code: UInt64, _ value: AMQP10Value) -> String? {
+    private func rejectionReason(_ code: UInt64, _ value: AMQP10Value) -> String? {
         do {
             _ = try filter(code, value)
             return nil
@@ -65,21 +65,21 @@ import Testing
         "p.correlation_id * p.correlation_id * p.correlation_id > 1.0E57",
         "(-170141183460469231731687303715884105727 - 1) % -1 = 0", "\tcount\n=\r3 ",
     ])
-    func trueExpressions(_ sql: String) throws { #expect(try truth(sql) == true) }
+    func trueExpressions(_ sql: String) throws { #expect(try evaluate(sql) == true) }
 
     @Test(arguments: [
         "FALSE", "count = '3'", "count < 'a'", "count >= 'a'", "TRUE > FALSE", "urgent = 1", "missing AND FALSE",
         "FALSE AND missing", "count IN (1, missing)", "region LIKE 'EM%'", "accent LIKE '%__'", "accent = 'e\u{301}'",
         "region LIKE 'em!%' ESCAPE '!'", "region IS NULL", "NOT TRUE OR FALSE",
     ])
-    func falseExpressions(_ sql: String) throws { #expect(try truth(sql) == false) }
+    func falseExpressions(_ sql: String) throws { #expect(try evaluate(sql) == false) }
 
     @Test(arguments: [
         "missing", "count", "missing = missing", "missing <> 1", "missing AND TRUE", "TRUE AND missing",
         "FALSE OR missing", "missing OR FALSE", "missing IN (1)", "missing LIKE '%'", "count LIKE '3'", "1 / 0 = 1",
         "1 % 0 = 1", "price % 2 = 0.5", "region + 1 = 1", "-region = 1", "1.0E308 * 10 > 0", "0.0 / 0.0 = 0",
     ])
-    func unknownExpressions(_ sql: String) throws { #expect(try truth(sql) == nil) }
+    func unknownExpressions(_ sql: String) throws { #expect(try evaluate(sql) == nil) }
 
     @Test(arguments: [
         ("", 1), ("a =", 4), ("a = 1 b", 7), ("a = 1 = 2", 7), ("(a", 3), ("a and b", 3), ("date = 1", 1),
@@ -90,45 +90,46 @@ import Testing
         ("'é' = é", 7), ("--1", 2), ("a = 999999999999999999999999999999999999999", 5),
     ])
     func anInvalidExpressionIsRefusedWithItsPosition(_ sql: String, _ position: Int) throws {
-        let text = try #require(refusal(0x120, .string(sql)))
+        let text = try #require(rejectionReason(0x120, .string(sql)))
         #expect(text.hasPrefix("invalid SQL filter at position \(position): "))
     }
 
     @Test func expressionsAreBounded() {
-        func refused(_ sql: String) -> String? { refusal(0x120, .string(sql)) }
+        func sqlRejectionReason(_ sql: String) -> String? { rejectionReason(0x120, .string(sql)) }
         func repeated(_ text: String, _ count: Int) -> String { String(repeating: text, count: count) }
-        #expect(refused("'\(repeated("é", 4_094))'") == nil)
-        #expect(refused("'\(repeated("é", 4_095))'")?.hasSuffix("longer than 4096 characters") == true)
-        #expect(refused(repeated("+1", 100)) == nil)
-        #expect(refused("1" + repeated("+1", 100))?.hasSuffix("more than 200 tokens") == true)
-        #expect(refused(repeated("(", 64) + "a" + repeated(")", 64)) == nil)
-        #expect(refused(repeated("(", 65) + "a" + repeated(")", 65))?.hasSuffix("more than 64 levels") == true)
-        #expect(refused(repeated("NOT ", 65) + "a")?.hasSuffix("more than 64 levels") == true)
+        #expect(sqlRejectionReason("'\(repeated("é", 4_094))'") == nil)
+        #expect(sqlRejectionReason("'\(repeated("é", 4_095))'")?.hasSuffix("longer than 4096 characters") == true)
+        #expect(sqlRejectionReason(repeated("+1", 100)) == nil)
+        #expect(sqlRejectionReason("1" + repeated("+1", 100))?.hasSuffix("more than 200 tokens") == true)
+        #expect(sqlRejectionReason(repeated("(", 64) + "a" + repeated(")", 64)) == nil)
+        #expect(
+            sqlRejectionReason(repeated("(", 65) + "a" + repeated(")", 65))?.hasSuffix("more than 64 levels") == true)
+        #expect(sqlRejectionReason(repeated("NOT ", 65) + "a")?.hasSuffix("more than 64 levels") == true)
     }
 
     @Test func likeGivesUpOnlyOnQuadraticWork() throws {
         let fields = map(["v": .string(String(repeating: "a", count: 2_000))])
-        #expect(try truth("v LIKE '\(String(repeating: "%a", count: 500))%b'", fields) == false)
-        #expect(try truth("v LIKE '%\(String(repeating: "a", count: 1_500))b'", fields) == false)
+        #expect(try evaluate("v LIKE '\(String(repeating: "%a", count: 500))%b'", fields) == false)
+        #expect(try evaluate("v LIKE '%\(String(repeating: "a", count: 1_500))b'", fields) == false)
         let longer = map(["v": .string(String(repeating: "a", count: 4_000))])
-        #expect(try truth("v LIKE '%\(String(repeating: "a", count: 1_500))b'", longer) == nil)
+        #expect(try evaluate("v LIKE '%\(String(repeating: "a", count: 1_500))b'", longer) == nil)
     }
 
     @Test func likePatternsOfOneExpressionShareAStepBudget() throws {
         let fields = map(["v": .string(String(repeating: "a", count: 250_000) + "needle")])
         let others = String(repeating: " OR v LIKE 'x'", count: 45)
-        #expect(try truth("v LIKE '%ab'" + others, fields) == nil)
-        #expect(try truth("v LIKE '%ab'", fields) == false)
+        #expect(try evaluate("v LIKE '%ab'" + others, fields) == nil)
+        #expect(try evaluate("v LIKE '%ab'", fields) == false)
         let longer = map(["v": .string(String(repeating: "é", count: 500_000) + "needle")])
-        #expect(try truth("v LIKE '%needle'" + others, longer) == true)
+        #expect(try evaluate("v LIKE '%needle'" + others, longer) == true)
     }
 
     @Test func longValuesAreSearchedAndComparedAtEveryPosition() throws {
-        let plain = String(repeating: "a", count: 40)
+        let unmarkedText = String(repeating: "a", count: 40)
         for position in 0..<40 {
-            let marked = plain.prefix(position) + "b" + plain.dropFirst(position + 1)
-            let fields = map(["v": .string(String(marked)), "w": .string(plain)])
-            #expect(try truth("v LIKE '%b%' AND v NOT LIKE '%c%' AND v > w AND w < v AND v = v", fields) == true)
+            let markedText = unmarkedText.prefix(position) + "b" + unmarkedText.dropFirst(position + 1)
+            let fields = map(["v": .string(String(markedText)), "w": .string(unmarkedText)])
+            #expect(try evaluate("v LIKE '%b%' AND v NOT LIKE '%c%' AND v > w AND w < v AND v = v", fields) == true)
         }
     }
 
@@ -147,7 +148,7 @@ import Testing
         for _ in 0..<2_000 {
             let (text, pattern) = (word(of: "aaé€"), word(of: "aé€%%_"))
             let sql = "'\(String(text))' LIKE '\(String(pattern))'"
-            #expect(try truth(sql) == like(text[...], pattern[...]), "\(sql)")
+            #expect(try evaluate(sql) == like(text[...], pattern[...]), "\(sql)")
         }
     }
 
@@ -169,7 +170,7 @@ import Testing
         for _ in 0..<300 {
             let (sql, rank) = condition(depth: 3)
             let expected: Bool? = rank == 1 ? nil : rank == 2
-            #expect(try truth(sql) == expected, "\(sql)")
+            #expect(try evaluate(sql) == expected, "\(sql)")
         }
     }
 
@@ -193,7 +194,7 @@ import Testing
 
     @Test func invalidPropertyFiltersAreRefused() {
         func entries(_ count: Int) -> AMQP10Value { .map((0..<count).map { .init(.string("k\($0)"), .null) }) }
-        #expect(refusal(0x174, entries(16)) == nil)
+        #expect(rejectionReason(0x174, entries(16)) == nil)
         let cases: [(UInt64, AMQP10Value, String)] = [
             (0x174, entries(17), "more than 16 entries"), (0x173, .string("a"), "must be a map"),
             (0x120, .int(1), "must be a string"), (0x174, .map([.init(.int(1), .null)]), "strings or symbols"),
@@ -201,7 +202,9 @@ import Testing
             (0x173, map(["subject": .int(1)]), "cannot have"), (0x174, map(["k": .list([])]), "cannot be compared"),
             (0x174, map(["k": .string("&x:")]), "&p:, &s: or &&"),
         ]
-        for (code, value, ending) in cases { #expect(refusal(code, value)?.hasSuffix(ending) == true, "\(value)") }
+        for (code, value, ending) in cases {
+            #expect(rejectionReason(code, value)?.hasSuffix(ending) == true, "\(value)")
+        }
     }
 
     @Test func allFiltersOfALinkMustMatch() throws {

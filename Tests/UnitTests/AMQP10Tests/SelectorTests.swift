@@ -22,7 +22,7 @@ import Testing
     }
 
     /// The value in three-valued logic: it is unknown if neither the selector nor its negation matches.
-    private func truth(_ text: String, _ fields: SelectorFields) throws -> Bool? {
+    private func evaluate(_ text: String, _ fields: SelectorFields) throws -> Bool? {
         if try MessageSelector(text).matches(fields) == true { return true }
         return try MessageSelector("NOT (\(text))").matches(fields) == true ? false : nil
     }
@@ -34,19 +34,19 @@ import Testing
         "$größe_1 = 1", "\"a-b\" = 'it''s'", "date = 1", "missing = 1 OR TRUE", "country <> 'USA'", "n NOT LIKE '7'",
         "JMSPriority = 4", "JMSDeliveryMode = 'NON_PERSISTENT'", "JMSTimestamp = 0", "JMSType IS NULL",
     ])
-    func trueSelectors(_ text: String) throws { #expect(try truth(text, message()) == true) }
+    func trueSelectors(_ text: String) throws { #expect(try evaluate(text, message()) == true) }
 
     @Test(arguments: [
         "digits > 1", "digits = 2", "digits <> 2", "urgent <> 1", "country > 'A'", "ratio = 1.1", "n LIKE '7'",
         "country NOT IN ('UK')", "missing = 1 AND FALSE", "country = 'uk'", "n BETWEEN 8 AND missing", "N IS NOT NULL",
     ])
-    func falseSelectors(_ text: String) throws { #expect(try truth(text, message()) == false) }
+    func falseSelectors(_ text: String) throws { #expect(try evaluate(text, message()) == false) }
 
     @Test(arguments: [
         "missing = 1", "missing <> 1", "missing + 1 > 0", "missing IN ('a')", "missing LIKE '%'", "n / 0 = 1",
         "missing BETWEEN 1 AND 2", "missing = 1 OR FALSE", "JMSCorrelationID = ''",
     ])
-    func unknownSelectors(_ text: String) throws { #expect(try truth(text, message()) == nil) }
+    func unknownSelectors(_ text: String) throws { #expect(try evaluate(text, message()) == nil) }
 
     @Test(arguments: [
         "n =", "n BETWEEN 1", "n = 09", "n = 1e", "n = .", "n = 0x", "p.subject = 'a'", "[n] = 1", "like = 1",
@@ -67,7 +67,7 @@ import Testing
             "JMSType = 'order'", "JMSCorrelationID = 'plain'", "JMSExpiration = 9", "JMSTimestamp = 5",
             "JMSXGroupID = 'g'", "JMSXGroupSeq = 3",
         ] {
-            #expect(try truth(text, fields) == true, "\(text)")
+            #expect(try evaluate(text, fields) == true, "\(text)")
         }
     }
 
@@ -78,7 +78,8 @@ import Testing
             (.string("ID:AMQP_ULONG:1"), "STRING:ID:AMQP_ULONG:1"),
         ]
         for (identifier, text) in cases {
-            #expect(try truth("JMSMessageID = 'ID:AMQP_\(text)'", message(properties: [identifier])) == true, "\(text)")
+            #expect(
+                try evaluate("JMSMessageID = 'ID:AMQP_\(text)'", message(properties: [identifier])) == true, "\(text)")
         }
     }
 
@@ -96,6 +97,6 @@ import Testing
 
     @Test func nestedRangesEvaluateEachOperandOnce() throws {
         let text = (0..<30).reduce("n") { inner, _ in "(\(inner) BETWEEN 1 AND 9)" }
-        #expect(try truth(text, message()) == false)
+        #expect(try evaluate(text, message()) == false)
     }
 }

@@ -41,11 +41,11 @@ import Testing
         return withUnsafeBytes(of: UInt32(8 + body.count).bigEndian) { Array($0) } + [2, 0, 0, 0] + body
     }
 
-    private func failure(_ bytes: [UInt8]) -> DecodingFailure? {
+    private func decodingFailure(_ bytes: [UInt8]) -> DecodingFailure? {
         #expect(throws: DecodingFailure.self) { try bytes.withUnsafeBytes { _ = try AMQP10Frame($0) } }
     }
 
-    private func conversation(of sender: String) throws -> [[UInt8]] {
+    private func recordedFrameBytes(of sender: String) throws -> [[UInt8]] {
         let file = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
             .appendingPathComponent("Golden/amqp10-conversation.txt")
         let lines = try String(contentsOf: file, encoding: .utf8).split(separator: "\n")
@@ -58,7 +58,8 @@ import Testing
     }
 
     private func frames(of sender: String) throws -> [Decoded] {
-        try conversation(of: sender).filter { $0.withUnsafeBytes(AMQP10ProtocolHeader.init) == nil }.map(Decoded.init)
+        try recordedFrameBytes(of: sender).filter { $0.withUnsafeBytes(AMQP10ProtocolHeader.init) == nil }.map(
+            Decoded.init)
     }
 
     private func attaches(in frames: [Decoded]) -> [Performative.Attach] {
@@ -68,12 +69,12 @@ import Testing
     // MARK: Real peers
 
     @Test(arguments: ["client", "server"]) func everyRecordedFrameSurvivesARoundTrip(_ sender: String) throws {
-        let all = try conversation(of: sender)
+        let all = try recordedFrameBytes(of: sender)
         #expect(all.compactMap { $0.withUnsafeBytes(AMQP10ProtocolHeader.init) } == [.sasl, .amqp])
         #expect(all.count > 20)
         for bytes in all where bytes.withUnsafeBytes(AMQP10ProtocolHeader.init) == nil {
-            let again = try bytes.withUnsafeBytes { encode(try AMQP10Frame($0)) }
-            #expect(try Decoded(again) == Decoded(bytes))
+            let reencodedBytes = try bytes.withUnsafeBytes { encode(try AMQP10Frame($0)) }
+            #expect(try Decoded(reencodedBytes) == Decoded(bytes))
         }
     }
 
@@ -143,19 +144,20 @@ import Testing
 
     @Test func anInvalidFrameIsRefusedWithItsCause() {
         #expect(throws: DecodingFailure.self) { try [UInt8]([0, 0, 0, 7]).withUnsafeBytes(AMQP10Frame.size) }
-        #expect(failure([0, 0, 0, 8, 1, 0, 0, 0]) == .invalid("a frame has an invalid data offset"))
-        #expect(failure([0, 0, 0, 8, 2, 2, 0, 0]) == .invalid("a frame has an unknown type"))
-        #expect(failure(frame(.ulong(0x10), [])) == .invalid("open has no container-id"))
-        #expect(failure(frame(.ulong(0x16), [.ulong(1 << 32)])) == .invalid("detach has an invalid handle"))
-        #expect(failure(frame(.ulong(0x41), [.symbol("PLAIN")])) == .invalid("sasl-init is not a performative"))
-        #expect(failure(frame(.ulong(0x17), [], then: [1])) == .invalid("end is followed by a payload"))
+        #expect(decodingFailure([0, 0, 0, 8, 1, 0, 0, 0]) == .invalid("a frame has an invalid data offset"))
+        #expect(decodingFailure([0, 0, 0, 8, 2, 2, 0, 0]) == .invalid("a frame has an unknown type"))
+        #expect(decodingFailure(frame(.ulong(0x10), [])) == .invalid("open has no container-id"))
+        #expect(decodingFailure(frame(.ulong(0x16), [.ulong(1 << 32)])) == .invalid("detach has an invalid handle"))
+        #expect(decodingFailure(frame(.ulong(0x41), [.symbol("PLAIN")])) == .invalid("sasl-init is not a performative"))
+        #expect(decodingFailure(frame(.ulong(0x17), [], then: [1])) == .invalid("end is followed by a payload"))
         let tag = AMQP10Value.binary(Bytes([UInt8](repeating: 0, count: 33)))
         #expect(
-            failure(frame(.ulong(0x14), [.uint(0), .null, tag])) == .invalid("transfer has an invalid delivery-tag"))
+            decodingFailure(frame(.ulong(0x14), [.uint(0), .null, tag]))
+                == .invalid("transfer has an invalid delivery-tag"))
         let inner = AMQP10Value.described(descriptor: .ulong(0x34), .list([.binary(Bytes("t"))]))
         let outer = AMQP10Value.described(descriptor: .ulong(0x34), .list([.binary(Bytes("t")), inner]))
         #expect(
-            failure(frame(.ulong(0x15), [.boolean(true), .uint(0), .null, .null, outer]))
+            decodingFailure(frame(.ulong(0x15), [.boolean(true), .uint(0), .null, .null, outer]))
                 == .invalid("transactional-state is not an outcome"))
     }
 

@@ -12,55 +12,58 @@ import Testing
 
     /// An open channel with a consumer "c", whose deliveries are collected in `messages`.
     final class ConsumerFixture {
-        let dialogue: Dialogue
+        let embeddedClient: EmbeddedClient
         let channel: AMQPChannel
         var messages: [Message] = []
         var cancelled = false
 
         init() throws {
-            (dialogue, channel) = try Dialogue.open()
+            (embeddedClient, channel) = try EmbeddedClient.open()
             channel.consume(
                 "q", options: ConsumeOptions(consumerTag: "c"), deliver: { self.messages.append(Message($0)) },
                 cancelled: { self.cancelled = true }, completion: { _ in })
-            #expect(try dialogue.written().map(\.method) == [.basicConsume(BasicConsume(queue: "q", consumerTag: "c"))])
-            try dialogue.send(encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 1))
+            #expect(
+                try embeddedClient.written().map(\.method) == [
+                    .basicConsume(BasicConsume(queue: "q", consumerTag: "c"))
+                ])
+            try embeddedClient.send(encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 1))
         }
     }
 
     /// A socket that drains during a write reports its writability at once, and the callback publishes again.
     @Test func reentrantPublishesAreWrittenOnceAndInOrder() throws {
-        let (dialogue, channel) = try Dialogue.open()
-        try dialogue.channel.pipeline.syncOperations.addHandler(DrainsInFlush(), position: .first)
+        let (embeddedClient, channel) = try EmbeddedClient.open()
+        try embeddedClient.channel.pipeline.syncOperations.addHandler(DrainsInFlush(), position: .first)
         let route = try PublishRoute(exchange: "x", routingKey: "k")
-        var left: UInt8 = 3
-        dialogue.connection.onWritabilityChanged = { _ in
-            guard left > 0 else { return }
-            left -= 1
-            _ = [left].withUnsafeBytes { channel.publish(route, body: $0) }
+        var remainingCount: UInt8 = 3
+        embeddedClient.connection.onWritabilityChanged = { _ in
+            guard remainingCount > 0 else { return }
+            remainingCount -= 1
+            _ = [remainingCount].withUnsafeBytes { channel.publish(route, body: $0) }
             channel.flush()
         }
         _ = [UInt8(9)].withUnsafeBytes { channel.publish(route, body: $0) }
         channel.flush()
-        #expect(try dialogue.written().compactMap(\.body) == [[9], [2], [1], [0]])
+        #expect(try embeddedClient.written().compactMap(\.body) == [[9], [2], [1], [0]])
     }
 
     @Test func publishesAreBatchedAndConfirmsArriveAsRanges() throws {
-        let (dialogue, channel) = try Dialogue.open()
+        let (embeddedClient, channel) = try EmbeddedClient.open()
         channel.confirmSelect { _ in }
-        _ = try dialogue.written()
-        try dialogue.send(encoded(.confirmSelectOk(ConfirmSelectOk()), channel: 1))
-        var confirmed: [ClosedRange<UInt64>] = []
-        var refused: [ClosedRange<UInt64>] = []
+        _ = try embeddedClient.written()
+        try embeddedClient.send(encoded(.confirmSelectOk(ConfirmSelectOk()), channel: 1))
+        var confirmedRanges: [ClosedRange<UInt64>] = []
+        var nackedRanges: [ClosedRange<UInt64>] = []
         channel.onConfirm = { run, positive in
-            if positive { confirmed.append(run) } else { refused.append(run) }
+            if positive { confirmedRanges.append(run) } else { nackedRanges.append(run) }
         }
         let route = try PublishRoute(exchange: "x", routingKey: "k", mandatory: true)
         for round in 1...6 {
             #expect([UInt8(round)].withUnsafeBytes { channel.publish(route, body: $0) } == UInt64(round))
         }
-        dialogue.loop.run()
-        let written = try #require(try dialogue.channel.readOutbound(as: ByteBuffer.self))
-        #expect(try dialogue.channel.readOutbound(as: ByteBuffer.self) == nil)
+        embeddedClient.loop.run()
+        let written = try #require(try embeddedClient.channel.readOutbound(as: ByteBuffer.self))
+        #expect(try embeddedClient.channel.readOutbound(as: ByteBuffer.self) == nil)
         var offset = 0
         #expect(
             try methods(Array(written.readableBytesView), from: &offset)
@@ -70,31 +73,31 @@ import Testing
                         method: .basicPublish(BasicPublish(exchange: "x", routingKey: "k", mandatory: true)),
                         body: [$0])
                 })
-        try dialogue.send(
+        try embeddedClient.send(
             encoded(
                 .basicAck(BasicAck(deliveryTag: 2)), .basicNack(BasicNack(deliveryTag: 3)),
                 .basicAck(BasicAck(deliveryTag: 5, multiple: true)), channel: 1))
-        #expect(confirmed == [2...2, 1...1, 4...5] && refused == [3...3])
+        #expect(confirmedRanges == [2...2, 1...1, 4...5] && nackedRanges == [3...3])
         #expect(channel.unconfirmedCount == 1)
     }
 
     @Test func sequenceNumbersStartAtConfirmSelect() throws {
-        let (_, channel) = try Dialogue.open()
+        let (_, channel) = try EmbeddedClient.open()
         channel.confirmSelect { _ in }
         let route = try PublishRoute(routingKey: "k")
         #expect([1].withUnsafeBytes { channel.publish(route, body: $0) } == 1)
     }
 
     @Test func bodyAboveTheMaximumSizeIsNotSent() throws {
-        let (dialogue, channel) = try Dialogue.open()
+        let (embeddedClient, channel) = try EmbeddedClient.open()
         let body = UnsafeMutableRawBufferPointer.allocate(byteCount: AMQPChannel.maximumBodySize + 1, alignment: 1)
         defer { body.deallocate() }
         channel.publish(try PublishRoute(routingKey: "k"), body: UnsafeRawBufferPointer(body))
-        #expect(try dialogue.written().isEmpty)
+        #expect(try embeddedClient.written().isEmpty)
     }
 
     @Test func aCallbackMayPublishAndAck() throws {
-        let (dialogue, channel) = try Dialogue.open()
+        let (embeddedClient, channel) = try EmbeddedClient.open()
         let route = try PublishRoute(routingKey: "echo")
         channel.consume(
             "q", options: ConsumeOptions(consumerTag: "c"),
@@ -102,13 +105,13 @@ import Testing
                 channel.publish(route, body: delivery.body)
                 channel.ack(delivery.deliveryTag, multiple: true)
             }, completion: { _ in })
-        _ = try dialogue.written()
-        try dialogue.send(
+        _ = try embeddedClient.written()
+        try embeddedClient.send(
             encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 1)
                 + encoded(Self.deliver(1), body: [1], channel: 1) + encoded(Self.deliver(2), body: [2], channel: 1))
         let publish = Method.basicPublish(BasicPublish(exchange: "", routingKey: "echo"))
         #expect(
-            try dialogue.written() == [
+            try embeddedClient.written() == [
                 SentMethod(channel: 1, method: publish, body: [1]),
                 SentMethod(channel: 1, method: .basicAck(BasicAck(deliveryTag: 1, multiple: true))),
                 SentMethod(channel: 1, method: publish, body: [2]),
@@ -130,7 +133,7 @@ import Testing
                 Self.deliver(UInt64(index + 1)), properties: properties, body: body, channel: 1, frameMax: 8192)
         }
         for start in stride(from: 0, to: wire.count, by: chunkSize) {
-            try fixture.dialogue.send(Array(wire[start..<min(start + chunkSize, wire.count)]))
+            try fixture.embeddedClient.send(Array(wire[start..<min(start + chunkSize, wire.count)]))
         }
         #expect(fixture.messages.map { $0.body.toArray() } == bodies)
         #expect(fixture.messages.map(\.deliveryTag) == [1, 2, 3, 4])
@@ -140,33 +143,33 @@ import Testing
 
     @Test func contentsOfTwoChannelsMayInterleave() throws {
         let fixture = try ConsumerFixture()
-        let dialogue = fixture.dialogue
+        let embeddedClient = fixture.embeddedClient
         var second: AMQPChannel?
-        dialogue.connection.openChannel { second = try? $0.get() }
-        _ = try dialogue.written()
-        try dialogue.send(encoded(.channelOpenOk(ChannelOpenOk()), channel: 2))
+        embeddedClient.connection.openChannel { second = try? $0.get() }
+        _ = try embeddedClient.written()
+        try embeddedClient.send(encoded(.channelOpenOk(ChannelOpenOk()), channel: 2))
         var others: [[UInt8]] = []
         second?.consume(
             "q", options: ConsumeOptions(consumerTag: "c"), deliver: { others.append(Array($0.body)) },
             completion: { _ in })
-        _ = try dialogue.written()
-        try dialogue.send(encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 2))
+        _ = try embeddedClient.written()
+        try embeddedClient.send(encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 2))
         let first = encoded(Self.deliver(1), body: [1], channel: 1)
         let methodLength = encoded(Self.deliver(1), channel: 1).count
-        try dialogue.send(
+        try embeddedClient.send(
             Array(first[..<methodLength]) + encoded(Self.deliver(1), body: [2], channel: 2)
                 + Array(first[methodLength...]))
         #expect(fixture.messages.map { $0.body.toArray() } == [[1]] && others == [[2]])
     }
 
     @Test func tooLargeABodyIsRefusedAtItsHeader() throws {
-        let (dialogue, channel) = try Dialogue.open(ClientSettings(maximumBodySize: 10))
-        var ended: ClientError?
-        dialogue.connection.onClose = { ended = $0 }
+        let (embeddedClient, channel) = try EmbeddedClient.open(ClientSettings(maximumBodySize: 10))
+        var closeError: ClientError?
+        embeddedClient.connection.onClose = { closeError = $0 }
         channel.consume("q", options: ConsumeOptions(consumerTag: "c"), deliver: { _ in }, completion: { _ in })
-        try dialogue.send(encoded(Self.deliver(1), body: [UInt8](repeating: 0, count: 11), channel: 1))
-        guard case .protocolViolation(let error) = ended else {
-            Issue.record("\(String(describing: ended))")
+        try embeddedClient.send(encoded(Self.deliver(1), body: [UInt8](repeating: 0, count: 11), channel: 1))
+        guard case .protocolViolation(let error) = closeError else {
+            Issue.record("\(String(describing: closeError))")
             return
         }
         #expect(error.code == .contentTooLarge)
@@ -174,33 +177,33 @@ import Testing
 
     @Test func handlesReturnsAndServerCancels() throws {
         let fixture = try ConsumerFixture()
-        var returned: [String] = []
+        var returnedMessages: [String] = []
         fixture.channel.onReturn = { reason, message in
-            returned.append(
+            returnedMessages.append(
                 "\(reason.replyCode) \(message.exchange) \(message.routingKey) \(String(decoding: message.body))")
         }
-        let back = BasicReturn(replyCode: 312, replyText: "NO_ROUTE", exchange: "x", routingKey: "k")
-        try fixture.dialogue.send(encoded(.basicReturn(back), body: Array("hi".utf8), channel: 1))
-        #expect(returned == ["312 x k hi"])
-        try fixture.dialogue.send(encoded(.basicCancel(BasicCancel(consumerTag: "c")), channel: 1))
+        let basicReturn = BasicReturn(replyCode: 312, replyText: "NO_ROUTE", exchange: "x", routingKey: "k")
+        try fixture.embeddedClient.send(encoded(.basicReturn(basicReturn), body: Array("hi".utf8), channel: 1))
+        #expect(returnedMessages == ["312 x k hi"])
+        try fixture.embeddedClient.send(encoded(.basicCancel(BasicCancel(consumerTag: "c")), channel: 1))
         #expect(fixture.cancelled)
-        #expect(try fixture.dialogue.written().map(\.method) == [.basicCancelOk(BasicCancelOk(consumerTag: "c"))])
-        try fixture.dialogue.send(encoded(Self.deliver(1), body: [1], channel: 1))
+        #expect(try fixture.embeddedClient.written().map(\.method) == [.basicCancelOk(BasicCancelOk(consumerTag: "c"))])
+        try fixture.embeddedClient.send(encoded(Self.deliver(1), body: [1], channel: 1))
         #expect(fixture.messages.isEmpty)
     }
 
     @Test func serverChannelCloseLeavesTheConnectionOpen() throws {
-        let (dialogue, channel) = try Dialogue.open()
-        var ended: ClientError?
-        channel.onClose = { ended = $0 }
+        let (embeddedClient, channel) = try EmbeddedClient.open()
+        var closeError: ClientError?
+        channel.onClose = { closeError = $0 }
         let close = ChannelClose(replyCode: 404, replyText: "NOT_FOUND - x", classID: 60, methodID: 40)
-        try dialogue.send(encoded(.channelClose(close), channel: 1))
-        #expect(ended == .channelClosed(CloseReason(code: 404, text: "NOT_FOUND - x", method: BasicPublish.id)))
-        #expect(try dialogue.written().map(\.method.id) == [ChannelCloseOk.id])
+        try embeddedClient.send(encoded(.channelClose(close), channel: 1))
+        #expect(closeError == .channelClosed(CloseReason(code: 404, text: "NOT_FOUND - x", method: BasicPublish.id)))
+        #expect(try embeddedClient.written().map(\.method.id) == [ChannelCloseOk.id])
         let route = try PublishRoute(routingKey: "k")
         #expect([1].withUnsafeBytes { channel.publish(route, body: $0) } == 0)
-        #expect(try dialogue.written().isEmpty)
-        #expect(dialogue.connection.isOpen)
+        #expect(try embeddedClient.written().isEmpty)
+        #expect(embeddedClient.connection.isOpen)
     }
 
     @Test func longNamesAreRefusedByTheClient() {

@@ -7,75 +7,77 @@ import Testing
 
 @Suite struct ConnectionTests {
     @Test func sendsHeartbeatsAndDetectsMissedOnes() throws {
-        let dialogue = try Dialogue(ClientSettings(heartbeat: 2))
-        try dialogue.negotiate()
-        _ = try dialogue.octets()
-        var ended: ClientError?
-        dialogue.connection.onClose = { ended = $0 }
+        let embeddedClient = try EmbeddedClient(ClientSettings(heartbeat: 2))
+        try embeddedClient.negotiate()
+        _ = try embeddedClient.octets()
+        var closeError: ClientError?
+        embeddedClient.connection.onClose = { closeError = $0 }
         // The handshake counts as traffic in the first tick. One second without output follows.
-        dialogue.loop.advanceTime(by: .milliseconds(1_500))
-        #expect(try dialogue.octets() == FrameFormat.heartbeat)
-        try dialogue.send(FrameFormat.heartbeat)
-        dialogue.loop.advanceTime(by: .milliseconds(4_000))
-        #expect(ended == nil)
-        dialogue.loop.advanceTime(by: .milliseconds(500))
-        #expect(ended == .heartbeatMissed && !dialogue.connection.isOpen && !dialogue.channel.isActive)
+        embeddedClient.loop.advanceTime(by: .milliseconds(1_500))
+        #expect(try embeddedClient.octets() == FrameFormat.heartbeat)
+        try embeddedClient.send(FrameFormat.heartbeat)
+        embeddedClient.loop.advanceTime(by: .milliseconds(4_000))
+        #expect(closeError == nil)
+        embeddedClient.loop.advanceTime(by: .milliseconds(500))
+        #expect(closeError == .heartbeatMissed && !embeddedClient.connection.isOpen && !embeddedClient.channel.isActive)
     }
 
     @Test func serverCloseNotifiesCallsChannelsAndTheConnection() throws {
-        let (dialogue, channel) = try Dialogue.open()
+        let (embeddedClient, channel) = try EmbeddedClient.open()
         var log: [String] = []
         channel.onClose = { log.append("channel \($0)") }
-        dialogue.connection.onClose = { log.append("connection \($0)") }
+        embeddedClient.connection.onClose = { log.append("connection \($0)") }
         channel.confirmSelect { log.append("call \($0)") }
-        _ = try dialogue.written()
+        _ = try embeddedClient.written()
         let close = ConnectionClose(replyCode: 320, replyText: "bye", classID: 0, methodID: 0)
-        try dialogue.send(encoded(.connectionClose(close), channel: 0))
+        try embeddedClient.send(encoded(.connectionClose(close), channel: 0))
         let reason = ClientError.connectionClosed(CloseReason(code: 320, text: "bye"))
         #expect(
             log == ["call failure(\(String(reflecting: reason)))", "channel \(reason)", "connection \(reason)"]
                 || log == [
                     "call \(Result<Void, ClientError>.failure(reason))", "channel \(reason)", "connection \(reason)",
                 ])
-        #expect(try dialogue.written() == [SentMethod(channel: 0, method: .connectionCloseOk(ConnectionCloseOk()))])
-        var late: ClientError?
-        dialogue.connection.openChannel { if case .failure(let error) = $0 { late = error } }
-        #expect(late == reason)
+        #expect(
+            try embeddedClient.written() == [SentMethod(channel: 0, method: .connectionCloseOk(ConnectionCloseOk()))])
+        var lateCallError: ClientError?
+        embeddedClient.connection.openChannel { if case .failure(let error) = $0 { lateCallError = error } }
+        #expect(lateCallError == reason)
     }
 
     @Test func clientCloseWaitsForCloseOk() throws {
-        let (dialogue, channel) = try Dialogue.open()
+        let (embeddedClient, channel) = try EmbeddedClient.open()
         var closed = false
         var channelEnd: ClientError?
         channel.onClose = { channelEnd = $0 }
-        dialogue.connection.close { closed = true }
-        let said = try dialogue.written()
-        #expect(said.count == 1 && said.first?.method.id == ConnectionClose.id)
+        embeddedClient.connection.close { closed = true }
+        let sentMethods = try embeddedClient.written()
+        #expect(sentMethods.count == 1 && sentMethods.first?.method.id == ConnectionClose.id)
         #expect(!closed)
-        try dialogue.send(encoded(.connectionCloseOk(ConnectionCloseOk()), channel: 0))
-        #expect(closed && channelEnd == .closed && !dialogue.channel.isActive)
+        try embeddedClient.send(encoded(.connectionCloseOk(ConnectionCloseOk()), channel: 0))
+        #expect(closed && channelEnd == .closed && !embeddedClient.channel.isActive)
     }
 
     @Test func closeTimesOutWithoutCloseOk() throws {
-        let (dialogue, _) = try Dialogue.open(ClientSettings(heartbeat: 0, replyTimeoutMilliseconds: 2_000))
+        let (embeddedClient, _) = try EmbeddedClient.open(ClientSettings(heartbeat: 0, replyTimeoutMilliseconds: 2_000))
         var closed = false
-        dialogue.connection.close { closed = true }
-        dialogue.loop.advanceTime(by: .milliseconds(1_999))
+        embeddedClient.connection.close { closed = true }
+        embeddedClient.loop.advanceTime(by: .milliseconds(1_999))
         #expect(!closed)
-        dialogue.loop.advanceTime(by: .milliseconds(1))
-        #expect(closed && !dialogue.channel.isActive)
+        embeddedClient.loop.advanceTime(by: .milliseconds(1))
+        #expect(closed && !embeddedClient.channel.isActive)
     }
 
     @Test func replyTimeoutClosesTheConnection() throws {
-        let (dialogue, channel) = try Dialogue.open(ClientSettings(heartbeat: 0, replyTimeoutMilliseconds: 2_000))
-        var ended: ClientError?
-        dialogue.connection.onClose = { ended = $0 }
-        var called: ClientError?
-        channel.confirmSelect { if case .failure(let error) = $0 { called = error } }
-        dialogue.loop.advanceTime(by: .milliseconds(1_999))
-        #expect(ended == nil)
-        dialogue.loop.advanceTime(by: .milliseconds(501))
-        #expect(ended == .timedOut("confirm.select") && called == ended)
+        let (embeddedClient, channel) = try EmbeddedClient.open(
+            ClientSettings(heartbeat: 0, replyTimeoutMilliseconds: 2_000))
+        var closeError: ClientError?
+        embeddedClient.connection.onClose = { closeError = $0 }
+        var callError: ClientError?
+        channel.confirmSelect { if case .failure(let error) = $0 { callError = error } }
+        embeddedClient.loop.advanceTime(by: .milliseconds(1_999))
+        #expect(closeError == nil)
+        embeddedClient.loop.advanceTime(by: .milliseconds(501))
+        #expect(closeError == .timedOut("confirm.select") && callError == closeError)
     }
 
     @Test(arguments: [
@@ -89,57 +91,57 @@ import Testing
         ),
         (bytes: encoded(.basicAck(BasicAck(deliveryTag: 1)), channel: 1), code: .preconditionFailed),
     ]) func violationsCloseWithACode(bytes: [UInt8], code: ReplyCode) throws {
-        let (dialogue, _) = try Dialogue.open()
-        var ended: ClientError?
-        dialogue.connection.onClose = { ended = $0 }
-        try dialogue.send(bytes)
-        guard case .protocolViolation(let error) = ended else {
-            Issue.record("\(String(describing: ended))")
+        let (embeddedClient, _) = try EmbeddedClient.open()
+        var closeError: ClientError?
+        embeddedClient.connection.onClose = { closeError = $0 }
+        try embeddedClient.send(bytes)
+        guard case .protocolViolation(let error) = closeError else {
+            Issue.record("\(String(describing: closeError))")
             return
         }
         #expect(error.code == code)
-        let said = try dialogue.written()
-        #expect(said.first?.method == .connectionClose(error.connectionClose))
+        let sentMethods = try embeddedClient.written()
+        #expect(sentMethods.first?.method == .connectionClose(error.connectionClose))
     }
 
     @Test func reportsBlockedAndReusesChannelNumbers() throws {
-        let (dialogue, channel) = try Dialogue.open()
-        var blocked: [String?] = []
-        dialogue.connection.onBlocked = { blocked.append($0) }
-        try dialogue.send(
+        let (embeddedClient, channel) = try EmbeddedClient.open()
+        var blockedReasons: [String?] = []
+        embeddedClient.connection.onBlocked = { blockedReasons.append($0) }
+        try embeddedClient.send(
             encoded(
                 .connectionBlocked(ConnectionBlocked(reason: "disk")), .connectionUnblocked(ConnectionUnblocked()),
                 channel: 0))
-        #expect(blocked == ["disk", nil])
+        #expect(blockedReasons == ["disk", nil])
 
         var closed = false
         channel.close { if case .success = $0 { closed = true } }
-        #expect(try dialogue.written().map(\.method.id) == [ChannelClose.id])
+        #expect(try embeddedClient.written().map(\.method.id) == [ChannelClose.id])
         #expect(!channel.isOpen)
-        try dialogue.send(encoded(.channelCloseOk(ChannelCloseOk()), channel: 1))
+        try embeddedClient.send(encoded(.channelCloseOk(ChannelCloseOk()), channel: 1))
         #expect(closed)
-        dialogue.connection.openChannel { _ in }
-        #expect(try dialogue.written() == [SentMethod(channel: 1, method: .channelOpen(ChannelOpen()))])
+        embeddedClient.connection.openChannel { _ in }
+        #expect(try embeddedClient.written() == [SentMethod(channel: 1, method: .channelOpen(ChannelOpen()))])
     }
 
     @Test func simultaneousChannelClosesAreBothCompleted() throws {
-        let (dialogue, channel) = try Dialogue.open()
+        let (embeddedClient, channel) = try EmbeddedClient.open()
         var result: Result<Void, ClientError>?
         channel.close { result = $0 }
-        _ = try dialogue.written()
+        _ = try embeddedClient.written()
         let close = ChannelClose(replyCode: 404, replyText: "gone", classID: 60, methodID: 40)
-        try dialogue.send(encoded(.channelClose(close), channel: 1))
+        try embeddedClient.send(encoded(.channelClose(close), channel: 1))
         guard case .failure(.channelClosed(let reason)) = result else {
             Issue.record("\(String(describing: result))")
             return
         }
         #expect(reason == CloseReason(code: 404, text: "gone", method: BasicPublish.id))
-        #expect(try dialogue.written().map(\.method.id) == [ChannelCloseOk.id])
+        #expect(try embeddedClient.written().map(\.method.id) == [ChannelCloseOk.id])
         // The number is not free until our own close is answered.
-        dialogue.connection.openChannel { _ in }
-        #expect(try dialogue.written() == [SentMethod(channel: 2, method: .channelOpen(ChannelOpen()))])
-        try dialogue.send(encoded(.channelCloseOk(ChannelCloseOk()), channel: 1))
-        dialogue.connection.openChannel { _ in }
-        #expect(try dialogue.written() == [SentMethod(channel: 1, method: .channelOpen(ChannelOpen()))])
+        embeddedClient.connection.openChannel { _ in }
+        #expect(try embeddedClient.written() == [SentMethod(channel: 2, method: .channelOpen(ChannelOpen()))])
+        try embeddedClient.send(encoded(.channelCloseOk(ChannelCloseOk()), channel: 1))
+        embeddedClient.connection.openChannel { _ in }
+        #expect(try embeddedClient.written() == [SentMethod(channel: 1, method: .channelOpen(ChannelOpen()))])
     }
 }

@@ -3,7 +3,7 @@ import AMQPClient
 import Testing
 
 @Suite struct DeclarationsTests {
-    private func declared(autoDelete: Bool) -> Declarations {
+    private func makeDeclarations(autoDelete: Bool) -> Declarations {
         var declarations = Declarations()
         for name in ["outer", "inner"] {
             declarations.record(.exchangeDeclare(ExchangeDeclare(exchange: name, autoDelete: autoDelete)))
@@ -16,7 +16,7 @@ import Testing
     }
 
     @Test func bindingsAreReplayedLastAndRemovedWithEitherEnd() {
-        var declarations = declared(autoDelete: false)
+        var declarations = makeDeclarations(autoDelete: false)
         declarations.abandon(queue: "q")
         #expect(
             declarations.methods.map(\.id) == [
@@ -29,7 +29,7 @@ import Testing
     }
 
     @Test func autoDeletedObjectsAreNotReplayed() {
-        var declarations = declared(autoDelete: true)
+        var declarations = makeDeclarations(autoDelete: true)
         declarations.abandon(queue: "q")
         #expect(declarations.methods.isEmpty)
     }

@@ -54,8 +54,8 @@ import Testing
         channel.reject(3, requeue: false)
         channel.flush()
         connection.flush()
-        let written = await server.read(through: BasicReject.id)
-        #expect(written.map(\.id) == [BasicPublish.id, BasicAck.id, BasicNack.id, BasicReject.id])
+        let sentMethods = await server.read(through: BasicReject.id)
+        #expect(sentMethods.map(\.id) == [BasicPublish.id, BasicAck.id, BasicNack.id, BasicReject.id])
         #expect(try await channel.purgeQueue("q") == 1)
         connection.abort()
         await #expect(throws: ClientError.closed) { try await channel.get("q") }
@@ -70,8 +70,8 @@ import Testing
         try await channel.txSelect()
         try await channel.txRollback()
         try await channel.txCommit()
-        let written = await server.read(through: TxCommit.id)
-        #expect(written.map(\.id) == [ChannelOpen.id, TxSelect.id, TxRollback.id, TxCommit.id])
+        let sentMethods = await server.read(through: TxCommit.id)
+        #expect(sentMethods.map(\.id) == [ChannelOpen.id, TxSelect.id, TxRollback.id, TxCommit.id])
         await connection.close()
         await server.stop()
     }
@@ -133,11 +133,11 @@ import Testing
         #expect(reason.code == 403)
         let port = server.port
         try await server.channel.close().get()
-        let failed = await #expect(throws: ClientError.self) {
+        let failureError = await #expect(throws: ClientError.self) {
             try await AMQPConnection.connect(ClientSettings(port: port), on: group.next())
         }
-        guard case .connectFailed = failed else {
-            Issue.record("\(String(describing: failed))")
+        guard case .connectFailed = failureError else {
+            Issue.record("\(String(describing: failureError))")
             return
         }
         try await group.shutdownGracefully()

@@ -30,12 +30,12 @@ import Testing
         @discardableResult
         func failOver() async -> [RecoveringConnection.Event] {
             await first.disconnectClients()
-            var seen: [RecoveringConnection.Event] = []
+            var seenEvents: [RecoveringConnection.Event] = []
             for await event in events {
-                seen.append(event)
+                seenEvents.append(event)
                 if case .connected = event { break }
             }
-            return seen
+            return seenEvents
         }
 
         func end() async {
@@ -65,7 +65,7 @@ import Testing
         try await channel.confirmSelect()
         try await channel.qos(prefetchCount: 9, global: true)
         try await channel.qos(prefetchCount: 5)
-        let kept = try await channel.consume(queue) { _ in }
+        let keptConsumer = try await channel.consume(queue) { _ in }
         try await channel.cancel(channel.consume(queue) { _ in })
         try await channel.qos(prefetchCount: 7)
         try await setup.connection.openChannel().close()
@@ -81,7 +81,7 @@ import Testing
             .channelClose(ChannelClose(replyCode: 200, replyText: "bye", classID: 0, methodID: 0)),
             .channelOpen(ChannelOpen()), .confirmSelect(ConfirmSelect()),
             .basicQos(BasicQos(prefetchCount: 9, global: true)), .basicQos(BasicQos(prefetchCount: 5)),
-            .basicConsume(BasicConsume(queue: queue, consumerTag: kept)), .basicQos(BasicQos(prefetchCount: 7)),
+            .basicConsume(BasicConsume(queue: queue, consumerTag: keptConsumer)), .basicQos(BasicQos(prefetchCount: 7)),
             .basicGet(BasicGet(queue: queue)),
         ]
         #expect(await setup.second.read(through: BasicGet.id) == expected)
@@ -94,10 +94,10 @@ import Testing
         let (confirms, feed) = AsyncStream.makeStream(of: String.self)
         try await setup.channel.confirmSelect()
         await setup.channel.onLoop { $0.onConfirm = { feed.yield("\($0) \($1)") } }
-        let unanswered = Task { try await setup.channel.publishConfirmed(route, body: ScriptedServer.body) }
+        let unconfirmedPublish = Task { try await setup.channel.publishConfirmed(route, body: ScriptedServer.body) }
         await setup.first.read(through: BasicPublish.id)
         await setup.failOver()
-        let error = await #expect(throws: ClientError.self) { try await unanswered.value }
+        let error = await #expect(throws: ClientError.self) { try await unconfirmedPublish.value }
         if case .interrupted(.connectionLost) = error {} else { Issue.record("\(String(describing: error))") }
 
         #expect(try await setup.channel.publishConfirmed(route, body: ScriptedServer.body))
@@ -147,8 +147,8 @@ import Testing
     @Test func recoveryIsRetriedWhileAnExclusiveQueueIsLocked() async throws {
         let setup = try await Setup(second: { $0.id == QueueDeclare.id ? [refusal(.resourceLocked)] : nil })
         try await setup.channel.declareQueue("q", exclusive: true)
-        let locked = ClientError.channelClosed(CloseReason(code: 405, text: "RESOURCE_LOCKED - no"))
-        #expect(await setup.failOver().suffix(2) == [.failed(locked), .connected(setup.first.address)])
+        let lockedError = ClientError.channelClosed(CloseReason(code: 405, text: "RESOURCE_LOCKED - no"))
+        #expect(await setup.failOver().suffix(2) == [.failed(lockedError), .connected(setup.first.address)])
         await setup.end()
     }
 
@@ -169,13 +169,13 @@ import Testing
         await setup.first.stop()
         _ = await setup.events.first { _ in true }
         let cancelled = Task { try await setup.channel.get("q") }
-        let waiting = Task { try await setup.connection.openChannel() }
+        let waitingTask = Task { try await setup.connection.openChannel() }
         cancelled.cancel()
         await #expect(throws: ClientError.cancelled) { try await cancelled.value }
         try await setup.channel.cancel("nobody")
         try await setup.channel.close()
         await setup.end()
-        await #expect(throws: ClientError.closed) { try await waiting.value }
+        await #expect(throws: ClientError.closed) { try await waitingTask.value }
     }
 
     @Test func callTimesOutWhileDisconnected() async throws {

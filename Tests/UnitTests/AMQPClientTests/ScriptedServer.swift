@@ -77,10 +77,10 @@ private final class ScriptedSession: ChannelInboundHandler {
 
     private var input: [UInt8] = []
     private var sawHeader = false
-    private var published: UInt64 = 0
-    private var waiting: [[UInt8]] = []
-    private var consumer: String?
-    private var delivered: UInt64 = 0
+    private var publishedCount: UInt64 = 0
+    private var queuedBodies: [[UInt8]] = []
+    private var consumerTagInUse: String?
+    private var deliveredCount: UInt64 = 0
     private let script: ScriptedServer.Script
     private let sink: AsyncStream<Method>.Continuation
 
@@ -99,7 +99,7 @@ private final class ScriptedSession: ChannelInboundHandler {
             }
             input.removeFirst(8)
             sawHeader = true
-            send(encoded(Dialogue.start, channel: 0), context)
+            send(encoded(EmbeddedClient.start, channel: 0), context)
         }
         var offset = 0
         guard let sent = try? methods(input, from: &offset), isComplete(sent) else { return }
@@ -138,32 +138,33 @@ private final class ScriptedSession: ChannelInboundHandler {
         case .queueUnbind: reply(.queueUnbindOk(QueueUnbindOk()))
         case .queueDeclare(let declare):
             reply(.queueDeclareOk(QueueDeclareOk(queue: declare.queue, messageCount: 0, consumerCount: 0)))
-        case .queuePurge: reply(.queuePurgeOk(QueuePurgeOk(messageCount: UInt32(waiting.count))))
-        case .queueDelete: reply(.queueDeleteOk(QueueDeleteOk(messageCount: UInt32(waiting.count))))
+        case .queuePurge: reply(.queuePurgeOk(QueuePurgeOk(messageCount: UInt32(queuedBodies.count))))
+        case .queueDelete: reply(.queueDeleteOk(QueueDeleteOk(messageCount: UInt32(queuedBodies.count))))
         case .txSelect: reply(.txSelectOk(TxSelectOk()))
         case .txCommit: reply(.txCommitOk(TxCommitOk()))
         case .txRollback: reply(.txRollbackOk(TxRollbackOk()))
         case .basicConsume(let consume):
-            consumer = consume.consumerTag
+            consumerTagInUse = consume.consumerTag
             reply(.basicConsumeOk(BasicConsumeOk(consumerTag: consume.consumerTag)))
         case .basicCancel(let cancel): reply(.basicCancelOk(BasicCancelOk(consumerTag: cancel.consumerTag)))
         case .basicGet: reply(.basicGetEmpty(BasicGetEmpty()))
         case .basicPublish:
-            published += 1
-            waiting.append(sent.body ?? [])
-            reply(.basicAck(BasicAck(deliveryTag: published)))
+            publishedCount += 1
+            queuedBodies.append(sent.body ?? [])
+            reply(.basicAck(BasicAck(deliveryTag: publishedCount)))
         default: reply(refusal(.notImplemented))
         }
     }
 
     private func deliver(_ context: ChannelHandlerContext) {
-        guard let consumer else { return }
-        for body in waiting {
-            delivered += 1
-            let deliver = BasicDeliver(consumerTag: consumer, deliveryTag: delivered, exchange: "", routingKey: "q")
+        guard let consumerTagInUse else { return }
+        for body in queuedBodies {
+            deliveredCount += 1
+            let deliver = BasicDeliver(
+                consumerTag: consumerTagInUse, deliveryTag: deliveredCount, exchange: "", routingKey: "q")
             send(encoded(.basicDeliver(deliver), body: body, channel: 1, frameMax: 8192), context)
         }
-        waiting = []
+        queuedBodies = []
     }
 
     private func send(_ bytes: [UInt8], _ context: ChannelHandlerContext) {

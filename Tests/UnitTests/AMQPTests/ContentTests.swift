@@ -51,8 +51,10 @@ import Testing
                     BasicDeliver(
                         consumerTag: "tag", deliveryTag: 99, redelivered: true, exchange: "x", routingKey: "k.é")))
         #expect(parts.count == 2 + (length + 8183) / 8184)
-        let found = try content(parts.dropFirst())
-        #expect(found.size == UInt64(length) && found.body == body && found.properties == properties)
+        let parsedContent = try content(parts.dropFirst())
+        #expect(
+            parsedContent.size == UInt64(length) && parsedContent.body == body && parsedContent.properties == properties
+        )
     }
 
     @Test func publishIsWrittenAndReadInPlace() throws {
@@ -75,8 +77,8 @@ import Testing
             #expect(arguments.exchange.elementsEqual("ex".utf8) && arguments.routingKey.elementsEqual("key".utf8))
             #expect(arguments.mandatory && !arguments.immediate)
         }
-        let found = try content(parts.dropFirst())
-        #expect(found.body == Array("hi".utf8) && found.properties == [0x10, 0, 2])
+        let parsedContent = try content(parts.dropFirst())
+        #expect(parsedContent.body == Array("hi".utf8) && parsedContent.properties == [0x10, 0, 2])
     }
 
     @Test func publishInPlaceAgreesWithTheGeneratedDecoder() {
@@ -91,15 +93,15 @@ import Testing
             }
             if random.oneIn(4) { payload.removeLast(Int(random.next(below: UInt64(payload.count - 4)))) }
             payload.withUnsafeBytes { buffer in
-                let slow = try? BasicPublish(payload: buffer)
+                let fullyDecoded = try? BasicPublish(payload: buffer)
                 let fast = try? PublishArguments(payload: buffer)
-                #expect((slow == nil) == (fast == nil))
-                guard let slow, let fast else { return }
+                #expect((fullyDecoded == nil) == (fast == nil))
+                guard let fullyDecoded, let fast else { return }
                 agreed += 1
                 // The generated decoder repairs invalid UTF-8, and the in-place decoder returns the raw bytes.
-                #expect(String(decoding: fast.exchange, as: UTF8.self) == slow.exchange)
-                #expect(String(decoding: fast.routingKey, as: UTF8.self) == slow.routingKey)
-                #expect(fast.mandatory == slow.mandatory && fast.immediate == slow.immediate)
+                #expect(String(decoding: fast.exchange, as: UTF8.self) == fullyDecoded.exchange)
+                #expect(String(decoding: fast.routingKey, as: UTF8.self) == fullyDecoded.routingKey)
+                #expect(fast.mandatory == fullyDecoded.mandatory && fast.immediate == fullyDecoded.immediate)
             }
         }
         #expect(agreed > 1_200)

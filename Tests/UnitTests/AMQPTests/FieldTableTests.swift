@@ -50,20 +50,20 @@ import Testing
     }
 
     @Test func depthIsBounded() throws {
-        func nested(_ levels: Int, arrays: Bool) -> FieldTable {
+        func nestedTable(_ levels: Int, arrays: Bool) -> FieldTable {
             var table: FieldTable = [:]
             for _ in 1..<levels { table = ["": arrays ? .array([.table(table)]) : .table(table)] }
             return table
         }
         for table in [
-            nested(FieldTable.maximumDepth, arrays: false), nested(FieldTable.maximumDepth / 2, arrays: true),
+            nestedTable(FieldTable.maximumDepth, arrays: false), nestedTable(FieldTable.maximumDepth / 2, arrays: true),
         ] {
             let wire = written { $0.writeFieldTable(table) }
             #expect(try decode(wire) == table)
             #expect(validates(wire))
         }
         for table in [
-            nested(FieldTable.maximumDepth + 1, arrays: false), nested(FieldTable.maximumDepth, arrays: true),
+            nestedTable(FieldTable.maximumDepth + 1, arrays: false), nestedTable(FieldTable.maximumDepth, arrays: true),
         ] {
             let wire = written { $0.writeFieldTable(table) }
             #expect(throws: DecodingFailure.invalid("field table: too deep")) { try decode(wire) }

@@ -23,17 +23,17 @@ import Testing
             for method in everyMethod { method.encodeFrame(channel: 5, into: &writer) }
             writer.writeHeartbeat()
         }
-        let whole = try frames(wire)
-        #expect(whole.count == everyMethod.count + 1)
+        let expectedFrames = try frames(wire)
+        #expect(expectedFrames.count == everyMethod.count + 1)
         let parser = FrameParser()
         var pending: [UInt8] = []
-        var found: [OwnedFrame] = []
+        var parsedFrames: [OwnedFrame] = []
         for octet in wire {
             pending.append(octet)
             var offset = 0
             try pending.withUnsafeBytes { buffer in
                 if let frame = try parser.next(buffer, at: &offset) {
-                    found.append(
+                    parsedFrames.append(
                         OwnedFrame(type: frame.type, channel: frame.channel, payload: Array(buffer[frame.payload])))
                 } else {
                     #expect(offset == 0)
@@ -41,7 +41,7 @@ import Testing
             }
             pending.removeFirst(offset)
         }
-        #expect(pending.isEmpty && found == whole)
+        #expect(pending.isEmpty && parsedFrames == expectedFrames)
     }
 
     @Test func oversizedFrameIsRefusedBeforeItsPayloadArrives() throws {

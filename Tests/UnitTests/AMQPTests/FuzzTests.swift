@@ -22,7 +22,7 @@ import Testing
         let payloads = everyMethod.map { method in
             Array(written { method.encodeFrame(channel: 1, into: &$0) }.dropFirst(7).dropLast())
         }
-        var refused = 0
+        var refusedCount = 0
         for _ in 0..<15_000 {
             var payload = payloads[Int(random.next(below: UInt64(payloads.count)))]
             let flips = 1 + random.next(below: 3)
@@ -33,15 +33,16 @@ import Testing
             do throws(AMQPError) {
                 let decoded = try method(payload)
                 // A method that decodes must round-trip.
-                let again = Array(written { decoded.encodeFrame(channel: 1, into: &$0) }.dropFirst(7).dropLast())
-                let twice = Array(written { encodeAgain(again, into: &$0) }.dropFirst(7).dropLast())
-                #expect(twice == again)
+                let reencodedBytes = Array(
+                    written { decoded.encodeFrame(channel: 1, into: &$0) }.dropFirst(7).dropLast())
+                let twice = Array(written { encodeAgain(reencodedBytes, into: &$0) }.dropFirst(7).dropLast())
+                #expect(twice == reencodedBytes)
             } catch {
-                refused += 1
+                refusedCount += 1
                 #expect(error.code == .frameError && error.scope == .connection)
             }
         }
-        #expect(refused > 500)
+        #expect(refusedCount > 500)
     }
 
     private func encodeAgain(_ payload: [UInt8], into writer: inout ByteWriter) {
@@ -55,7 +56,7 @@ import Testing
     @Test func validationAgreesWithDecodingOnRandomTables() {
         var random = SeededRandom(seed: 3)
         let letters = Array("tbBsuIilLfdDSxATFV".utf8)
-        var accepted = 0
+        var acceptedCount = 0
         for _ in 0..<15_000 {
             var fields: [UInt8] = []
             for _ in 0...random.next(below: 3) {
@@ -68,9 +69,9 @@ import Testing
                 let decoded = try? reader.readFieldTable()
                 let valid = (try? FieldTable.validate(fields: UnsafeRawBufferPointer(rebasing: buffer[4...]))) != nil
                 #expect(valid == (decoded != nil))
-                if decoded != nil { accepted += 1 }
+                if decoded != nil { acceptedCount += 1 }
             }
         }
-        #expect(accepted > 500)
+        #expect(acceptedCount > 500)
     }
 }

@@ -8,7 +8,7 @@ import Testing
     }
 
     /// A subset of the golden properties, by bit.
-    func subset(_ bits: UInt64) -> BasicProperties {
+    func propertySubset(_ bits: UInt64) -> BasicProperties {
         var properties = GoldenTests.properties
         if bits & 1 == 0 { properties.contentType = nil }
         if bits & 2 == 0 { properties.contentEncoding = nil }
@@ -29,7 +29,7 @@ import Testing
 
     @Test func everySubsetDecodesAndScansTheSame() throws {
         for bits in stride(from: UInt64(0), to: 16384, by: 11) {
-            let properties = subset(bits)
+            let properties = propertySubset(bits)
             let raw = properties.encoded().toArray()
             try scan(raw) { scan, buffer throws in
                 #expect(try BasicProperties(decoding: buffer) == properties)
@@ -47,7 +47,7 @@ import Testing
 
     @Test func settingAHeaderLeavesOtherPropertiesUnchanged() throws {
         for bits in stride(from: UInt64(0), to: 16384, by: 11) {
-            var properties = subset(bits)
+            var properties = propertySubset(bits)
             if bits & 4 != 0 && bits & 8 != 0 { properties.headers?.fields.insert(.init("x-delivery-count", 3), at: 2) }
             let raw = properties.encoded().toArray()
             let result = try scan(raw) { scan, buffer throws in
@@ -64,7 +64,7 @@ import Testing
     @Test func scanAcceptsExactlyWhatDecodes() {
         var random = SeededRandom(seed: 12)
         let golden = GoldenTests.properties.encoded().toArray()
-        var accepted = 0
+        var acceptedCount = 0
         for _ in 0..<10_000 {
             var raw = golden
             for _ in 0...random.next(below: 2) {
@@ -74,10 +74,10 @@ import Testing
             raw.withUnsafeBytes { buffer in
                 let decodes = (try? BasicProperties(decoding: buffer)) != nil
                 #expect(((try? PropertyScan(buffer)) != nil) == decodes)
-                if decodes { accepted += 1 }
+                if decodes { acceptedCount += 1 }
             }
         }
-        #expect(accepted > 300 && accepted < 9_700)
+        #expect(acceptedCount > 300 && acceptedCount < 9_700)
     }
 
     @Test(arguments: ["", "-1", "abc", "1.5", "4294967296", "99999999999999999999", " 1"])
@@ -131,16 +131,16 @@ import Testing
         // {caf\xe9: 'L' 1, x-death: void, caf\xe8: 't' 2}, expiration "1", message-id
         let names = ["caf".utf8 + [0xe9], Array("x-death".utf8), "caf".utf8 + [0xe8]].map { [UInt8($0.count)] + $0 }
         let fields = [names[0] + bytes("4c 0000000000000001"), names[1] + bytes("56"), names[2] + bytes("7402")]
-        func raw(_ flags: String, _ fields: [[UInt8]], _ rest: String) -> [UInt8] {
+        func rawProperties(_ flags: String, _ fields: [[UInt8]], _ rest: String) -> [UInt8] {
             let table = fields.flatMap { $0 }
             return bytes(flags) + written { $0.writeBigEndian(UInt32(table.count)) } + table + bytes(rest)
         }
-        let all = raw("2180", fields, "0131 01ff")
+        let all = rawProperties("2180", fields, "0131 01ff")
         try scan(all) { scan, buffer in
             let shorter = written { scan.write(buffer, removingHeaders: ["x-death"], into: &$0) }
-            #expect(shorter == raw("2180", [fields[0], fields[2]], "0131 01ff"))
+            #expect(shorter == rawProperties("2180", [fields[0], fields[2]], "0131 01ff"))
             let deadLetter = written { scan.write(buffer, settingHeaders: ["x-death": true], intoDeadLetter: &$0) }
-            #expect(deadLetter == raw("2080", [fields[0], fields[2], names[1] + bytes("7401")], "01ff"))
+            #expect(deadLetter == rawProperties("2080", [fields[0], fields[2], names[1] + bytes("7401")], "01ff"))
         }
     }
 }

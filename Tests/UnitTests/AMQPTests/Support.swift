@@ -31,16 +31,16 @@ struct OwnedFrame: Equatable {
 /// All frames of `input`, which must consist of whole frames.
 func frames(_ input: [UInt8], maximumFrameSize: UInt32 = 0) throws -> [OwnedFrame] {
     let parser = FrameParser(maximumFrameSize: maximumFrameSize)
-    var found: [OwnedFrame] = []
+    var parsedFrames: [OwnedFrame] = []
     var offset = 0
     try input.withUnsafeBytes { buffer in
         while let frame = try parser.next(buffer, at: &offset) {
-            found.append(
+            parsedFrames.append(
                 OwnedFrame(type: frame.type, channel: frame.channel, payload: Array(buffer[frame.payload])))
         }
     }
     guard offset == input.count else { throw DecodingFailure.truncated }
-    return found
+    return parsedFrames
 }
 
 /// The method in a frame's payload.

@@ -22,11 +22,12 @@ private final class FakeDirectory: LDAPDirectory {
     func search(_ base: String, _ scope: LDAPScope, filter: String, attribute: String?) -> [String]? {
         filters.append(filter)
         guard entries[base] != nil else { return nil }
-        let found = entries.filter { dn, attributes in
+        let matchingEntries = entries.filter { dn, attributes in
             let filters = attributes.flatMap { name, values in values.map { "(\(name)=\($0))" } } + ["(objectClass=*)"]
             return (scope == .base ? dn == base : dn.hasSuffix(base)) && filters.contains(filter)
         }
-        return attribute.map { name in found.values.flatMap { $0[name] ?? [] } } ?? Array(found.keys)
+        return attribute.map { name in matchingEntries.values.flatMap { $0[name] ?? [] } }
+            ?? Array(matchingEntries.keys)
     }
 }
 

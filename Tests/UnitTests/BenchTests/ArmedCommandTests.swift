@@ -26,13 +26,13 @@ import Testing
         defer { try? FileManager.default.removeItem(atPath: log) }
         let command = try await arm(wellBehavedScript)
         #expect(try loggedSteps() == "prepared\n")
-        try command.strike()
+        try command.inject()
         try await command.confirm()
         #expect(try loggedSteps() == "prepared\nmade\n")
         try await command.end()
         try await command.end()
         #expect(try loggedSteps() == "prepared\nmade\nhealed\n")
-        #expect(throws: BenchError.self) { try command.strike() }
+        #expect(throws: BenchError.self) { try command.inject() }
     }
 
     @Test func uninjectedFaultIsAlsoHealed() async throws {
@@ -45,12 +45,14 @@ import Testing
         await #expect(throws: BenchError.faultFailed("the fault command did not print 'armed': no root")) {
             _ = try await arm("echo no root; exit 1")
         }
-        let refusing = try await arm("echo armed; read -r _; echo no rules; exit 1")
-        try refusing.strike()
+        let failingCommand = try await arm("echo armed; read -r _; echo no rules; exit 1")
+        try failingCommand.inject()
         await #expect(throws: BenchError.faultFailed("the fault command did not print 'struck': no rules")) {
-            try await refusing.confirm()
+            try await failingCommand.confirm()
         }
-        await #expect(throws: BenchError.faultFailed("the fault was not undone: no rules")) { try await refusing.end() }
+        await #expect(throws: BenchError.faultFailed("the fault was not undone: no rules")) {
+            try await failingCommand.end()
+        }
         await #expect(throws: BenchError.self) { _ = try await ArmedCommand.arm(["/nowhere/to be found"]) }
     }
 }

@@ -39,7 +39,7 @@ import Testing
     @Test func equalRunsAreNoRegression() throws {
         let run = report([20, 30, 40])
         let comparison = try compare(run, with: run)
-        #expect(comparison.isFine)
+        #expect(comparison.isWithinTolerance)
         #expect(
             comparison.text.hasPrefix("Fault kill compared with the baseline (tolerance for the median: 25 % + 5 ms)"))
         #expect(comparison.text.contains("failover time, median: 30.0 ms before, 30.0 ms now (+0 %), limit 42.5 ms"))
@@ -51,49 +51,49 @@ import Testing
         demo.trials[0].server.build = "demo"
         quick.trials[0].server.build = "quick"
         let comparison = try compare(quick, with: demo)
-        #expect(comparison.isFine)
+        #expect(comparison.isWithinTolerance)
         #expect(comparison.text.hasSuffix("the baseline measured a demo build, and this run a quick build."))
         #expect(try !compare(quick, with: quick).text.contains("Warning"))
     }
 
     @Test func aSlowerMedianIsARegression() throws {
         let before = report([100, 100, 200])
-        #expect(try compare(report([130, 130, 200]), with: before).isFine)
+        #expect(try compare(report([130, 130, 200]), with: before).isWithinTolerance)
         let worse = try compare(report([131, 131, 200]), with: before)
-        #expect(!worse.isFine)
+        #expect(!worse.isWithinTolerance)
         #expect(worse.text.contains("median: 100.0 ms before, 131.0 ms now (+31 %), limit 130.0 ms: REGRESSION"))
         #expect(worse.text.contains("worst: 200.0 ms before, 200.0 ms now (+0 %), limit 320.0 ms"))
-        #expect(try compare(report([131, 131, 200]), with: before, .init(percent: 30)).isFine)
+        #expect(try compare(report([131, 131, 200]), with: before, .init(percent: 30)).isWithinTolerance)
         // A faster run is never a regression.
-        #expect(try compare(report([1, 1, 1]), with: before).isFine)
+        #expect(try compare(report([1, 1, 1]), with: before).isWithinTolerance)
     }
 
     @Test func aSlowerTailIsARegression() throws {
         let before = report([100, 100, 200])
-        #expect(try compare(report([100, 100, 320]), with: before).isFine)
-        #expect(try !compare(report([100, 100, 321]), with: before).isFine)
+        #expect(try compare(report([100, 100, 320]), with: before).isWithinTolerance)
+        #expect(try !compare(report([100, 100, 321]), with: before).isWithinTolerance)
     }
 
     @Test func timeUntilAllQueuesHaveLeadersIsCompared() throws {
         let before = report([20], queues: 1_000, allLed: 200)
-        #expect(try compare(report([20], queues: 1_000, allLed: 250), with: before).isFine)
-        #expect(try !compare(report([20], queues: 1_000, allLed: 500), with: before).isFine)
+        #expect(try compare(report([20], queues: 1_000, allLed: 250), with: before).isWithinTolerance)
+        #expect(try !compare(report([20], queues: 1_000, allLed: 500), with: before).isWithinTolerance)
     }
 
     @Test func aBaselineOfSeveralRunsIsMatchedByFaultAndCluster() throws {
         func run(_ fault: FailoverFault, _ milliseconds: UInt64, isCompared: Bool = false) -> FailoverReport {
-            let measured = report([milliseconds])
-            var options = measured.options
+            let measuredReport = report([milliseconds])
+            var options = measuredReport.options
             (options.fault, options.isCompared) = (fault, isCompared)
             var run = FailoverReport(options: options)
-            run.trials = measured.trials
+            run.trials = measuredReport.trials
             return run
         }
         let before = FailoverSuiteReport(runs: [run(.kill, 900, isCompared: true), run(.kill, 20), run(.pause, 300)])
         let baselines = try JSONDecoder().decode(FailoverBaseline.File.self, from: Data(before.json.utf8)).runs
         func verdicts(_ runs: FailoverReport...) throws -> [Bool] {
             try FailoverComparison.all(of: FailoverSuiteReport(runs: runs), with: baselines, tolerance: .init()).map(
-                \.isFine)
+                \.isWithinTolerance)
         }
         #expect(try verdicts(run(.pause, 300), run(.stop, 5), run(.kill, 300)) == [true, false])
         #expect(throws: BenchError.self) { try verdicts(run(.stop, 5)) }

@@ -72,8 +72,9 @@ import Testing
         let silent = stages(node("b"), node("c"))
         #expect(silent == FailoverStages() && silent.election == nil)
         // One node still has a leaderless queue.
-        let early = stages(node("b", (30, .allLed(queues: 2))), node("c", leaderless: 1, (31, .allLed(queues: 1))))
-        #expect(early.allLed == nil && early.queues == 1 + 1)
+        let earlyStages = stages(
+            node("b", (30, .allLed(queues: 2))), node("c", leaderless: 1, (31, .allLed(queues: 1))))
+        #expect(earlyStages.allLed == nil && earlyStages.queues == 1 + 1)
         #expect(stages(node("b", isComplete: false), node("c")).isIncomplete)
     }
 }

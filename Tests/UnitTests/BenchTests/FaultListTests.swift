@@ -3,16 +3,16 @@ import FaultProbes
 import Testing
 
 @Suite struct FaultListTests {
-    private func storm(_ text: String) throws -> [StormFaultKind] {
+    private func parseStormFaults(_ text: String) throws -> [StormFaultKind] {
         try FaultList(text).stormKinds(among: StormFaultKind.allCases)
     }
 
     @Test func trialsAndStormsAcceptEveryFaultSpelling() throws {
         let text = "Kill-Node, partition,stall,cut_power,kill"
         #expect(try FaultList(text).trialFaults() == [.kill, .partition, .stall, .power])
-        #expect(try storm(text) == [.kill, .cutNode, .cutPair, .cutOneWay, .stallDisk, .power, .kill])
+        #expect(try parseStormFaults(text) == [.kill, .cutNode, .cutPair, .cutOneWay, .stallDisk, .power, .kill])
         #expect(try FaultList("cut-node,stall-disk").trialFaults() == [.partition, .stall])
-        for kind in StormFaultKind.allCases { #expect(try storm(kind.rawValue) == [kind]) }
+        for kind in StormFaultKind.allCases { #expect(try parseStormFaults(kind.rawValue) == [kind]) }
         for fault in FailoverFault.allCases { #expect(try FaultList(fault.rawValue).trialFaults() == [fault]) }
     }
 

@@ -6,7 +6,7 @@ import Testing
 @Suite struct OffsetCheckerTests {
     private static let start = Instant.zero + .seconds(100)
 
-    private func stamp(_ sequence: UInt64) -> MessageStamp {
+    private func messageStamp(_ sequence: UInt64) -> MessageStamp {
         MessageStamp(run: 1, publisher: 0, sequence: sequence, time: Self.start)
     }
 
@@ -15,7 +15,9 @@ import Testing
     private func read(
         _ offsets: some Sequence<UInt64>, as reader: Int, in checker: inout OffsetChecker, after seconds: UInt64 = 0
     ) -> [UInt64] {
-        offsets.filter { checker.record(stamp($0), offset: $0, reader: reader, now: Self.start + .seconds(seconds)) }
+        offsets.filter {
+            checker.record(messageStamp($0), offset: $0, reader: reader, now: Self.start + .seconds(seconds))
+        }
     }
 
     @Test func readersThatAgreePass() {
@@ -53,7 +55,7 @@ import Testing
     @Test func aDifferentMessageAtOneOffsetIsDetected() {
         var checker = OffsetChecker(readers: 2)
         read(0..<2_000, as: 0, in: &checker)
-        _ = checker.record(stamp(7), offset: 0, reader: 1, now: Self.start)
+        _ = checker.record(messageStamp(7), offset: 0, reader: 1, now: Self.start)
         read(1..<2_000, as: 1, in: &checker)
         let findings = checker.findings(now: Self.start)
         #expect(findings.mismatches == 1 && findings.gaps == 0 && !findings.isClean)
@@ -84,7 +86,9 @@ import Testing
         ledger.resend(sequence, behind: false)
         ledger.confirm(sequence, sentAt: Self.start, at: Self.start)
         for isReplay in [false, true] {
-            for offset: UInt64 in 0..<2 { ledger.read(stamp(0), offset: offset, isReplay: isReplay, at: Self.start) }
+            for offset: UInt64 in 0..<2 {
+                ledger.read(messageStamp(0), offset: offset, isReplay: isReplay, at: Self.start)
+            }
         }
         #expect(ledger.isComplete && ledger.integrity.isClean == isClean)
     }

@@ -19,13 +19,13 @@ import Testing
             }
             try options.validate()
         }
-        var zoned = options
-        zoned.fault = .zone
-        zoned.addresses.append(ClientSettings(host: "c"))
-        zoned.zones = ["a", "b", "a"]
-        #expect(throws: BenchError.self) { try zoned.validate() }
-        zoned.zones = ["a", "b", "c"]
-        try zoned.validate()
+        var optionsWithZones = options
+        optionsWithZones.fault = .zone
+        optionsWithZones.addresses.append(ClientSettings(host: "c"))
+        optionsWithZones.zones = ["a", "b", "a"]
+        #expect(throws: BenchError.self) { try optionsWithZones.validate() }
+        optionsWithZones.zones = ["a", "b", "c"]
+        try optionsWithZones.validate()
         options.silenceTimeout = 0
         #expect(throws: BenchError.self) { try options.validate() }
         options.silenceTimeout = 1

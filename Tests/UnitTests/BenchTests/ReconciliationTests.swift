@@ -9,7 +9,7 @@ private func expectTrue(_ value: Bool, at location: SourceLocation = #_sourceLoc
 
 @Suite struct ReconciliationTests {
     /// All of `count` messages sent, confirmed and then delivered in the given order, unflagged.
-    private func delivered(_ order: [UInt64], of count: UInt64) -> Integrity {
+    private func integrityAfterDelivering(_ order: [UInt64], of count: UInt64) -> Integrity {
         var reconciliation = Reconciliation()
         for _ in 0..<count {
             let sequence = reconciliation.publishes.publish()
@@ -21,7 +21,7 @@ private func expectTrue(_ value: Bool, at location: SourceLocation = #_sourceLoc
 
     @Test func allInOrderIsClean() {
         for count in [0, 1, 63, 64, 65, 1_000] as [UInt64] {
-            let counts = delivered(Array(0..<count), of: count)
+            let counts = integrityAfterDelivering(Array(0..<count), of: count)
             #expect(counts.isClean)
             #expect(counts.sent == count && counts.confirmed == count && counts.deliveries == count)
             #expect(counts.unconfirmed == 0)
@@ -31,7 +31,7 @@ private func expectTrue(_ value: Bool, at location: SourceLocation = #_sourceLoc
 
     @Test(arguments: [0, 1, 63, 64, 99] as [UInt64])
     func oneDroppedMessageIsLost(_ dropped: UInt64) {
-        let counts = delivered((0..<100).filter { $0 != dropped }, of: 100)
+        let counts = integrityAfterDelivering((0..<100).filter { $0 != dropped }, of: 100)
         #expect(!counts.isClean)
         #expect(counts.lost == 1 && counts.firstLost == dropped)
         #expect(counts.duplicatesUnexplained == 0 && counts.reordered == 0)
@@ -40,7 +40,7 @@ private func expectTrue(_ value: Bool, at location: SourceLocation = #_sourceLoc
 
     @Test(arguments: [0, 64, 99] as [UInt64])
     func oneRepeatedMessageIsADuplicate(_ repeated: UInt64) {
-        let counts = delivered(Array(0...repeated) + Array(repeated..<100), of: 100)
+        let counts = integrityAfterDelivering(Array(0...repeated) + Array(repeated..<100), of: 100)
         #expect(!counts.isClean)
         #expect(counts.duplicatesUnexplained == 1 && counts.duplicatesUnflagged == 1 && counts.duplicatesFlagged == 0)
         #expect(counts.lost == 0 && counts.reordered == 0)
@@ -49,12 +49,12 @@ private func expectTrue(_ value: Bool, at location: SourceLocation = #_sourceLoc
     @Test func twoSwappedMessagesAreReordered() {
         var order = Array(0..<100 as Range<UInt64>)
         order.swapAt(41, 42)
-        let counts = delivered(order, of: 100)
+        let counts = integrityAfterDelivering(order, of: 100)
         #expect(!counts.isClean)
         #expect(counts.reordered == 1 && counts.lost == 0 && counts.duplicatesUnexplained == 0)
         order.swapAt(41, 42)
         order.swapAt(10, 90)
-        #expect(delivered(order, of: 100).reordered == 80)
+        #expect(integrityAfterDelivering(order, of: 100).reordered == 80)
     }
 
     @Test func onlyConfirmedMessagesCanBeLost() {
@@ -123,17 +123,17 @@ private func expectTrue(_ value: Bool, at location: SourceLocation = #_sourceLoc
     }
 
     @Test func messagesThatWereNeverSentAreUnexplainedDuplicates() {
-        let counts = delivered(Array(0..<70), of: 64)
+        let counts = integrityAfterDelivering(Array(0..<70), of: 64)
         #expect(counts.duplicatesUnexplained == 6)
-        #expect(delivered([0, 200, 200], of: 1).duplicatesUnexplained == 2)
+        #expect(integrityAfterDelivering([0, 200, 200], of: 1).duplicatesUnexplained == 2)
         var log = DeliveryLog()
         expectTrue(!log.deliver(.max, redelivered: false))
         #expect(log.count == 0)
     }
 
     @Test func countsAddUp() {
-        let lossy = delivered([0, 1], of: 3)
-        let sum = delivered([0], of: 1) + lossy + delivered([1, 0, 0], of: 2)
+        let lossy = integrityAfterDelivering([0, 1], of: 3)
+        let sum = integrityAfterDelivering([0], of: 1) + lossy + integrityAfterDelivering([1, 0, 0], of: 2)
         #expect(sum.sent == 6 && sum.confirmed == 6 && sum.deliveries == 6)
         #expect(sum.lost == 1 && sum.firstLost == 2 && sum.duplicatesUnexplained == 1 && sum.reordered == 1)
     }

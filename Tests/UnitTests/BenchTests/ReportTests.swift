@@ -67,14 +67,14 @@ import Testing
     }
 
     @Test func stagesHaveTheSameNamesInAllForms() {
-        var staged = trial(1, unavailable: 40)
-        staged.stages = FailoverStages()
-        staged.stages?.noticed = .milliseconds(3)
-        staged.stages?.elected = .milliseconds(18)
-        staged.stages?.committed = .milliseconds(19)
-        let withStages = report([staged, staged])
-        #expect(words(staged.heading).contains("failover time detection election recovery"))
-        #expect(words(staged.text(of: 2)) == "1/2 node 0 40.0 ms 3.00 ms 15.0 ms 22.0 ms 2 0 ok")
+        var trialWithStages = trial(1, unavailable: 40)
+        trialWithStages.stages = FailoverStages()
+        trialWithStages.stages?.noticed = .milliseconds(3)
+        trialWithStages.stages?.elected = .milliseconds(18)
+        trialWithStages.stages?.committed = .milliseconds(19)
+        let withStages = report([trialWithStages, trialWithStages])
+        #expect(words(trialWithStages.heading).contains("failover time detection election recovery"))
+        #expect(words(trialWithStages.text(of: 2)) == "1/2 node 0 40.0 ms 3.00 ms 15.0 ms 22.0 ms 2 0 ok")
         #expect(
             words(withStages.text(hasDetails: true)).contains(
                 "worst detection election recovery\n kill Warren 0.2.0 2 40.0 40.0 3.0 15.0 22.0")
@@ -127,17 +127,17 @@ import Testing
     }
 
     @Test func spreadComputesExactPercentilesAndBins() throws {
-        let spread = try #require(Spread((1...20).reversed().map { .milliseconds($0) }))
+        let spread = try #require(DurationSample((1...20).reversed().map { .milliseconds($0) }))
         #expect(spread.median == .microseconds(10_500))
         #expect(spread.percentile(90) == .milliseconds(18) && spread.percentile(99) == .milliseconds(20))
         #expect(spread.maximum == .milliseconds(20))
-        #expect(Spread([]) == nil)
-        let wide = try #require(Spread([.milliseconds(41), .milliseconds(44), .milliseconds(250)]))
+        #expect(DurationSample([]) == nil)
+        let wide = try #require(DurationSample([.milliseconds(41), .milliseconds(44), .milliseconds(250)]))
         let bins = wide.bins()
         #expect(bins.width == .milliseconds(20) && bins.first == 2)
         #expect(bins.counts.reduce(0, +) == 3 && bins.counts.first == 2 && bins.counts.last == 1)
         #expect(bins.counts.count == 11)
-        let long = try #require(Spread([.zero, .seconds(3_600)]))
+        let long = try #require(DurationSample([.zero, .seconds(3_600)]))
         #expect(long.bins().counts.count <= 20)
     }
 

@@ -33,11 +33,11 @@ private struct StormFixture {
         var storm = StormFixture()
         let connection = storm.open()
         let sends = (0..<100).map { _ in storm.send(connection) }
-        #expect(storm.ledger.owed == 100)
+        #expect(storm.ledger.unackedCount == 100)
         for send in sends { #expect(storm.deliver(send) == send) }
         let counts = storm.ledger.integrity
         #expect(counts.isClean && counts.confirmed == 100 && counts.deliveries == 100)
-        #expect(storm.ledger.owed == 0 && storm.ledger.notes.isEmpty && storm.ledger.lostNames.isEmpty)
+        #expect(storm.ledger.unackedCount == 0 && storm.ledger.notes.isEmpty && storm.ledger.lostNames.isEmpty)
     }
 
     @Test func confirmedSendThatIsNeverDeliveredIsLost() {
@@ -56,7 +56,7 @@ private struct StormFixture {
         storm.deliver(send, acked: false)
         #expect(storm.ledger.integrity.lost == 1 && storm.ledger.lostNames[0].contains("after a requeue"))
         storm.deliver(send, redelivered: true)
-        #expect(storm.ledger.integrity.isClean && storm.ledger.owed == 0)
+        #expect(storm.ledger.integrity.isClean && storm.ledger.unackedCount == 0)
     }
 
     @Test func unconfirmedSendsNeedNotBeDelivered() {
@@ -64,10 +64,10 @@ private struct StormFixture {
         let connection = storm.open()
         let sends = (0..<2).map { _ in storm.send(connection, confirmed: false) }
         storm.deliver(sends[1])
-        #expect(storm.ledger.integrity.isClean && storm.ledger.owed == 0)
+        #expect(storm.ledger.integrity.isClean && storm.ledger.unackedCount == 0)
         // The confirm may arrive after the ack.
         storm.ledger.confirm(sends[1], at: .zero)
-        #expect(storm.ledger.owed == 0)
+        #expect(storm.ledger.unackedCount == 0)
         storm.ledger.confirm(sends[0], at: .zero)
         #expect(storm.ledger.integrity.lost == 1)
     }
@@ -103,9 +103,9 @@ private struct StormFixture {
         storm.deliver(a[3], consumer: 1)
         storm.deliver(a[2])
         #expect(storm.ledger.integrity.reordered == 0)
-        let late = (0..<2).map { _ in storm.send(right) }
-        storm.deliver(late[1])
-        storm.deliver(late[0])
+        let lateSends = (0..<2).map { _ in storm.send(right) }
+        storm.deliver(lateSends[1])
+        storm.deliver(lateSends[0])
         #expect(storm.ledger.integrity.reordered == 1)
         #expect(storm.ledger.notes.last?.contains("delivered out of order: send 2 of connection 1") == true)
     }
@@ -167,14 +167,16 @@ private struct StormFixture {
         func replay(_ order: [StormLedger.Send]) -> StormLedger {
             var storm = storm
             var random = random
-            var returned: [StormLedger.Send] = []
+            var requeuedSends: [StormLedger.Send] = []
             for send in order {
                 let isAcked = !random.oneIn(6)
                 storm.deliver(send, acked: isAcked)
-                if !isAcked { returned.append(send) }
-                if random.oneIn(10) { while let back = returned.popLast() { storm.deliver(back, redelivered: true) } }
+                if !isAcked { requeuedSends.append(send) }
+                if random.oneIn(10) {
+                    while let requeuedSend = requeuedSends.popLast() { storm.deliver(requeuedSend, redelivered: true) }
+                }
             }
-            while let back = returned.popLast() { storm.deliver(back, redelivered: true) }
+            while let requeuedSend = requeuedSends.popLast() { storm.deliver(requeuedSend, redelivered: true) }
             return storm.ledger
         }
         #expect(replay(queue).integrity.isClean)
@@ -207,7 +209,7 @@ private struct StormFixture {
         #expect(subscription.deliver(send(3)) == send(0))
         #expect(subscription.deliver(send(4)) == nil)
         #expect(subscription.deliver(send(5)) == send(2))
-        #expect(subscription.excess == 0)
+        #expect(subscription.prefetchOverruns == 0)
         #expect(subscription.acknowledge(4) == send(3))
         #expect(subscription.close() == [send(3)])
     }
@@ -215,7 +217,7 @@ private struct StormFixture {
     @Test func deliveriesBeyondThePrefetchAreCounted() {
         var subscription = StormSubscription(prefetch: 2)
         for number in 0..<3 as Range<UInt64> { #expect(subscription.deliver(send(number)) == nil) }
-        #expect(subscription.excess == 1)
+        #expect(subscription.prefetchOverruns == 1)
     }
 
     @Test func deliveriesBeyondThePrefetchCanStillBeAcked() {

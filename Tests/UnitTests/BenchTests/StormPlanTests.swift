@@ -51,10 +51,10 @@ import Testing
                 .run([["Cluster/node", "1", "kill"], ["Cluster/node", "2", "kill"]]), .rest(.milliseconds(7)),
                 .run([["Cluster/node", "1", "start", "--no-wait"], ["Cluster/node", "2", "start", "--no-wait"]]),
             ])
-        #expect(fault.downed(nodes: 2) == [1, 2])
+        #expect(fault.terminatedNodes(nodes: 2) == [1, 2])
         fault = StormFault(kind: .fillDisk, node: 3, milliseconds: 2_001)
         #expect(fault.steps(nodes: 3) == [.run([["Chaos/fill-disk", "3", "--for", "3"]])])
-        #expect(fault.downed(nodes: 3).isEmpty)
+        #expect(fault.terminatedNodes(nodes: 3).isEmpty)
         fault = StormFault(kind: .corrupt, node: 3, milliseconds: 0)
         fault.bytes = 8
         #expect(fault.steps(nodes: 3).first == .await(["Cluster/status"]))
@@ -74,7 +74,8 @@ import Testing
         let violations: [(inout StormReport) -> Void] = [
             { $0.integrity.lost = 1 }, { $0.integrity.duplicatesUnexplained = 1 }, { $0.integrity.reordered = 1 },
             { $0.acksUndone = 1 }, { $0.integrity.corrupt = 1 }, { $0.integrity.foreign = 1 },
-            { $0.integrity.unconfirmed = 1 }, { $0.excess = 1 }, { $0.ruleViolations = 1 }, { $0.repeatedConfirms = 1 },
+            { $0.integrity.unconfirmed = 1 }, { $0.prefetchOverruns = 1 }, { $0.ruleViolations = 1 },
+            { $0.repeatedConfirms = 1 },
             { $0.left = 1 }, { $0.metadataMismatches = 1 },
             { $0.problems = ["node 1 exited unexpectedly"] },
         ]

@@ -10,7 +10,7 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
 @Suite struct StormRuleTests {
     @Test func plainQueueMustNotDeadLetter() {
         var rule = PlainRule()
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "rejected")) != nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(0), reason: "rejected")) != nil)
         #expect(rule.deliver(StormDelivery(send(0), consumer: 0)) == nil)
     }
 
@@ -62,25 +62,26 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
 
     @Test func messagesMustNotExpireEarly() {
         var rule = TimeToLiveRule(milliseconds: 400)
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "expired", age: .milliseconds(400))) == nil)
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(1), reason: "expired", age: .seconds(20))) == nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(0), reason: "expired", age: .milliseconds(400))) == nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(1), reason: "expired", age: .seconds(20))) == nil)
         #expect(
-            rule.noteDeadLetter(StormDeadLetter(send(2), reason: "expired", age: .milliseconds(390)))?.contains("0.390")
+            rule.recordDeadLetter(StormDeadLetter(send(2), reason: "expired", age: .milliseconds(390)))?.contains(
+                "0.390")
                 == true)
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(3), reason: "maxlen", age: .seconds(20))) != nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(3), reason: "maxlen", age: .seconds(20))) != nil)
     }
 
     @Test func dropHeadQueueMustStayWithinItsLimit() {
         var rule = LengthRule(limit: 60)
         #expect(rule.measure(60) == nil && rule.measure(61) != nil)
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "maxlen")) == nil)
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "expired")) != nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(0), reason: "maxlen")) == nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(0), reason: "expired")) != nil)
     }
 
     @Test func rejectPublishQueueMayExceedItsLimitByRequeuedMessages() {
         var rule = LengthRule(limit: 60, returnable: 40)
         #expect(rule.measure(100) == nil && rule.measure(101) != nil)
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "maxlen")) != nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(0), reason: "maxlen")) != nil)
     }
 
     @Test func poisonMessageIsDeliveredAtMostLimitPlusOneTimes() {
@@ -88,9 +89,9 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         let poison = (0..<100).map { send($0) }.filter(DeliveryLimitRule.isPoison)
         #expect(poison.count == 2)
         for _ in 0..<4 { #expect(rule.deliver(StormDelivery(poison[0], consumer: 0)) == nil) }
-        #expect(rule.noteDeadLetter(StormDeadLetter(poison[0], reason: "delivery_limit")) == nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(poison[0], reason: "delivery_limit")) == nil)
         #expect(rule.deliver(StormDelivery(poison[0], consumer: 0)) != nil)
-        #expect(rule.noteDeadLetter(StormDeadLetter(poison[0], reason: "expired")) != nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(poison[0], reason: "expired")) != nil)
         // A rejection was lost with its connection.
         rule.lost(consumer: 0)
         #expect(rule.deliver(StormDelivery(poison[0], consumer: 0)) != nil)
@@ -103,12 +104,12 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
     @Test func deadLetteringBeforeTheDeliveryLimitIsAViolation() {
         var rule = DeliveryLimitRule(limit: 3)
         for _ in 0..<3 { _ = rule.deliver(StormDelivery(send(7), consumer: 0)) }
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(7), reason: "delivery_limit")) != nil)
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(8), reason: "delivery_limit")) != nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(7), reason: "delivery_limit")) != nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(8), reason: "delivery_limit")) != nil)
         // A lost connection also counts as a failed delivery for in-flight messages.
         rule.lost(consumer: 0)
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(7), reason: "delivery_limit")) == nil)
-        #expect(rule.noteDeadLetter(StormDeadLetter(send(8), reason: "delivery_limit")) != nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(7), reason: "delivery_limit")) == nil)
+        #expect(rule.recordDeadLetter(StormDeadLetter(send(8), reason: "delivery_limit")) != nil)
     }
 
     @Test func priorityOrderIsCheckedOnlyDuringTheFinalDrain() {
@@ -124,7 +125,7 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
     }
 
     @Test func singleActiveConsumerChangesOnlyAfterALoss() {
-        func judge(losses: Int, _ consumerOf: (UInt64) -> Int) -> String? {
+        func violation(losses: Int, _ consumerOf: (UInt64) -> Int) -> String? {
             var rule = SingleActiveRule(consumers: 2)
             for number in 0..<100 as Range<UInt64> {
                 _ = rule.deliver(StormDelivery(send(number), consumer: consumerOf(number)))
@@ -133,10 +134,10 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
             for _ in 0..<losses { rule.lost(consumer: 0) }
             return rule.judge(after: .seconds(1))
         }
-        #expect(judge(losses: 0) { $0 < 50 ? 0 : 1 } == nil)
-        #expect(judge(losses: 0) { Int($0 % 2) } != nil)
-        #expect(judge(losses: 0) { Int($0 / 10 % 2) } != nil)
-        #expect(judge(losses: 1) { Int($0 / 10 % 2) } == nil)
+        #expect(violation(losses: 0) { $0 < 50 ? 0 : 1 } == nil)
+        #expect(violation(losses: 0) { Int($0 % 2) } != nil)
+        #expect(violation(losses: 0) { Int($0 / 10 % 2) } != nil)
+        #expect(violation(losses: 1) { Int($0 / 10 % 2) } == nil)
     }
 }
 
@@ -151,17 +152,18 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
 
     @Test func deadLetterAccountsForAConfirmedMessage() {
         var (ledger, stamps) = ledger(TimeToLiveRule(milliseconds: 1))
-        #expect(ledger.owed == 3)
-        for stamp in stamps { ledger.noteDeadLetter(stamp, queue: 1, reason: "expired", at: .zero + .seconds(1)) }
+        #expect(ledger.unackedCount == 3)
+        for stamp in stamps { ledger.recordDeadLetter(stamp, queue: 1, reason: "expired", at: .zero + .seconds(1)) }
         // After a failover, a dead letter may be repeated.
-        ledger.noteDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero + .seconds(1))
-        #expect(ledger.owed == 0 && ledger.integrity.isClean && ledger.ruleViolations == 0 && ledger.notes.isEmpty)
+        ledger.recordDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero + .seconds(1))
+        #expect(
+            ledger.unackedCount == 0 && ledger.integrity.isClean && ledger.ruleViolations == 0 && ledger.notes.isEmpty)
         #expect(ledger.deadLetterCounts == ["expired": 4])
     }
 
     @Test func ruleViolationsAreRecorded() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
-        ledger.noteDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero)
+        ledger.recordDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero)
         ledger.measure(2, queue: 1, at: .zero)
         #expect(ledger.ruleViolations == 2 && ledger.notes.count == 2)
     }
@@ -181,17 +183,17 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
     @Test func deadLetterAfterASettledAckIsAViolation() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
         ledger.settle(send(stamps[0].sequence))
-        ledger.noteDeadLetter(stamps[0], queue: 1, reason: "maxlen", at: .zero)
+        ledger.recordDeadLetter(stamps[0], queue: 1, reason: "maxlen", at: .zero)
         #expect(ledger.acksUndone == 1)
     }
 
     @Test func foreignAndCorruptDeadLettersAreCounted() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
-        ledger.noteDeadLetter(stamps[0], queue: nil, reason: "maxlen", at: .zero)
-        ledger.noteDeadLetter(stamps[0], queue: 0, reason: "maxlen", at: .zero)
+        ledger.recordDeadLetter(stamps[0], queue: nil, reason: "maxlen", at: .zero)
+        ledger.recordDeadLetter(stamps[0], queue: 0, reason: "maxlen", at: .zero)
         #expect(ledger.foreign == 2)
-        ledger.noteDeadLetter(nil, queue: 1, reason: "maxlen", at: .zero)
-        #expect(ledger.corrupt == 1 && ledger.owed == 3)
+        ledger.recordDeadLetter(nil, queue: 1, reason: "maxlen", at: .zero)
+        #expect(ledger.corrupt == 1 && ledger.unackedCount == 3)
     }
 
     /// Order is checked separately for each priority.
@@ -203,8 +205,10 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
             _ = ledger.deliver(stamps[index], queue: 1, consumer: 0, redelivered: false, at: .zero)
         }
         #expect(ledger.integrity.reordered == 0)
-        let late = (0..<6).map { _ in ledger.send(on: connection, at: .zero) }
-        for index in [3, 0] { _ = ledger.deliver(late[index], queue: 1, consumer: 0, redelivered: false, at: .zero) }
+        let lateSends = (0..<6).map { _ in ledger.send(on: connection, at: .zero) }
+        for index in [3, 0] {
+            _ = ledger.deliver(lateSends[index], queue: 1, consumer: 0, redelivered: false, at: .zero)
+        }
         #expect(ledger.integrity.reordered == 1)
     }
 }

@@ -7,7 +7,7 @@ import Testing
     private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
 
     /// One message per millisecond, confirmed after 1 ms and delivered after 2 ms, until the fault at 100 ms.
-    private func untilFault() -> TrialLedger {
+    private func ledgerAtFault() -> TrialLedger {
         var ledger = TrialLedger(run: 7)
         for time in 0..<100 as Range<UInt64> {
             #expect(ledger.publish(due: at(time), at: at(time)) == time)
@@ -20,7 +20,7 @@ import Testing
     }
 
     @Test func onlyMessagesSentAfterTheFaultEndTheOutage() {
-        var ledger = untilFault()
+        var ledger = ledgerAtFault()
         // This message was in flight at the fault.
         ledger.confirm(99, sentAt: at(99), at: at(110))
         ledger.deliver(ledger.stamp(of: 99), redelivered: false, at: at(111))
@@ -38,7 +38,7 @@ import Testing
 
     /// A stopping node keeps serving until another node takes over, so the outage is the later gap.
     @Test func aGapAfterTheFirstNewMessagesIsTheOutage() {
-        var ledger = untilFault()
+        var ledger = ledgerAtFault()
         for time in 100..<130 as Range<UInt64> {
             _ = ledger.publish(due: at(time), at: at(time))
             ledger.confirm(time, sentAt: at(time), at: at(time + 1))
@@ -63,7 +63,7 @@ import Testing
 
     /// The part of a gap that precedes the fault does not count.
     @Test func theOutageBeginsWithTheFault() {
-        var ledger = untilFault()
+        var ledger = ledgerAtFault()
         _ = ledger.publish(due: at(101), at: at(101))
         ledger.confirm(100, sentAt: at(101), at: at(104))
         ledger.deliver(ledger.stamp(of: 100), redelivered: false, at: at(104))
@@ -74,7 +74,7 @@ import Testing
 
     /// If a message is sent both before and after the fault, its delivery may come from the first send.
     @Test func resendCountsAsFirstConfirmButNotAsFirstDelivery() {
-        var ledger = untilFault()
+        var ledger = ledgerAtFault()
         ledger.resend(99, behind: false)
         ledger.deliver(ledger.stamp(of: 99), redelivered: false, at: at(130))
         ledger.confirm(99, sentAt: at(120), at: at(135))
@@ -82,7 +82,7 @@ import Testing
     }
 
     @Test func gapsBelongToThePhaseInWhichTheyEnd() {
-        var ledger = untilFault()
+        var ledger = ledgerAtFault()
         ledger.confirm(99, sentAt: at(99), at: at(160))
         ledger.deliver(ledger.stamp(of: 98), redelivered: false, at: at(170))
         ledger.enter(.restored)
@@ -116,7 +116,7 @@ import Testing
     }
 
     @Test func damagedAndForeignBodiesAreCounted() {
-        var ledger = untilFault()
+        var ledger = ledgerAtFault()
         ledger.deliver(nil, redelivered: false, at: at(101))
         var stamp = ledger.stamp(of: 3)
         stamp.run = 8

@@ -161,13 +161,13 @@ import Topology
     }
 
     /// Gives a node a resource reading, and delivers the resulting messages.
-    private func observe(_ cluster: TestCluster, _ node: Int, _ reading: ResourceReading) {
+    private func reportResources(_ cluster: TestCluster, _ node: Int, _ reading: ResourceReading) {
         cluster[node].gateway.alarms.observe(reading)
         cluster.run()
     }
 
     /// The reasons of the `connection.blocked` methods that the client has received.
-    private func reasons(_ client: TestClient) -> [String] {
+    private func blockedReasons(_ client: TestClient) -> [String] {
         client.readMethods().compactMap { method in
             if case .connectionBlocked(let blocked) = method { blocked.reason } else { nil }
         }
@@ -176,30 +176,30 @@ import Topology
     @Test func alarmBlocksPublishers() {
         let cluster = cluster(1)
         let client = client(cluster)
-        observe(cluster, 1, AlarmTests.lowDisk)
+        reportResources(cluster, 1, AlarmTests.lowDisk)
         #expect(client.read() == [] && client.isReading)
         client.publish("a", key: "nowhere")
-        #expect(reasons(client) == ["low on disk"] && client.isBlocked)
+        #expect(blockedReasons(client) == ["low on disk"] && client.isBlocked)
         #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["blocked"])
-        observe(cluster, 1, AlarmTests.healthy)
+        reportResources(cluster, 1, AlarmTests.healthy)
         #expect(client.read() == ["connection.unblocked"] && !client.isBlocked)
         #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["running"])
-        observe(cluster, 1, ResourceReading(memoryUsed: 1_000, diskFree: 1))
+        reportResources(cluster, 1, ResourceReading(memoryUsed: 1_000, diskFree: 1))
         client.publish("a", key: "nowhere")
-        #expect(reasons(client) == ["low on memory & disk"])
+        #expect(blockedReasons(client) == ["low on memory & disk"])
     }
 
     @Test func alarmOnOneNodeBlocksPublishersOnAllNodes() {
         let cluster = cluster(3)
         let clients = (1...3).map { client(cluster, node: $0) }
-        observe(cluster, 2, AlarmTests.lowDisk)
+        reportResources(cluster, 2, AlarmTests.lowDisk)
         for client in clients {
             client.publish("a", key: "nowhere")
-            #expect(reasons(client) == ["low on disk"] && client.isBlocked)
+            #expect(blockedReasons(client) == ["low on disk"] && client.isBlocked)
         }
         for node in 1...3 { #expect(cluster[node].gateway.alarms.alarmedNodes == [NodeID(2)]) }
         #expect(cluster[3].gateway.alarms.resources(of: NodeID(2))?.reading == AlarmTests.lowDisk)
-        observe(cluster, 2, AlarmTests.healthy)
+        reportResources(cluster, 2, AlarmTests.healthy)
         for client in clients { #expect(client.read() == ["connection.unblocked"] && !client.isBlocked) }
         #expect(cluster[3].gateway.alarms.alarmedNodes == [])
     }
@@ -207,12 +207,12 @@ import Topology
     @Test func lackOfLogSpaceBlocksPublishersImmediately() {
         let cluster = cluster(3)
         let clients = (1...3).map { client(cluster, node: $0) }
-        observe(cluster, 2, AlarmTests.healthy)
+        reportResources(cluster, 2, AlarmTests.healthy)
         cluster[2].gateway.receive(.logSpaceChanged(.short))
         cluster.run()
         for client in clients {
             client.publish("a", key: "nowhere")
-            #expect(reasons(client) == ["low on disk"] && client.isBlocked)
+            #expect(blockedReasons(client) == ["low on disk"] && client.isBlocked)
         }
         cluster[2].gateway.receive(.logSpaceChanged(.sufficient))
         cluster.run()
@@ -222,19 +222,19 @@ import Topology
     @Test func publishersStayBlockedUntilAllAlarmsClear() {
         let cluster = cluster(3)
         let client = client(cluster)
-        for node in [2, 3] { observe(cluster, node, AlarmTests.lowDisk) }
+        for node in [2, 3] { reportResources(cluster, node, AlarmTests.lowDisk) }
         client.publish("a", key: "nowhere")
         #expect(client.read() == ["connection.blocked"])
-        observe(cluster, 2, AlarmTests.healthy)
+        reportResources(cluster, 2, AlarmTests.healthy)
         #expect(client.read() == [] && client.isBlocked)
-        observe(cluster, 3, AlarmTests.healthy)
+        reportResources(cluster, 3, AlarmTests.healthy)
         #expect(client.read() == ["connection.unblocked"] && !client.isBlocked)
     }
 
     @Test func peerAlarmClearsOnDisconnectAndReturnsOnReconnect() {
         let cluster = cluster(2)
         let client = client(cluster)
-        observe(cluster, 2, AlarmTests.lowDisk)
+        reportResources(cluster, 2, AlarmTests.lowDisk)
         client.publish("a", key: "nowhere")
         #expect(client.read() == ["connection.blocked"])
         cluster.reset(1, 2)
@@ -248,27 +248,27 @@ import Topology
 
     @Test func lateReportFromADisconnectedNodeRaisesNoAlarm() {
         let cluster = cluster(3)
-        cluster.lose(2, at: 1)
-        observe(cluster, 2, AlarmTests.lowDisk)
+        cluster.reportLinkDown(2, at: 1)
+        reportResources(cluster, 2, AlarmTests.lowDisk)
         #expect(cluster[1].gateway.alarms.alarmedNodes == [] && cluster[3].gateway.alarms.alarmedNodes == [NodeID(2)])
     }
 
     @Test func alarmStateIsResentPeriodically() {
         let cluster = cluster(2)
-        observe(cluster, 2, AlarmTests.lowDisk)
+        reportResources(cluster, 2, AlarmTests.lowDisk)
         cluster.reset(1, 2)
         #expect(cluster[1].gateway.alarms.alarmedNodes == [])
         // The state is not resent with every reading.
-        observe(cluster, 2, AlarmTests.lowDisk)
+        reportResources(cluster, 2, AlarmTests.lowDisk)
         #expect(cluster[1].gateway.alarms.alarmedNodes == [])
         cluster.tick(1_000)
-        observe(cluster, 2, AlarmTests.lowDisk)
+        reportResources(cluster, 2, AlarmTests.lowDisk)
         #expect(cluster[1].gateway.alarms.alarmedNodes == [NodeID(2)])
     }
 
     @Test func nodeAnswersAPeersFirstReportWithItsOwnAlarms() {
         let cluster = cluster(2)
-        observe(cluster, 2, AlarmTests.lowDisk)
+        reportResources(cluster, 2, AlarmTests.lowDisk)
         cluster.reset(1, 2)
         cluster[1].gateway.receive(.nodeUp(NodeID(2)))
         cluster.run()
@@ -281,7 +281,7 @@ import Topology
         publisher.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         for body in ["a", "b", "c", "d"] { publisher.publish(body, key: "q") }
         let consumer = client(cluster)
-        observe(cluster, 1, AlarmTests.lowDisk)
+        reportResources(cluster, 1, AlarmTests.lowDisk)
         publisher.publish("e", key: "q")
         #expect(publisher.isBlocked)
 
@@ -306,14 +306,14 @@ import Topology
         let cluster = cluster(1)
         let client = client(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        observe(cluster, 1, AlarmTests.lowDisk)
+        reportResources(cluster, 1, AlarmTests.lowDisk)
         var count = 0
         while client.isReading && count < 100 {
             client.publish(String(repeating: "x", count: 50_000), key: "q")
             count += 1
         }
         #expect(count == 21 && cluster.queue("q")?.machine.messagesReady == 0)
-        observe(cluster, 1, AlarmTests.healthy)
+        reportResources(cluster, 1, AlarmTests.healthy)
         #expect(client.isReading && cluster.queue("q")?.machine.messagesReady == 21)
     }
 
@@ -321,11 +321,11 @@ import Topology
         let cluster = cluster(1)
         let client = client(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        observe(cluster, 1, AlarmTests.lowDisk)
+        reportResources(cluster, 1, AlarmTests.lowDisk)
         client.publish("a", key: "q")
         client.disconnect()
         cluster.tick(120_000)
-        observe(cluster, 1, AlarmTests.healthy)
+        reportResources(cluster, 1, AlarmTests.healthy)
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
         #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
@@ -333,7 +333,7 @@ import Topology
     @Test func aBlockedConnectionCanBeClosed() {
         let cluster = cluster(1)
         let client = client(cluster)
-        observe(cluster, 1, AlarmTests.lowDisk)
+        reportResources(cluster, 1, AlarmTests.lowDisk)
         client.publish("a", key: "nowhere")
         #expect(client.read() == ["connection.blocked"] && client.isBlocked)
         cluster[1].gateway.shutDown()

@@ -31,7 +31,7 @@ import Testing
         return client
     }
 
-    private func observe(memory: UInt64) {
+    private func reportResources(memory: UInt64) {
         cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: memory, diskFree: nil))
         cluster.run()
     }
@@ -61,13 +61,13 @@ import Testing
 
     @Test func prolongedMemoryAlarmAbortsLargeBlockedTransactions() {
         let (large, small, idle) = (transaction(of: 10), transaction(of: 0), transaction(of: 11))
-        observe(memory: ClientMemoryTests.limit)
+        reportResources(memory: ClientMemoryTests.limit)
         for client in [large, small] { client.publish("blocked", key: "q") }
         cluster.tick(9_000)
         #expect(large.read() == [])
         cluster.tick(5_000)
         #expect(large.read().first?.hasPrefix("channel.close 406") == true)
-        observe(memory: 0)
+        reportResources(memory: 0)
         for client in [small, idle] {
             client.send(.txCommit(TxCommit()))
             #expect(client.read() == ["tx.commit-ok"])
@@ -78,7 +78,7 @@ import Testing
         // The transaction exceeds half of the 2 MiB threshold, which would be one loop's quota.
         let client = transaction(of: 1, loop: 1)
         client.publish(String(repeating: "x", count: 500_000), key: "q", frameMax: 131_072)
-        observe(memory: ClientMemoryTests.limit)
+        reportResources(memory: ClientMemoryTests.limit)
         client.publish("blocked", key: "q")
         cluster.tick(14_000)
         #expect(client.read() == [])
@@ -126,7 +126,7 @@ import Testing
         publish(3, by: client, key: "nowhere")
         cluster.tick(40_000)
         #expect(client.isReading && !client.isClosed)
-        observe(memory: ClientMemoryTests.limit)
+        reportResources(memory: ClientMemoryTests.limit)
         cluster.tick(1_000)
         #expect(client.isClosed)
     }

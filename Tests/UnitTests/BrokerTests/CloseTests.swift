@@ -33,7 +33,7 @@ import Topology
         let cluster = TestCluster(nodes: 3)
         let consumer = client(of: cluster, consumes: true)
         let group = try #require(cluster.group("q"))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         consumer.send(close)
         consumer.send(
             .connectionClose(ConnectionClose(replyCode: 200, replyText: "", classID: 0, methodID: 0)), channel: 0)
@@ -47,7 +47,7 @@ import Topology
     @Test func leaderlessQueueDelaysClosesForOnlyOneSecond() throws {
         let cluster = TestCluster(nodes: 3)
         let (first, second) = (client(of: cluster, consumes: true), client(of: cluster, consumes: true))
-        cluster.depose(try #require(cluster.group("q")))
+        cluster.deposeLeader(try #require(cluster.group("q")))
         first.send(close)
         cluster.tick(1_200)
         #expect(first.read() == ["channel.close-ok"])
@@ -111,7 +111,7 @@ import Topology
         consumer.send(.queueBind(QueueBind(queue: "q", exchange: "x")))
         consumer.send(.basicConsume(BasicConsume(queue: "q")))
         _ = consumer.read()
-        cluster.depose(.topology)
+        cluster.deposeLeader(.topology)
         consumer.send(close)
         #expect(consumer.read() == [])
         cluster.elect(NodeID(1), .topology)

@@ -11,7 +11,7 @@ import Testing
     private static let names = ["q1", "q2", "q3", "q4"]
 
     /// Two nodes and four queues, which node 2 leads after an outage in which 2.1 MB were published to each on node 1.
-    private func afterOutage(isBackedUp: Bool) -> TestCluster {
+    private func clusterAfterOutage(isBackedUp: Bool) -> TestCluster {
         let cluster = TestCluster(nodes: 2) { $0.tickBytesLimit = 1_000_000 }
         let client = TestClient.open(cluster)
         for name in CommandBudgetTests.names {
@@ -19,7 +19,7 @@ import Testing
             client.publish("before", key: name)
         }
         let groups = CommandBudgetTests.names.compactMap { cluster.group($0) }
-        for group in groups { cluster.depose(group) }
+        for group in groups { cluster.deposeLeader(group) }
         let body = String(repeating: "x", count: 700_000)
         for name in CommandBudgetTests.names {
             for _ in 0..<3 { client.publish(body, key: name, frameMax: 131_072) }
@@ -32,23 +32,23 @@ import Testing
         return cluster
     }
 
-    private func ready(_ cluster: TestCluster) -> [Int?] {
+    private func readyCounts(_ cluster: TestCluster) -> [Int?] {
         CommandBudgetTests.names.map { cluster.queue($0)?.machine.messagesReady }
     }
 
     @Test func forwardedBytesPerTickAreLimited() {
-        let cluster = afterOutage(isBackedUp: false)
-        #expect(ready(cluster) == [4, 4, 4, 4])
+        let cluster = clusterAfterOutage(isBackedUp: false)
+        #expect(readyCounts(cluster) == [4, 4, 4, 4])
         // A tick may exceed the limit by one batch.
-        #expect(cluster[1].maxForwarded > 700_000 && cluster[1].maxForwarded < 1_701_000)
+        #expect(cluster[1].maxForwardedBytes > 700_000 && cluster[1].maxForwardedBytes < 1_701_000)
     }
 
     @Test func commandsWaitForALinkThatIsBackedUp() {
-        let cluster = afterOutage(isBackedUp: true)
+        let cluster = clusterAfterOutage(isBackedUp: true)
         cluster.tick(2_000)
-        #expect(ready(cluster) == [1, 1, 1, 1] && cluster[1].maxForwarded == 0)
+        #expect(readyCounts(cluster) == [1, 1, 1, 1] && cluster[1].maxForwardedBytes == 0)
         cluster[1].setBackedUp(false, to: NodeID(2))
         cluster.run()
-        #expect(ready(cluster) == [4, 4, 4, 4])
+        #expect(readyCounts(cluster) == [4, 4, 4, 4])
     }
 }

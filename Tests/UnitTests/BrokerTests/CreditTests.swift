@@ -49,7 +49,7 @@ import Testing
         channel.subscriptions.settle(tags: 1...3, .settle)
         cluster.run()
         #expect(receiver.bodies == ["1", "2", "3"] && subscription.credit?.remaining == 0)
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         subscription.credit?.grant(4)
         cluster.elect(NodeID(3), group)
         cluster.run()

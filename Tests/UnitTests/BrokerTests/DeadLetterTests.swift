@@ -36,7 +36,7 @@ import Topology
 
     private func bind() { client.send(.queueBind(QueueBind(queue: "dead", exchange: "x", routingKey: "q"))) }
 
-    private func arrived() -> [String] {
+    private func arrivedMessages() -> [String] {
         _ = client.read()
         client.send(.basicConsume(BasicConsume(queue: "dead", consumerTag: "c", noAck: true)))
         return client.read().compactMap { $0.hasPrefix("deliver") ? String($0.dropLast().suffix(1)) : nil }
@@ -59,7 +59,7 @@ import Topology
         cluster.run()
         bind()
         cluster.tick(1_100)
-        #expect(arrived() == ["1", "2", "3", "4"])
+        #expect(arrivedMessages() == ["1", "2", "3", "4"])
     }
 
     @Test func deadLetterWithAnUnknownCCQueueWaitsForAMetadataCheck() {
@@ -69,23 +69,23 @@ import Topology
         properties.headers = ["CC": .array([.longString(Bytes("unknown"))])]
         client.publish("1", exchange: "amq.fanout", key: "dead", properties: properties)
         client.send(.basicGet(BasicGet(queue: "r")))
-        cluster[1].heldRequests = []
+        cluster[1].heldMetadataChecks = []
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: false)))
         cluster.run()
         #expect(cluster.queue("dead")?.machine.messagesReady == 0)
-        while let answer = cluster[1].heldRequests?.popLast() { answer(true) }
-        cluster[1].heldRequests = nil
+        while let answer = cluster[1].heldMetadataChecks?.popLast() { answer(true) }
+        cluster[1].heldMetadataChecks = nil
         cluster.tick(1_100)
-        #expect(arrived() == ["1"])
+        #expect(arrivedMessages() == ["1"])
     }
 
     @Test func deadLettersKeepTheirOrderWhenMetadataChecksCompleteOutOfOrder() {
-        cluster[1].heldRequests = []
+        cluster[1].heldMetadataChecks = []
         reject(1...3)
         bind()
-        while let answer = cluster[1].heldRequests?.popLast() { answer(true) }
-        cluster[1].heldRequests = nil
+        while let answer = cluster[1].heldMetadataChecks?.popLast() { answer(true) }
+        cluster[1].heldMetadataChecks = nil
         cluster.tick(1_100)
-        #expect(arrived() == ["1", "2", "3"])
+        #expect(arrivedMessages() == ["1", "2", "3"])
     }
 }

@@ -81,7 +81,7 @@ import Testing
 
     @Test func invalidUseIsRefusedAsInRabbitMQ() {
         let cluster = TestCluster()
-        func refusal(_ act: (TestClient) -> Void) -> String? {
+        func closeReason(_ act: (TestClient) -> Void) -> String? {
             let client = TestClient.open(cluster)
             act(client)
             return client.read().last
@@ -90,22 +90,22 @@ import Testing
             client.send(.basicConsume(BasicConsume(queue: DirectReplyTests.queue, noAck: noAck)))
         }
         #expect(
-            refusal { consume($0, noAck: false) }
+            closeReason { consume($0, noAck: false) }
                 == "channel.close 406 PRECONDITION_FAILED - reply consumer cannot acknowledge")
         #expect(
-            refusal {
+            closeReason {
                 consume($0, noAck: true)
                 consume($0, noAck: true)
             } == "channel.close 406 PRECONDITION_FAILED - reply consumer already set")
         #expect(
-            refusal { $0.publish("?", key: "q", properties: requestProperties) }
+            closeReason { $0.publish("?", key: "q", properties: requestProperties) }
                 == "channel.close 406 PRECONDITION_FAILED - fast reply consumer does not exist")
         #expect(
-            refusal { $0.send(.basicGet(BasicGet(queue: DirectReplyTests.queue))) }
+            closeReason { $0.send(.basicGet(BasicGet(queue: DirectReplyTests.queue))) }
                 == "connection.close 540 NOT_IMPLEMENTED - basic.get not supported by volatile queue "
                 + "'amq.rabbitmq.reply-to' in vhost '/'")
         #expect(
-            refusal { $0.send(.queueDeclare(QueueDeclare(queue: DirectReplyTests.queue, passive: true))) }
+            closeReason { $0.send(.queueDeclare(QueueDeclare(queue: DirectReplyTests.queue, passive: true))) }
                 == "declare-ok amq.rabbitmq.reply-to 0 1")
     }
 
@@ -139,9 +139,11 @@ import Testing
         let encoded = writer.take()
         encoded.withUnsafeBytes { buffer in
             var reader = ByteReader(buffer)
-            var again = ByteWriter()
-            while !reader.isAtEnd, let message = try? GatewayMessage(decoding: &reader) { message.encode(into: &again) }
-            #expect(again.take() == encoded)
+            var reencoder = ByteWriter()
+            while !reader.isAtEnd, let message = try? GatewayMessage(decoding: &reader) {
+                message.encode(into: &reencoder)
+            }
+            #expect(reencoder.take() == encoded)
         }
     }
 }

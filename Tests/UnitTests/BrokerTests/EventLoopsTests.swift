@@ -48,7 +48,7 @@ import Topology
         #expect(publisher.read() == ["declare-ok q 0 0", "confirm.select-ok", "ack 1"])
         #expect(consumer.read() == ["consume-ok c", "deliver c 1 [a]"])
         let group = try #require(cluster.group("q"))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         publisher.publish("b", key: "q")
         #expect(publisher.read() == [])
         cluster.elect(NodeID(2), group)
@@ -74,9 +74,9 @@ import Topology
             #expect(server.read().first?.hasPrefix("channel.close 405 RESOURCE_LOCKED") == true)
         }
         caller.disconnect()
-        let late = TestClient.open(cluster, loop: 2)
-        late.send(.queueDeclare(QueueDeclare(queue: "replies", passive: true)))
-        #expect(late.read() == ["channel.close 404 NOT_FOUND - no queue 'replies' in vhost '/'"])
+        let lateClient = TestClient.open(cluster, loop: 2)
+        lateClient.send(.queueDeclare(QueueDeclare(queue: "replies", passive: true)))
+        #expect(lateClient.read() == ["channel.close 404 NOT_FOUND - no queue 'replies' in vhost '/'"])
     }
 
     @Test func alarmsAndDeletionsReachAllLoops() {
@@ -100,16 +100,17 @@ import Topology
         configuration.connectionLimit = 2
         let cluster = TestCluster(loops: 3, configuration: configuration)
         let clients = (0..<2).map { TestClient.open(cluster, loop: $0) }
-        let refused = TestClient(cluster, loop: 2)
-        refused.sendBytes(ProtocolHeader.octets)
-        refused.send(
+        let refusedClient = TestClient(cluster, loop: 2)
+        refusedClient.sendBytes(ProtocolHeader.octets)
+        refusedClient.send(
             .connectionStartOk(ConnectionStartOk(clientProperties: [:], response: Bytes("\0guest\0guest"))), channel: 0)
-        refused.send(.connectionTuneOk(ConnectionTuneOk(channelMax: 9, frameMax: 8_192, heartbeat: 0)), channel: 0)
-        refused.send(.connectionOpen(ConnectionOpen()), channel: 0)
+        refusedClient.send(
+            .connectionTuneOk(ConnectionTuneOk(channelMax: 9, frameMax: 8_192, heartbeat: 0)), channel: 0)
+        refusedClient.send(.connectionOpen(ConnectionOpen()), channel: 0)
         #expect(
-            refused.read().last
+            refusedClient.read().last
                 == "connection.close 530 NOT_ALLOWED - connection refused: node connection limit (2) is reached")
-        refused.disconnect()
+        refusedClient.disconnect()
         clients[0].disconnect()
         let next = TestClient.open(cluster, loop: 2)
         next.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -135,14 +136,14 @@ import Topology
         cluster[1].setNeedsFlush()
         cluster.run()
         #expect(cluster.queue("q")?.machine.messagesReady == 10)
-        #expect(cluster[1].maxForwarded > 700_000 && cluster[1].maxForwarded < 1_701_000)
+        #expect(cluster[1].maxForwardedBytes > 700_000 && cluster[1].maxForwardedBytes < 1_701_000)
     }
 
     @Test func everyLoopKnowsOfALostDataLink() {
         let cluster = TestCluster(nodes: 2, loops: 2)
         let node = cluster[1].gateway(on: 1).node
         #expect(node.isUp(NodeID(2)) && node.isLinked(NodeID(2)))
-        cluster.lose(2, at: 1)
+        cluster.reportLinkDown(2, at: 1)
         cluster.run()
         #expect(node.isUp(NodeID(2)) && !node.isLinked(NodeID(2)))
     }

@@ -14,7 +14,7 @@ import Testing
     }
 
     /// Begins to publish a body of `size` bytes and sends one frame of it.
-    private func begin(_ client: TestClient, size: Int, channel: UInt16 = 1) {
+    private func beginPublish(_ client: TestClient, size: Int, channel: UInt16 = 1) {
         var writer = ByteWriter()
         Method.basicPublish(BasicPublish(routingKey: "q")).encodeFrame(channel: channel, into: &writer)
         // Class, weight, size, and no properties.
@@ -24,9 +24,9 @@ import Testing
     }
 
     /// Sends the rest of a body that `begin` began.
-    private func finish(_ client: TestClient, size: Int, channel: UInt16 = 1) {
-        var left = size - 1_000
-        while left > 0 { left -= sendFrame(client, atMost: left, channel: channel) }
+    private func finishPublish(_ client: TestClient, size: Int, channel: UInt16 = 1) {
+        var bytesLeft = size - 1_000
+        while bytesLeft > 0 { bytesLeft -= sendFrame(client, atMost: bytesLeft, channel: channel) }
     }
 
     private func sendFrame(_ client: TestClient, atMost size: Int, channel: UInt16 = 1) -> Int {
@@ -39,16 +39,16 @@ import Testing
     /// Sends more of a body for as long as the node reads, and returns how much of `size` is left.
     @discardableResult
     private func send(_ client: TestClient, _ size: Int, channel: UInt16 = 1) -> Int {
-        var left = size
-        while left > 0 && client.isReading { left -= sendFrame(client, atMost: left, channel: channel) }
-        return left
+        var bytesLeft = size
+        while bytesLeft > 0 && client.isReading { bytesLeft -= sendFrame(client, atMost: bytesLeft, channel: channel) }
+        return bytesLeft
     }
 
     /// Returns two clients that use up the budget and stop one byte before the ends of their bodies.
     private func fill(_ cluster: TestCluster) -> [TestClient] {
         (0..<2).map { _ in
             let client = start(cluster)
-            begin(client, size: 9 << 20)
+            beginPublish(client, size: 9 << 20)
             #expect(send(client, (9 << 20) - 1_001) == 0)
             return client
         }
@@ -75,7 +75,7 @@ import Testing
         let cluster = cluster()
         for _ in 0..<16 {
             let client = start(cluster)
-            begin(client, size: 16 << 20)
+            beginPublish(client, size: 16 << 20)
             #expect(send(client, 280_000) == 0 && client.isReading)
         }
     }
@@ -83,8 +83,8 @@ import Testing
     @Test func bodyOverBudgetIsNotReadUntilOthersAreStored() {
         let cluster = cluster()
         let (large, small, stopped) = (start(cluster), start(cluster), fill(cluster))
-        begin(large, size: 9 << 20)
-        begin(small, size: 300_000)
+        beginPublish(large, size: 9 << 20)
+        beginPublish(small, size: 300_000)
         #expect(!large.isReading && !small.isReading)
         send(stopped[0], 1)
         #expect(large.isReading && small.isReading)
@@ -94,11 +94,11 @@ import Testing
     @Test func concurrentBodiesThatExhaustTheBudgetAllComplete() {
         let cluster = cluster()
         let clients = (0..<5).map { _ in start(cluster) }
-        var left = clients.map { _ in (6 << 20) - 1_000 }
-        for client in clients { begin(client, size: 6 << 20) }
-        while let last = clients.indices.last(where: { left[$0] > 0 && clients[$0].isReading }) {
-            for index in 0...last where left[index] > 0 && clients[index].isReading {
-                left[index] -= sendFrame(clients[index], atMost: left[index])
+        var bytesLeft = clients.map { _ in (6 << 20) - 1_000 }
+        for client in clients { beginPublish(client, size: 6 << 20) }
+        while let last = clients.indices.last(where: { bytesLeft[$0] > 0 && clients[$0].isReading }) {
+            for index in 0...last where bytesLeft[index] > 0 && clients[index].isReading {
+                bytesLeft[index] -= sendFrame(clients[index], atMost: bytesLeft[index])
             }
         }
         #expect(cluster.queue("q")?.machine.messagesReady == 5)
@@ -107,8 +107,8 @@ import Testing
     @Test func disconnectReleasesTheBudget() {
         let cluster = cluster()
         let (first, second, stopped) = (start(cluster), start(cluster), fill(cluster))
-        begin(first, size: 12 << 20)
-        begin(second, size: 12 << 20)
+        beginPublish(first, size: 12 << 20)
+        beginPublish(second, size: 12 << 20)
         #expect(!first.isReading && !second.isReading)
         // A waiting client that disconnects leaves the wait queue.
         first.disconnect()
@@ -121,7 +121,7 @@ import Testing
         let client = start(cluster)
         client.send(.channelOpen(ChannelOpen()), channel: 2)
         for channel: UInt16 in [1, 2] {
-            begin(client, size: 12 << 20, channel: channel)
+            beginPublish(client, size: 12 << 20, channel: channel)
             #expect(send(client, 9 << 20, channel: channel) == 0 && client.isReading)
         }
     }
@@ -130,10 +130,10 @@ import Testing
         let cluster = cluster()
         let (first, second) = (start(cluster), start(cluster))
         let group = try #require(cluster.group("q"))
-        cluster.depose(group)
-        begin(first, size: 16 << 20)
-        finish(first, size: 16 << 20)
-        begin(second, size: 9 << 20)
+        cluster.deposeLeader(group)
+        beginPublish(first, size: 16 << 20)
+        finishPublish(first, size: 16 << 20)
+        beginPublish(second, size: 9 << 20)
         #expect(!second.isReading)
         cluster.elect(NodeID(1), group)
         cluster.run()
@@ -152,13 +152,13 @@ import Testing
         queue.dropsReplies = true
         var published = 1
         while client.isReading && published < 100 {
-            begin(client, size: 1 << 20)
-            finish(client, size: 1 << 20)
+            beginPublish(client, size: 1 << 20)
+            finishPublish(client, size: 1 << 20)
             published += 1
         }
         #expect(published == 9)
         #expect(queue.machine.messagesReady == published)
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         #expect(client.read() == [] && !client.isReading)
         queue.dropsReplies = false
         cluster.elect(NodeID(2), group)
@@ -175,11 +175,11 @@ import Testing
         client.publish("first", key: "q")
         #expect(client.read() == ["confirm.select-ok", "ack 1"])
         let group = try #require(cluster.group("q"))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         var published = 1
         while client.isReading && published < 100 {
-            begin(client, size: 1 << 20)
-            finish(client, size: 1 << 20)
+            beginPublish(client, size: 1 << 20)
+            finishPublish(client, size: 1 << 20)
             published += 1
         }
         #expect(published == 9 && client.read() == [])
@@ -193,7 +193,7 @@ import Testing
         let cluster = cluster()
         let (second, stopped) = (start(cluster), fill(cluster))
         defer { withExtendedLifetime(stopped) {} }
-        begin(second, size: 1 << 20)
+        beginPublish(second, size: 1 << 20)
         #expect(!second.isReading)
         cluster.tick(29_000)
         #expect(!second.isReading)
@@ -205,7 +205,7 @@ import Testing
         let cluster = cluster()
         let client = start(cluster)
         cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: 2 << 20, diskFree: nil))
-        begin(client, size: 1 << 20)
+        beginPublish(client, size: 1 << 20)
         #expect(send(client, 200_000) == 100_000)
         cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: 0, diskFree: nil))
         cluster.run()

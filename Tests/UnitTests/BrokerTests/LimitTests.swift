@@ -37,7 +37,7 @@ import Topology
         let cluster = TestCluster(nodes: 3)
         cluster.change(.setLimit(.connections, of: .virtualHost("/"), 1))
         let first = connect(cluster, node: 2)
-        cluster.lose(2, at: 1)
+        cluster.reportLinkDown(2, at: 1)
         cluster.tick(200)
         #expect(first.connection.stage == .open && connect(cluster, node: 3).connection.stage == .closing)
         #expect(connect(cluster).connection.stage == .open)

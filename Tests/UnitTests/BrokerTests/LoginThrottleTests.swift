@@ -7,7 +7,7 @@ import Testing
     private let start = Instant(nanoseconds: 1_000_000_000_000)
 
     /// Tries `count` wrong passwords, each as early as allowed. Returns the pause after each, in seconds.
-    private func guess(
+    private func attemptLogins(
         _ count: Int, _ throttle: inout LoginThrottle, user: String = "ann", host: String = "10.0.0.1"
     ) -> [UInt64] {
         var now = start
@@ -21,12 +21,12 @@ import Testing
 
     @Test func pausesGrowToAMinute() {
         var throttle = LoginThrottle()
-        #expect(guess(14, &throttle) == [0, 0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 60, 60])
+        #expect(attemptLogins(14, &throttle) == [0, 0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 60, 60])
     }
 
     @Test func throttleAppliesPerUserAndHost() {
         var throttle = LoginThrottle()
-        _ = guess(6, &throttle)
+        _ = attemptLogins(6, &throttle)
         #expect(throttle.pause(user: "ann", host: "10.0.0.1", now: start) != nil)
         #expect(throttle.pause(user: "ann", host: "10.0.0.2", now: start) == nil)
         #expect(throttle.pause(user: "bob", host: "10.0.0.1", now: start) == nil)
@@ -40,10 +40,10 @@ import Testing
 
     @Test func successfulLoginOrElapsedTimeResetsTheThrottle() {
         var throttle = LoginThrottle()
-        _ = guess(6, &throttle)
+        _ = attemptLogins(6, &throttle)
         throttle.succeeded(user: "ann", host: "10.0.0.1")
         #expect(throttle.count == 0)
-        _ = guess(6, &throttle)
+        _ = attemptLogins(6, &throttle)
         let later = start + LoginThrottle.memory + .seconds(1)
         throttle.failed(user: "ann", host: "10.0.0.1", password: [1], now: later)
         #expect(throttle.pause(user: "ann", host: "10.0.0.1", now: later) == nil)

@@ -33,7 +33,7 @@ import Topology
 
     /// Returns a client that has declared the queues `old` and `new`. Only `old` is bound, to `amq.fanout`, and that
     /// exchange also leads to `amq.direct`.
-    private func openBinder(_ cluster: TestCluster) -> TestClient {
+    private func openBindingClient(_ cluster: TestCluster) -> TestClient {
         let client = TestClient.open(cluster)
         for name in ["old", "new"] { client.send(.queueDeclare(QueueDeclare(queue: name, durable: true))) }
         client.send(.queueBind(QueueBind(queue: "old", exchange: "amq.fanout")))
@@ -45,7 +45,7 @@ import Topology
     @Test(arguments: [0, 1], ["amq.fanout", "amq.direct", "amq.headers"])
     func aMessageIsRefusedIfItMayHaveMissedABinding(loop: Int, source: String) {
         let cluster = TestCluster(loops: 2)
-        let binder = openBinder(cluster)
+        let binder = openBindingClient(cluster)
         let client = TestClient.open(cluster, loop: loop)
         client.send(.confirmSelect(ConfirmSelect()))
         _ = client.read()
@@ -62,7 +62,7 @@ import Topology
 
     @Test(arguments: [false, true]) func missedNodeLocalQueueCausesANackOnlyViaANewExchangeBinding(isDirect: Bool) {
         let cluster = TestCluster()
-        let binder = openBinder(cluster)
+        let binder = openBindingClient(cluster)
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         _ = client.read()
@@ -79,7 +79,7 @@ import Topology
 
     @Test func randomExchangeDoesNotNackBecauseOfAnUnrelatedBinding() {
         let cluster = TestCluster()
-        let client = openBinder(cluster)
+        let client = openBindingClient(cluster)
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "dice", type: "x-random")))
         for name in ["old", "new"] { client.send(.queueBind(QueueBind(queue: name, exchange: "dice"))) }
         client.send(.confirmSelect(ConfirmSelect()))
@@ -94,7 +94,7 @@ import Topology
 
     @Test func newRouteThroughAHeadersExchangeCausesANack() {
         let cluster = TestCluster()
-        let binder = openBinder(cluster)
+        let binder = openBindingClient(cluster)
         binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.headers", arguments: ["kind": true])))
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -111,7 +111,7 @@ import Topology
 
     @Test(arguments: [false, true]) func aTransactionFailsIfItMayHaveMissedABinding(hasLease: Bool) {
         let cluster = TestCluster()
-        let binder = openBinder(cluster)
+        let binder = openBindingClient(cluster)
         let client = TestClient.open(cluster)
         client.send(.txSelect(TxSelect()))
         if !hasLease { set(LeaseStatus(expiry: .zero), in: cluster) }
@@ -126,7 +126,7 @@ import Topology
 
     @Test(arguments: ["new", "unknown"]) func publishWithAnUnknownCCQueueNeedsAMetadataCheck(copy: String) {
         let cluster = TestCluster()
-        let client = openBinder(cluster)
+        let client = openBindingClient(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         _ = client.read()
         cluster[1].isCurrent = { false }
@@ -138,7 +138,7 @@ import Topology
 
     @Test func aMessageIsNotRefusedIfTheBindingHasWaitedForItsNode() {
         let cluster = TestCluster()
-        let binder = openBinder(cluster)
+        let binder = openBindingClient(cluster)
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         _ = client.read()
@@ -152,7 +152,7 @@ import Topology
 
     @Test(arguments: [false, true]) func anExchangeWithOnlyNodeLocalQueuesConfirmsWithALease(isBound: Bool) {
         let cluster = TestCluster()
-        let binder = openBinder(cluster)
+        let binder = openBindingClient(cluster)
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", exclusive: true)))
         client.send(.queueBind(QueueBind(queue: "q", exchange: "amq.direct", routingKey: "k")))
@@ -172,7 +172,7 @@ import Topology
         var configuration = BrokerConfiguration()
         configuration.topicBridge = FakeBridge.self
         let cluster = TestCluster(configuration: configuration)
-        let binder = openBinder(cluster)
+        let binder = openBindingClient(cluster)
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         _ = client.read()
@@ -187,20 +187,20 @@ import Topology
 
     @Test func commitThatMissedABindingDoesNotApplyItsAcks() {
         let cluster = TestCluster()
-        let binder = openBinder(cluster)
+        let binder = openBindingClient(cluster)
         let client = TestClient.open(cluster)
         client.publish("original", key: "old")
         client.send(.basicGet(BasicGet(queue: "old")))
         client.send(.txSelect(TxSelect()))
         _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
-        cluster[1].heldRequests = []
+        cluster[1].heldMetadataChecks = []
         client.publish("copy", exchange: "amq.fanout", key: "")
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.txCommit(TxCommit()))
         #expect(client.read() == [])
-        let checks = cluster[1].heldRequests ?? []
-        cluster[1].heldRequests = nil
+        let checks = cluster[1].heldMetadataChecks ?? []
+        cluster[1].heldMetadataChecks = nil
         binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.fanout")))
         _ = binder.read()
         for answer in checks { answer(true) }
@@ -266,7 +266,7 @@ import Topology
 
     @Test(arguments: [false, true]) func deletingAPolicyCanActivateAnAlternateExchange(hasAlternate: Bool) {
         let cluster = TestCluster()
-        let client = openBinder(cluster)
+        let client = openBindingClient(cluster)
         func put(_ name: String, _ definition: TopologyArguments) {
             let policy = PolicyRecord(
                 kind: .user, vhost: "/", name: name, pattern: "direct", scope: .all, definition: definition)

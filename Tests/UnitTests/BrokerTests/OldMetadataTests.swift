@@ -170,7 +170,7 @@ import Topology
         client.send(declare)
         #expect(client.read() == ["declare-ok q 0 0"])
         let group = try #require(cluster.group("q"))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         client.send(declare)
         cluster.tick(5_000)
         #expect(client.read() == [])

@@ -43,7 +43,7 @@ import Topology
         client.publish("one", key: "q")
         cluster.run()
         let group = queue.group
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         var answers: [UInt64?] = []
         operations(cluster[2]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
         cluster.run()
@@ -59,7 +59,7 @@ import Topology
         let (client, queue) = try start(cluster)
         client.publish("one", key: "q")
         cluster.run()
-        cluster.depose(queue.group)
+        cluster.deposeLeader(queue.group)
         var answers: [UInt64?] = []
         operations(cluster[2]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
         operations(cluster[2]).deleteQueue(queue.name, .ifUnused) { _ in answers.append(nil) }
@@ -101,7 +101,7 @@ import Topology
         let arguments: FieldTable = ["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "leaderless"]
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
         client.send(.queueDeclare(QueueDeclare(queue: "leaderless", durable: true)))
-        cluster.depose(try #require(cluster.group("leaderless")))
+        cluster.deposeLeader(try #require(cluster.group("leaderless")))
         client.publish("one", key: "q")
         client.send(.basicGet(BasicGet(queue: "q")))
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: false)))
@@ -112,7 +112,7 @@ import Topology
         operations(cluster[2], within: .seconds(1)).deleteQueue(queue.name, .ifUnused) { _ in answers += 1 }
         cluster[3].gateway.deleter.afterDeadLetters(queue) { answers += 10 }
         cluster.tick(200)
-        cluster.depose(queue.group)
+        cluster.deposeLeader(queue.group)
         cluster.tick(12_000)
         cluster.elect(NodeID(3), queue.group)
         cluster.run()
@@ -128,7 +128,7 @@ import Topology
         var answers: [Bool?] = []
         operations(cluster[2]).declare(request) { answers.append(try? $0.get().isNew) }
         cluster.run()
-        cluster.depose(try #require(cluster.group("q")))
+        cluster.deposeLeader(try #require(cluster.group("q")))
         operations(cluster[2]).declare(request) { answers.append(try? $0.get().isNew) }
         cluster.tick(3_000)
         #expect(answers == [true, false])
@@ -138,7 +138,7 @@ import Topology
         let cluster = TestCluster(nodes: 3)
         let (_, queue) = try start(cluster)
         let group = queue.group
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         var answers: [UInt64?] = []
         operations(cluster[2]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
         cluster.run()
@@ -176,7 +176,7 @@ import Topology
             try declare("q", autoDelete: true).placement
                 == .transient(owner: NodeID(2), incarnation: Incarnation(1), connection: nil))
         #expect(try declare("q", ["x-max-length": 5]).arguments["x-max-length"] == .int(5))
-        func refusal(_ name: String, _ arguments: FieldTable = [:]) -> String? {
+        func declarationError(_ name: String, _ arguments: FieldTable = [:]) -> String? {
             do throws(Refusal) {
                 _ = try declare(name, arguments)
                 return nil
@@ -184,15 +184,17 @@ import Topology
                 return error.text
             }
         }
-        #expect(refusal("amq.mine") == "queue 'amq.mine' in vhost '/' contains reserved prefix 'amq.*'")
-        #expect(refusal("") == "a queue name must be 1 to 255 bytes long")
-        #expect(refusal(String(repeating: "q", count: 256)) == "a queue name must be 1 to 255 bytes long")
-        #expect(refusal("q", ["x-queue-type": "ring"])?.hasSuffix("invalid value 'ring'") == true)
-        #expect(refusal("q", ["x-queue-type": "stream"])?.hasPrefix("upgrade all nodes first") == true)
+        #expect(declarationError("amq.mine") == "queue 'amq.mine' in vhost '/' contains reserved prefix 'amq.*'")
+        #expect(declarationError("") == "a queue name must be 1 to 255 bytes long")
+        #expect(declarationError(String(repeating: "q", count: 256)) == "a queue name must be 1 to 255 bytes long")
+        #expect(declarationError("q", ["x-queue-type": "ring"])?.hasSuffix("invalid value 'ring'") == true)
+        #expect(declarationError("q", ["x-queue-type": "stream"])?.hasPrefix("upgrade all nodes first") == true)
         for filter: FieldTable in [["x-subscription-selector": "n = 1"], ["x-subscription-no-local": "client"]] {
-            #expect(refusal("q", filter)?.hasPrefix("upgrade all nodes first: 'topic_selectors'") == true)
+            #expect(declarationError("q", filter)?.hasPrefix("upgrade all nodes first: 'topic_selectors'") == true)
         }
-        #expect(refusal("q", ["x-subscription-selector": "n ="])?.hasPrefix("invalid arg 'x-subscription-sel") == true)
-        #expect(refusal("q", ["x-max-length": "5"])?.hasPrefix("invalid arg 'x-max-length'") == true)
+        #expect(
+            declarationError("q", ["x-subscription-selector": "n ="])?.hasPrefix("invalid arg 'x-subscription-sel")
+                == true)
+        #expect(declarationError("q", ["x-max-length": "5"])?.hasPrefix("invalid arg 'x-max-length'") == true)
     }
 }

@@ -35,7 +35,7 @@ import Topology
 
     private func fanOut(_ body: String) { client.publish(body, exchange: "amq.fanout", key: "", frameMax: 131_072) }
 
-    private func ready(_ names: [String]) -> [Int] {
+    private func readyCounts(_ names: [String]) -> [Int] {
         names.map { Int(cluster.queue($0)?.machine.messagesReady ?? 0) }
     }
 
@@ -57,12 +57,12 @@ import Topology
         withholdAnswers(of: names)
         fanOut(PacingTests.mebibyte)
         fanOut("behind")
-        #expect((1...17).contains(ready(names).reduce(0, +)))
+        #expect((1...17).contains(readyCounts(names).reduce(0, +)))
         #expect(!client.isReading)
         // Back-pressure is not an operation that times out.
         cluster.tick(61_000)
         releaseAnswers(of: names)
-        #expect(ready(names) == names.map { _ in 2 })
+        #expect(readyCounts(names) == names.map { _ in 2 })
         #expect(client.read().last { $0 != "heartbeat" }?.hasPrefix("ack 2") == true)
         #expect(client.isReading)
     }
@@ -78,7 +78,7 @@ import Topology
         }
         #expect(published * names.count * 10_000 < 17 << 20)
         releaseAnswers(of: names)
-        #expect(client.isReading && ready(names) == names.map { _ in published })
+        #expect(client.isReading && readyCounts(names) == names.map { _ in published })
     }
 
     @Test func unresponsiveQueuesDoNotBlockPublishersOfOtherQueues() {
@@ -88,7 +88,7 @@ import Topology
         let other = TestClient.open(cluster)
         other.send(.queueDeclare(QueueDeclare(queue: "healthy", durable: true)))
         for _ in 0..<20 { other.publish(String(repeating: "x", count: 100_000), key: "healthy") }
-        #expect(ready(["healthy"]) == [20] && other.isReading)
+        #expect(readyCounts(["healthy"]) == [20] && other.isReading)
     }
 
     @Test func commitIsPacedAcrossQueuesWithOneEntryPerQueue() {
@@ -97,10 +97,10 @@ import Topology
         for _ in 0..<9 { fanOut(String(repeating: "x", count: 100_000)) }
         withholdAnswers(of: names)
         client.send(.txCommit(TxCommit()))
-        #expect(Set(ready(names)) == [0, 9])
+        #expect(Set(readyCounts(names)) == [0, 9])
         releaseAnswers(of: names)
         #expect(client.read() == ["tx.select-ok", "tx.commit-ok"])
-        #expect(ready(names) == names.map { _ in 9 })
+        #expect(readyCounts(names) == names.map { _ in 9 })
         #expect(names.allSatisfy { cluster.queue($0)?.log.contains { $0.bodies.count >= 900_000 } == true })
     }
 
@@ -117,7 +117,7 @@ import Topology
         }
         cluster.tick(isClean ? 20_000 : 2_000)
         releaseAnswers(of: names)
-        #expect(ready(names) == names.map { _ in 1 })
+        #expect(readyCounts(names) == names.map { _ in 1 })
         if isClean {
             #expect(client.read().last == "connection.close-ok")
         } else {
@@ -143,7 +143,7 @@ import Topology
         cluster.run()
         releaseAnswers(of: names)
         #expect(client.read() == ["ack 1"])
-        #expect(ready(names) == names.map { _ in 1 })
+        #expect(readyCounts(names) == names.map { _ in 1 })
     }
 
     @Test(arguments: [false, true]) func largeSocketReadIsRoutedOverSeveralTurns(thenDisconnects: Bool) {
@@ -175,6 +175,6 @@ import Topology
         client.send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)
         #expect(client.read().last == "connection.close-ok")
         #expect(cluster[1].topology.queues.isEmpty)
-        #expect(cluster[1].maxChangesPerTurn <= 256)
+        #expect(cluster[1].maxChangesPerFlush <= 256)
     }
 }

@@ -14,7 +14,7 @@ import Topology
         var random = SeededRandom(seed: 5)
         for _ in 0..<200 {
             var ledger = ConfirmLedger()
-            var waiting: [UInt64] = []
+            var waitingTags: [UInt64] = []
             var expected: [UInt64: PublishOutcome] = [:]
             var outcomes: [UInt64: PublishOutcome] = [:]
             // The results as seen by a client that receives only acks and nacks.
@@ -44,17 +44,17 @@ import Topology
                     let targets = Int(random.next(below: 3))
                     let tag = ledger.publish(targets: targets)
                     expected[tag] = .unroutable
-                    for _ in 0..<targets { waiting.append(tag) }
-                case 1 where !waiting.isEmpty:
-                    answer(waiting.remove(at: Int(random.next(below: UInt64(waiting.count)))))
+                    for _ in 0..<targets { waitingTags.append(tag) }
+                case 1 where !waitingTags.isEmpty:
+                    answer(waitingTags.remove(at: Int(random.next(below: UInt64(waitingTags.count)))))
                 case 2: drain()
                 default: break
                 }
-                #expect(outcomes.keys.allSatisfy { !waiting.contains($0) })
+                #expect(outcomes.keys.allSatisfy { !waitingTags.contains($0) })
                 #expect(acks == outcomes.mapValues(\.isAck))
                 #expect(ledger.confirmedCount == UInt64(acks.values.count { $0 }))
             }
-            waiting.forEach(answer)
+            waitingTags.forEach(answer)
             drain()
             #expect(ledger.unconfirmed == 0)
             #expect(outcomes == expected)
@@ -151,19 +151,19 @@ import Topology
         ring.restoreHeld()
         #expect(take(1) == nil && ring.count == 3)
         // Times wrap around.
-        var expired: [UInt64] = []
+        var expiredTags: [UInt64] = []
         ring.expire(now: 9, least: 3) { _, _ in
             true
         } _: {
-            expired.append($1)
+            expiredTags.append($1)
         }
-        #expect(expired.isEmpty)
+        #expect(expiredTags.isEmpty)
         ring.expire(now: 10, least: 3) { _, age in
             age >= 3
         } _: {
-            expired.append($1)
+            expiredTags.append($1)
         }
-        #expect(expired == [2, 3, 5] && ring.count == 0)
+        #expect(expiredTags == [2, 3, 5] && ring.count == 0)
         #expect(take(5, multiple: true) == [2...3, 5...5] && take(5) == nil)
     }
 
@@ -187,9 +187,9 @@ import Topology
                 #expect(reader.isAtEnd)
                 return decoded
             }
-            var again = ByteWriter()
-            decoded.encode(into: &again)
-            #expect(again.take() == bytes)
+            var reencoder = ByteWriter()
+            decoded.encode(into: &reencoder)
+            #expect(reencoder.take() == bytes)
             for count in 0..<bytes.count {
                 #expect(throws: DecodingFailure.self) {
                     try bytes[0..<count].withUnsafeBytes { buffer in

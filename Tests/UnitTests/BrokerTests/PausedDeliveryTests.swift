@@ -11,22 +11,22 @@ import Topology
 @Suite struct PausedDeliveryTests {
     private let cluster: TestCluster
     private let publisher: TestClient
-    private let slow: TestClient
+    private let slowClient: TestClient
 
     init() {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
         cluster = TestCluster(nodes: 2, configuration: configuration) { $0.tickBytesLimit = 10_000 }
         publisher = TestClient.open(cluster)
-        slow = TestClient.open(cluster, node: 2)
+        slowClient = TestClient.open(cluster, node: 2)
     }
 
     private func start(noAck: Bool = false, arguments: FieldTable = [:]) throws -> TestCluster.Queue {
         publisher.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
         for number in 1...200 { publisher.publish("\(number) " + String(repeating: "x", count: 1_000), key: "q") }
         let queue = try #require(cluster.queue("q"))
-        slow.isWritable = false
-        slow.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "slow", noAck: noAck)))
+        slowClient.isWritable = false
+        slowClient.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "slow", noAck: noAck)))
         return queue
     }
 
@@ -40,9 +40,9 @@ import Topology
     private func readSlowly() -> [String] {
         var received: [String] = []
         for _ in 0..<30 {
-            #expect(slow.waitingBytes < 180_000)
-            received += slow.read()
-            slow.connection.becameWritable()
+            #expect(slowClient.waitingBytes < 180_000)
+            received += slowClient.read()
+            slowClient.connection.becameWritable()
             cluster.run()
         }
         return received
@@ -75,17 +75,21 @@ import Topology
 
     @Test func pausedConsumersChannelStillReceivesConfirms() throws {
         let queue = try start()
-        slow.send(.confirmSelect(ConfirmSelect()))
-        slow.publish("201 x", key: "q")
+        slowClient.send(.confirmSelect(ConfirmSelect()))
+        slowClient.publish("201 x", key: "q")
         #expect(queue.sentBytes < 50_000)
-        #expect(slow.read().contains("ack 1"))
+        #expect(slowClient.read().contains("ack 1"))
     }
 
     @Test(arguments: [false, true]) func unsentMessagesAreRequeuedWhenTheConsumerEnds(disconnects: Bool) throws {
         let queue = try start()
-        if disconnects { slow.disconnect() } else { slow.send(.basicCancel(BasicCancel(consumerTag: "slow"))) }
+        if disconnects {
+            slowClient.disconnect()
+        } else {
+            slowClient.send(.basicCancel(BasicCancel(consumerTag: "slow")))
+        }
         #expect(queue.sentBytes < 50_000)
-        let kept = disconnects ? 0 : numbers(slow.read()).count
-        #expect(queue.machine.messagesUnacknowledged == kept && queue.machine.messagesReady == 200 - kept)
+        let keptCount = disconnects ? 0 : numbers(slowClient.read()).count
+        #expect(queue.machine.messagesUnacknowledged == keptCount && queue.machine.messagesReady == 200 - keptCount)
     }
 }

@@ -74,7 +74,7 @@ import Topology
             Issue.record("no queue")
             return
         }
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         client.publish("two", key: "q")
         client.publish("three", key: "q")
         #expect(client.read() == [])
@@ -138,8 +138,8 @@ import Topology
         consume(client)
         _ = client.read()
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: true)))
-        let again = client.read()
-        #expect(again == ["deliver c 2 again [a]"])
+        let redeliveries = client.read()
+        #expect(redeliveries == ["deliver c 2 again [a]"])
         client.send(.basicNack(BasicNack(deliveryTag: 2, requeue: true)))
         #expect(client.read() == ["deliver c 3 again [a]"])
         client.send(.basicNack(BasicNack(deliveryTag: 3, requeue: false)))
@@ -205,7 +205,7 @@ import Topology
             Issue.record("no queue")
             return
         }
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         client.send(.basicGet(BasicGet(queue: "q", noAck: true)))
         client.publish("late", key: "q")
         client.send(.basicGet(BasicGet(queue: "q", noAck: true)))
@@ -258,7 +258,7 @@ import Topology
     @Test func operationsOnALeaderlessQueueTimeOut() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
-        if let group = cluster.group("q") { cluster.depose(group) }
+        if let group = cluster.group("q") { cluster.deposeLeader(group) }
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         cluster.tick(2_100)
         #expect(client.read() == ["declare-ok q 0 0"])
@@ -306,7 +306,7 @@ import Topology
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         _ = client.read()
-        if let group = cluster.group("q") { cluster.depose(group) }
+        if let group = cluster.group("q") { cluster.deposeLeader(group) }
         client.publish("a", key: "q")
         #expect(client.read() == [])
         cluster.change(.deleteQueue(vhost: "/", name: "q", expected: nil))
@@ -325,7 +325,7 @@ import Topology
             Issue.record("no queue")
             return
         }
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         publisher.publish("b", key: "q")
         consumer.send(.basicAck(BasicAck(deliveryTag: 1)))
         cluster.elect(NodeID(3), group)
@@ -367,7 +367,7 @@ import Topology
             Issue.record("no queue")
             return
         }
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         let body = String(repeating: "x", count: 1 << 20)
         for _ in 0..<9 { client.publish(body, key: "q", frameMax: 131_072) }
         #expect(!client.isReading)
@@ -385,7 +385,7 @@ import Topology
             kind: .user, vhost: "/", name: "p", pattern: "^q$", scope: .queues, definition: ["delivery-limit": .int(2)])
         cluster.change(.putPolicy(policy))
         client.publish("one", key: "q")
-        cluster.depose(cluster.group("q")!)
+        cluster.deposeLeader(cluster.group("q")!)
         for _ in 0..<5 {
             let poller = TestClient.open(cluster)
             poller.send(.basicGet(BasicGet(queue: "q")))
@@ -404,7 +404,7 @@ import Topology
         client.send(.confirmSelect(ConfirmSelect()))
         _ = client.read()
         cluster.configure("full") { ($0.maxLength, $0.overflow) = (0, .rejectPublish) }
-        cluster.depose(cluster.group("q")!)
+        cluster.deposeLeader(cluster.group("q")!)
         client.publish("one", key: "q")
         for _ in 0..<3 { client.publish("two", key: "full") }
         #expect(client.read() == ["nack 2", "nack 3", "nack 4"])
@@ -439,7 +439,7 @@ import Topology
         let clients = ["a": TestClient.open(cluster), "b": TestClient.open(cluster)].sorted { $0.key < $1.key }
         for (queue, client) in clients { client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true))) }
         let groups = try clients.map { try #require(cluster.group($0.key)) }
-        for group in groups { cluster.depose(group) }
+        for group in groups { cluster.deposeLeader(group) }
         for (queue, client) in clients { client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true))) }
         clients[1].value.publish("one", key: "a")
         cluster.tick(2_500)

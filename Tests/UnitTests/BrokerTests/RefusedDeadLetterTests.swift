@@ -70,7 +70,7 @@ import Topology
         let source = try declareDelay()
         _ = try declareTarget("healthy")
         if targetState != "missing" { _ = try declareTarget("sick", length: targetState == "full" ? 0 : nil) }
-        if targetState == "leaderless" { cluster.depose(try #require(cluster.group("sick"))) }
+        if targetState == "leaderless" { cluster.deposeLeader(try #require(cluster.group("sick"))) }
         delay(1...1_100, key: "sick")
         delay(1...1, key: "healthy")
         #expect(consume("healthy") == ["1"])
@@ -108,7 +108,7 @@ import Topology
                 source.dropsReplies = true
                 cluster.tick(300)
                 source.dropsReplies = false
-                cluster.depose(group)
+                cluster.deposeLeader(group)
                 cluster.elect(NodeID(1), group)
             default:
                 let key = ["a", "b", "ab", "c"][Int(random.next(below: 4))]
@@ -140,7 +140,7 @@ import Topology
         _ = try declareDelay()
         let target = try declareTarget("sick", length: 0)
         let group = try #require(cluster.group("sick"))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         delay(1...100, key: "sick")
         cluster.tick(2_000)
         cluster.elect(NodeID(1), group)
@@ -156,23 +156,23 @@ import Topology
             for number in 1...500 { client.publish("\(name)\(number)", key: name) }
         }
         cluster.tick(3_000)
-        let offered = target.machine.traffic.published
+        let publishCount = target.machine.traffic.published
         cluster.tick(5_000)
-        #expect((4...6).contains(target.machine.traffic.published - offered))
+        #expect((4...6).contains(target.machine.traffic.published - publishCount))
 
-        let arrived = consume("dead")
-        #expect(arrived.count == 1_500)
-        for name in names { #expect(arrived.filter { $0.hasPrefix(name) } == (1...500).map { "\(name)\($0)" }) }
+        let arrivedBodies = consume("dead")
+        #expect(arrivedBodies.count == 1_500)
+        for name in names { #expect(arrivedBodies.filter { $0.hasPrefix(name) } == (1...500).map { "\(name)\($0)" }) }
     }
 
     @Test func unroutableDeadLettersAreNotRetriedUntilTheTopologyChanges() throws {
         declare("a", key: "dead", ttl: 0)
         for number in 1...3 { client.publish("\(number)", key: "a") }
         cluster.tick(2_000)
-        cluster[1].heldRequests = []
+        cluster[1].heldMetadataChecks = []
         cluster.tick(3_000)
-        #expect(cluster[1].heldRequests?.count == 0)
-        cluster[1].heldRequests = nil
+        #expect(cluster[1].heldMetadataChecks?.count == 0)
+        cluster[1].heldMetadataChecks = nil
         _ = try declareTarget("dead")
         #expect(consume("dead") == ["1", "2", "3"])
     }
@@ -207,7 +207,7 @@ import Topology
         let source = try #require(cluster.queue("a"))
         // Until the target replies, every dead letter that the source has sent is in memory.
         let group = try #require(cluster.group("dead"))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         client.publish("small", key: "a")
         cluster.configure("a") { $0.maxLength = nil }
         let body = String(repeating: "x", count: 1 << 20)
@@ -244,7 +244,7 @@ import Topology
             cluster.reset(1, 2)
             cluster.tick(3_000)
         }
-        let arrived = isUpgraded ? consume("work", by: consumer) : bodies(consumer)
-        #expect(arrived.compactMap { Int($0) }.sorted() == Array(1...1_800))
+        let arrivedBodies = isUpgraded ? consume("work", by: consumer) : bodies(consumer)
+        #expect(arrivedBodies.compactMap { Int($0) }.sorted() == Array(1...1_800))
     }
 }

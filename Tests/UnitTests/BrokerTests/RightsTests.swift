@@ -29,7 +29,7 @@ import Topology
         admin.send(.queueDeclare(QueueDeclare(queue: "there", durable: true)))
         admin.send(.exchangeDeclare(ExchangeDeclare(exchange: "there", durable: true)))
         _ = admin.read()
-        func answers(_ name: String) -> [String] {
+        func brokerReplies(_ name: String) -> [String] {
             let methods: [Method] = [
                 .queueDeclare(QueueDeclare(queue: name, passive: true)), .basicGet(BasicGet(queue: name)),
                 .exchangeDeclare(ExchangeDeclare(exchange: name, passive: true)),
@@ -45,9 +45,11 @@ import Topology
             received += ann.read()
             return received.map { $0.replacing("'\(name)'", with: "NAME") }
         }
-        let existing = answers("there")
-        #expect(existing == answers("missing"))
-        #expect(existing.count == 6 && existing.allSatisfy { $0.hasPrefix("channel.close 403") })
+        let repliesForExistingQueue = brokerReplies("there")
+        #expect(repliesForExistingQueue == brokerReplies("missing"))
+        #expect(
+            repliesForExistingQueue.count == 6
+                && repliesForExistingQueue.allSatisfy { $0.hasPrefix("channel.close 403") })
     }
 
     /// At start-up, applications redeclare resources that a more privileged user has created for them.
@@ -66,9 +68,9 @@ import Topology
         ann.send(.queueDeclare(other))
         #expect(ann.read().first?.hasPrefix("channel.close 406") == true)
         other.queue = "ann-new"
-        let again = logIn(cluster)
-        again.send(.queueDeclare(other))
-        #expect(again.read().first?.hasPrefix("channel.close 403") == true)
+        let reconnectedClient = logIn(cluster)
+        reconnectedClient.send(.queueDeclare(other))
+        #expect(reconnectedClient.read().first?.hasPrefix("channel.close 403") == true)
         #expect(cluster[1].topology.queue("ann-new", vhost: "/") == nil)
     }
 
@@ -88,7 +90,7 @@ import Topology
         admin.send(.queueDeclare(QueueDeclare(queue: "ann-q", durable: true)))
         _ = admin.read()
         let group = try #require(cluster.group("ann-q"))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         ann.send(.basicConsume(BasicConsume(queue: "ann-q", consumerTag: "c")))
         #expect(ann.read() == [])
         cluster.change(.clearPermissions(user: "ann", vhost: "/"))

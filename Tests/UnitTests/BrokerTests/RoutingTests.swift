@@ -80,7 +80,7 @@ import Topology
             Issue.record("no queue")
             return
         }
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         client.publish("2", exchange: "amq.fanout", key: "")
         client.publish("3", key: "a")
         #expect(client.read() == ["ack 3"])
@@ -139,35 +139,35 @@ import Topology
 
     @Test func refusesReservedNamesUnknownResourcesAndInvalidArguments() {
         let cluster = TestCluster()
-        func refusal(_ method: Method) -> String? {
+        func closeReason(_ method: Method) -> String? {
             let client = TestClient.open(cluster)
             client.send(method)
             return client.read().first
         }
         #expect(
-            refusal(.exchangeDeclare(ExchangeDeclare(exchange: "amq.mine")))
+            closeReason(.exchangeDeclare(ExchangeDeclare(exchange: "amq.mine")))
                 == "channel.close 403 ACCESS_REFUSED - exchange name 'amq.mine' contains reserved prefix 'amq.*'")
         #expect(
-            refusal(.queueDeclare(QueueDeclare(queue: "amq.mine")))
+            closeReason(.queueDeclare(QueueDeclare(queue: "amq.mine")))
                 == "channel.close 403 ACCESS_REFUSED - queue name 'amq.mine' contains reserved prefix 'amq.*'")
         #expect(
-            refusal(.exchangeDelete(ExchangeDelete(exchange: "")))
+            closeReason(.exchangeDelete(ExchangeDelete(exchange: "")))
                 == "channel.close 403 ACCESS_REFUSED - operation not permitted on the default exchange")
         #expect(
-            refusal(.exchangeDeclare(ExchangeDeclare(exchange: "e", type: "strange")))
+            closeReason(.exchangeDeclare(ExchangeDeclare(exchange: "e", type: "strange")))
                 == "channel.close 406 PRECONDITION_FAILED - unknown exchange type 'strange'")
         #expect(
-            refusal(.exchangeDeclare(ExchangeDeclare(exchange: "none", passive: true)))
+            closeReason(.exchangeDeclare(ExchangeDeclare(exchange: "none", passive: true)))
                 == "channel.close 404 NOT_FOUND - no exchange 'none' in vhost '/'")
         #expect(
-            refusal(.queueBind(QueueBind(queue: "none", exchange: "amq.direct")))
+            closeReason(.queueBind(QueueBind(queue: "none", exchange: "amq.direct")))
                 == "channel.close 404 NOT_FOUND - no queue 'none' in vhost '/'")
         #expect(
-            refusal(.queueDeclare(QueueDeclare(queue: "q", arguments: ["x-message-ttl": "soon"])))
+            closeReason(.queueDeclare(QueueDeclare(queue: "q", arguments: ["x-message-ttl": "soon"])))
                 == "channel.close 406 PRECONDITION_FAILED - invalid arg 'x-message-ttl' for queue 'q' in vhost '/': "
                 + "unacceptable type longstr")
         #expect(
-            refusal(.queueDeclare(QueueDeclare(queue: "q", exclusive: true, arguments: ["x-queue-type": "quorum"])))
+            closeReason(.queueDeclare(QueueDeclare(queue: "q", exclusive: true, arguments: ["x-queue-type": "quorum"])))
                 == "channel.close 406 PRECONDITION_FAILED - invalid property 'non-durable' for queue 'q' in vhost '/'")
     }
 
@@ -178,7 +178,7 @@ import Topology
             .setPermissions(user: "reader", vhost: "/", configure: "^mine", write: "^mine", read: "^(mine|shared)"))
         let admin = TestClient.open(cluster)
         declare(admin, "shared")
-        func refusal(_ action: (TestClient) -> Void) -> String? {
+        func closeReason(_ action: (TestClient) -> Void) -> String? {
             let client = TestClient(cluster)
             client.handshake(user: "reader", password: "x")
             client.send(.channelOpen(ChannelOpen()))
@@ -187,15 +187,16 @@ import Topology
             return client.read().last
         }
         #expect(
-            refusal { $0.send(.queueDeclare(QueueDeclare(queue: "other"))) }
+            closeReason { $0.send(.queueDeclare(QueueDeclare(queue: "other"))) }
                 == "channel.close 403 ACCESS_REFUSED - configure access to queue 'other' in vhost '/' refused for user "
                 + "'reader'")
         #expect(
-            refusal { $0.publish("x", key: "shared") }
+            closeReason { $0.publish("x", key: "shared") }
                 == "channel.close 403 ACCESS_REFUSED - write access to exchange 'amq.default' in vhost '/' refused for "
                 + "user 'reader'")
-        #expect(refusal { $0.send(.basicConsume(BasicConsume(queue: "shared", consumerTag: "c"))) } == "consume-ok c")
-        #expect(refusal { $0.send(.queueDeclare(QueueDeclare(queue: "mine"))) } == "declare-ok mine 0 0")
+        #expect(
+            closeReason { $0.send(.basicConsume(BasicConsume(queue: "shared", consumerTag: "c"))) } == "consume-ok c")
+        #expect(closeReason { $0.send(.queueDeclare(QueueDeclare(queue: "mine"))) } == "declare-ok mine 0 0")
         // Revoking a permission takes effect immediately, even for a cached route.
         let client = TestClient(cluster)
         client.handshake(user: "reader", password: "x")

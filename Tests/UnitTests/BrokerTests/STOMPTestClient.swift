@@ -27,8 +27,9 @@ final class STOMPTestClient: ConnectionTransport {
 
     init(_ cluster: TestCluster, node: Int = 1) {
         self.cluster = cluster
-        let ends = ConnectionEndpoints(peerHost: "::1", peerPort: 1, host: "::1", port: 61_613, isLoopback: true)
-        connection = cluster[node].gateway.accept(STOMPConnection.self, transport: self, endpoints: ends)
+        let socketEndpoints = ConnectionEndpoints(
+            peerHost: "::1", peerPort: 1, host: "::1", port: 61_613, isLoopback: true)
+        connection = cluster[node].gateway.accept(STOMPConnection.self, transport: self, endpoints: socketEndpoints)
     }
 
     static func open(_ cluster: TestCluster, node: Int = 1, _ headers: String...) -> STOMPTestClient {

@@ -21,7 +21,7 @@ import Testing
     @Test func receiptsWaitForTheirQueuesAndStayInOrder() throws {
         declare("slow", "fast")
         let (client, group) = (STOMPTestClient.open(cluster), try #require(cluster.group("slow")))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         send("a", to: "slow", by: client)
         send("b", to: "fast", by: client)
         client.send("DISCONNECT", "receipt:bye")
@@ -76,7 +76,7 @@ import Testing
     @Test func receiptsQueuedAfterAnUnconfirmedMessageAreBounded() throws {
         declare("slow")
         let (client, group) = (STOMPTestClient.open(cluster), try #require(cluster.group("slow")))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         send("a", to: "slow", by: client)
         let receipt = "receipt:" + String(repeating: "r", count: 50_000)
         for _ in 0..<70 { client.send("SEND", "destination:/topic/nobody", receipt) }
@@ -101,7 +101,7 @@ import Testing
 
     @Test func anOperationWithoutALeaderEndsInAnError() {
         let client = STOMPTestClient.open(cluster)
-        cluster.depose(.topology)
+        cluster.deposeLeader(.topology)
         client.send("SUBSCRIBE", "id:1", "destination:/queue/new", "receipt:r")
         for _ in 0..<125 where !client.isClosed { cluster.tick(500) }
         #expect(client.frames().map { [$0.summary, $0.headers["receipt-id"]] } == [["ERROR internal_error", "r"]])
@@ -110,7 +110,7 @@ import Testing
     @Test func inputQueuedAfterAPendingOperationIsBounded() throws {
         declare("q")
         let (client, group) = (STOMPTestClient.open(cluster), try #require(cluster.group("q")))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         client.send("SUBSCRIBE", "id:1", "destination:/amq/queue/q", "ack:client", "prefetch-count:1")
         let body = String(repeating: "x", count: 100_000)
         for _ in 0..<11 { client.send("SEND", "destination:/amq/queue/q", body: body) }

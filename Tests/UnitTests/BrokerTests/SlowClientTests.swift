@@ -24,14 +24,14 @@ import Topology
         client.isWritable = false
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", noAck: noAck)))
         cluster.run()
-        let waiting = cluster.queue("q")?.machine.messagesReady ?? 0
+        let readyCount = cluster.queue("q")?.machine.messagesReady ?? 0
         // The queue delivers one burst before the broker notices that the socket is full.
-        #expect(waiting >= 50)
+        #expect(readyCount >= 50)
 
         client.isWritable = true
         client.connection.becameWritable()
-        let heard = client.read().filter { $0.hasPrefix("deliver") }
-        let numbers = heard.compactMap { line in line.split(separator: "[").last?.split(separator: " ").first }
+        let deliveries = client.read().filter { $0.hasPrefix("deliver") }
+        let numbers = deliveries.compactMap { line in line.split(separator: "[").last?.split(separator: " ").first }
         #expect(numbers.map { Int($0) } == (1...200).map { $0 })
         #expect(cluster.queue("q")?.machine.messagesReady == 0)
     }
@@ -40,11 +40,11 @@ import Topology
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
         let cluster = TestCluster(nodes: 2, level: .first, configuration: configuration)
-        let slow = TestClient.open(cluster)
+        let slowClient = TestClient.open(cluster)
         let quick = TestClient.open(cluster)
         publish(1, cluster)
-        slow.isWritable = false
-        slow.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "slow")))
+        slowClient.isWritable = false
+        slowClient.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "slow")))
         publish(200, cluster)
         quick.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "quick")))
         #expect(quick.read().count { $0.hasPrefix("deliver") } >= 50)

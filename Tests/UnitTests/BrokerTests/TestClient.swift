@@ -84,12 +84,12 @@ final class TestClient: ConnectionTransport {
     }
 
     /// Sent bytes that do not form a complete frame yet.
-    private var unconsumed: [UInt8] = []
+    private var unconsumedBytes: [UInt8] = []
 
     func sendBytes(_ bytes: [UInt8]) {
-        unconsumed += bytes
-        let consumed = unconsumed.withUnsafeBytes { connection.receive($0) }
-        unconsumed.removeFirst(consumed)
+        unconsumedBytes += bytes
+        let consumed = unconsumedBytes.withUnsafeBytes { connection.receive($0) }
+        unconsumedBytes.removeFirst(consumed)
         cluster.run()
     }
 

@@ -35,7 +35,7 @@ final class TestCluster {
         var log: [Entry] { host.log[group, default: [:]].values.sorted { $0.index < $1.index } }
 
         /// Counts a leader's message, and returns whether it reaches its gateway.
-        func passes(_ message: LeaderMessage) -> Bool {
+        func recordAndShouldDeliver(_ message: LeaderMessage) -> Bool {
             if case .events(let batch) = message {
                 for case .deliver(_, _, _, _, let bodies) in batch.events { sentBytes += bodies.bytes.count }
             }
@@ -44,12 +44,12 @@ final class TestCluster {
     }
 
     /// How long gateways and leaders defer a command, so that it can be batched into one entry with later commands.
-    private static let deferral = Interval.milliseconds(4)
+    private static let batchingDelay = Interval.milliseconds(4)
     private(set) var nodes: [TestNode] = []
     private(set) var now = Instant(nanoseconds: 1_000_000_000_000)
     private var queues: [GroupID: Queue] = [:]
     /// The groups whose pre-votes are lost, so that they cannot elect a leader.
-    private var leaderless: Set<GroupID> = []
+    private var leaderlessGroups: Set<GroupID> = []
     private let registered: UInt16
 
     /// - Parameters:
@@ -63,22 +63,23 @@ final class TestCluster {
     ) {
         self.registered = registered
         // Elections take almost no time, and leadership never moves back to the preferred leader by itself.
-        var limits = ShardConfiguration()
-        limits.rankStep = .milliseconds(1)
-        limits.campaignRetry = .milliseconds(1)
-        limits.leaderReturnDelay = .seconds(86_400)
-        adjust(&limits)
+        var shardConfiguration = ShardConfiguration()
+        shardConfiguration.campaignStagger = .milliseconds(1)
+        shardConfiguration.campaignRetry = .milliseconds(1)
+        shardConfiguration.leaderReturnDelay = .seconds(86_400)
+        adjust(&shardConfiguration)
         let members = (1...count).map {
-            GroupDescriptor.Member(node: NodeID($0), store: StoreID(high: 1, low: UInt64($0)))
+            GroupDescriptor.Member(node: NodeID($0), directoryID: StoreID(high: 1, low: UInt64($0)))
         }
         nodes = members.map { member in
-            let empty = RecoveredStore(
-                storeID: member.store, incarnation: Incarnation(1), isFresh: true, mayVote: true, groups: [],
+            let emptyDirectory = RecoveredDirectory(
+                directoryID: member.directoryID, incarnation: Incarnation(1), isFresh: true, mayVote: true, groups: [],
                 removedGroups: [])
             let shard = Shard(
-                node: member.node, peers: members.map(\.node).filter { $0 != member.node }, recovered: empty,
-                configuration: limits, services: [QueueService.self], seed: UInt64(member.node.rawValue), now: now)
-            shard.found(members: members, now: now)
+                node: member.node, peers: members.map(\.node).filter { $0 != member.node }, recovered: emptyDirectory,
+                configuration: shardConfiguration, services: [QueueService.self], seed: UInt64(member.node.rawValue),
+                now: now)
+            shard.createMetadataGroup(members: members, now: now)
             return TestNode(shard, in: self, loops: loops, configuration: configuration)
         }
         for node in nodes {
@@ -107,8 +108,10 @@ final class TestCluster {
     func run() {
         for _ in 0..<10_000 {
             runUntilIdle()
-            if nodes.contains(where: { $0.shard.nextDeadline <= now + Self.deferral }) { advance(Self.deferral, nodes) }
-            for node in nodes { node.runLoops(for: Self.deferral) }
+            if nodes.contains(where: { $0.shard.nextDeadline <= now + Self.batchingDelay }) {
+                advance(Self.batchingDelay, nodes)
+            }
+            for node in nodes { node.runLoops(for: Self.batchingDelay) }
             let isBusy = nodes.contains(where: \.wantsFlush)
             runUntilIdle()
             if !isBusy { return }
@@ -117,25 +120,25 @@ final class TestCluster {
     }
 
     private func runUntilIdle() {
-        for _ in 0..<10_000 where nodes.count(where: { $0.turn() }) == 0 { return }
+        for _ in 0..<10_000 where nodes.count(where: { $0.runIteration() }) == 0 { return }
         Issue.record("the cluster does not come to rest")
     }
 
-    /// Advances the clock, and runs the timers of the shards of `awake`.
-    private func advance(_ time: Interval, _ awake: [TestNode]) {
+    /// Advances the clock, and runs the timers of the shards of `runningNodes`.
+    private func advance(_ time: Interval, _ runningNodes: [TestNode]) {
         now = now + time
-        for node in awake { node.shard.tick(now: now) }
+        for node in runningNodes { node.shard.tick(now: now) }
     }
 
     /// Advances the clock, with a tick after each `step`. A long step simulates a pause of all processes.
     func tick(_ milliseconds: UInt64, step: Interval = .milliseconds(100)) {
         let end = now + .milliseconds(milliseconds)
         while now < end {
-            let passed = min(step, end - now)
-            advance(passed, nodes)
+            let elapsed = min(step, end - now)
+            advance(elapsed, nodes)
             for node in nodes {
                 node.wiring.handle(.tick(now))
-                node.runLoops(for: passed)
+                node.runLoops(for: elapsed)
             }
             run()
         }
@@ -184,12 +187,12 @@ final class TestCluster {
     }
 
     /// Leaves a group without a leader until `elect`. Each replica is told that a leader of a later term has resigned.
-    func depose(_ group: GroupID) {
+    func deposeLeader(_ group: GroupID) {
         precondition(nodes.count > 1, "a single replica always leads")
         // Every follower needs the whole log to be electable.
         advance(ShardConfiguration.deferredAppendDelay, nodes)
         runUntilIdle()
-        leaderless.insert(group)
+        leaderlessGroups.insert(group)
         var outbox = PeerOutbox()
         let resignation = RaftMessage.leaderGone(nodes[0].leader(of: group).term.next)
         outbox.append(.raft, group: group) { resignation.encode(into: &$0) }
@@ -200,8 +203,8 @@ final class TestCluster {
 
     /// Holds an election that `node` wins, because the timers of the other nodes do not run.
     func elect(_ node: NodeID, _ group: GroupID) {
-        depose(group)
-        leaderless.remove(group)
+        deposeLeader(group)
+        leaderlessGroups.remove(group)
         for _ in 0..<1_000 where leader(of: group) == nil {
             advance(.milliseconds(1), [self[Int(node.rawValue)]])
             runUntilIdle()
@@ -218,7 +221,7 @@ final class TestCluster {
         for item in PeerPayloadItem.items(of: payload) {
             switch item.kind {
             case .topologyCommands where sender.rawValue > registered: continue
-            case .raft where leaderless.contains(item.group): if case .preVote? = item.raftMessage { continue }
+            case .raft where leaderlessGroups.contains(item.group): if case .preVote? = item.raftMessage { continue }
             case .client:
                 guard case .commands(let sent)? = try? ClientMessage(decoding: item.content, from: sender) else {
                     break
@@ -234,20 +237,21 @@ final class TestCluster {
     }
 
     private func link(_ node: TestNode, to peer: TestNode, knowing level: FeatureLevel) {
-        let identity = PeerIdentity(node: peer.nodeID, store: peer.shard.store, incarnation: peer.incarnation)
+        let identity = PeerIdentity(
+            node: peer.nodeID, directoryID: peer.shard.directoryID, incarnation: peer.incarnation)
         node.shard.peerLinkUp(identity, knowing: level, now: now)
     }
 
     /// Closes the link between two nodes and opens a new one, on which they report the newest feature level.
     func reset(_ a: Int, _ b: Int) {
         for (node, peer) in [(a, b), (b, a)] {
-            lose(peer, at: node)
+            reportLinkDown(peer, at: node)
             link(self[node], to: self[peer], knowing: .newest)
         }
     }
 
     /// Tells `node` that its link to `lost` is closed. Messages from `lost` still arrive.
-    func lose(_ lost: Int, at node: Int) {
+    func reportLinkDown(_ lost: Int, at node: Int) {
         self[node].shard.peerLinkDown(self[lost].nodeID, now: now)
         self[node].wiring.handle(.peerLinkReset(self[lost].nodeID))
     }

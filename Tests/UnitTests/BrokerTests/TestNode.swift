@@ -22,11 +22,11 @@ final class TestNode: WiredNode {
     private let loops: [TestLoop]
     private(set) var wantsFlush = false
     private(set) var log: [GroupID: [LogIndex: Entry]] = [:]
-    private var reads: [ReadRequest] = []
+    private var pendingReads: [ReadRequest] = []
     /// The most bytes of commands that were sent to other nodes in one turn.
-    private(set) var maxForwarded = 0
+    private(set) var maxForwardedBytes = 0
     /// The most metadata changes that were applied in one turn.
-    private(set) var maxChangesPerTurn = 0
+    private(set) var maxChangesPerFlush = 0
 
     /// Whether reads from the log are held back, as on a stalled disk.
     var holdsReads = false
@@ -39,7 +39,7 @@ final class TestNode: WiredNode {
     /// If set, this answers the metadata checks instead of the metadata leader.
     var isCurrent: (() -> Bool)?
     /// If set, metadata checks wait here for the test's answer.
-    var heldRequests: [(Bool) -> Void]?
+    var heldMetadataChecks: [(Bool) -> Void]?
 
     var gateways: GatewayLoops { wiring.gateways }
     var gateway: GatewayLoop { gateways.main }
@@ -54,7 +54,8 @@ final class TestNode: WiredNode {
             logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), seed: UInt64(nodeID.rawValue),
             now: instant)
         let record = NodeRecord(
-            id: nodeID, name: "warren@\(nodeID.rawValue)", store: shard.store, peerAddress: "", clientAddress: "",
+            id: nodeID, name: "warren@\(nodeID.rawValue)", directoryID: shard.directoryID, peerAddress: "",
+            clientAddress: "",
             managementAddress: "")
         let guest = UserRecord(
             name: "guest", passwordHash: PasswordHash(password: "guest", salt: 7), tags: ["administrator"])
@@ -81,22 +82,22 @@ final class TestNode: WiredNode {
     }
 
     /// Flushes the gateways and the shard, performs the shard's I/O, and returns whether there was any work.
-    func turn() -> Bool {
+    func runIteration() -> Bool {
         if !holdsReads { completeReads() }
         if wantsFlush {
             wantsFlush = false
             wiring.flush()
         }
         let output = shard.flush(now: instant, wall: wallTime)
-        var answers = queues.takeOutput()
-        let hadOutput = !output.isEmpty || !answers.isEmpty
-        let sent = output.payloads.map { peer, payload in cluster.deliver(payload, from: nodeID, to: peer) }
-        maxForwarded = max(maxForwarded, sent.reduce(0, +))
-        maxChangesPerTurn = max(maxChangesPerTurn, output.topologyApplied.reduce(0) { $0 + $1.changes.count })
-        answers.leaderMessages.removeAll { !cluster.queue($0.group).passes($0.message) }
-        output.forEachEvent(with: answers, wiring.handle)
+        var queueOutput = queues.takeOutput()
+        let hadOutput = !output.isEmpty || !queueOutput.isEmpty
+        let commandBytes = output.payloads.map { peer, payload in cluster.deliver(payload, from: nodeID, to: peer) }
+        maxForwardedBytes = max(maxForwardedBytes, commandBytes.reduce(0, +))
+        maxChangesPerFlush = max(maxChangesPerFlush, output.topologyApplied.reduce(0) { $0 + $1.changes.count })
+        queueOutput.leaderMessages.removeAll { !cluster.queue($0.group).recordAndShouldDeliver($0.message) }
+        output.forEachEvent(with: queueOutput, wiring.handle)
         write(output)
-        reads += output.reads
+        pendingReads += output.reads
         for work in output.snapshotWork { shard.snapshotJobs.finished(work.id, work.run(), now: instant) }
         for case .violation(let group, let violation) in output.events { preconditionFailure("\(group): \(violation)") }
         runLoops()
@@ -117,7 +118,7 @@ final class TestNode: WiredNode {
     }
 
     private func completeReads() {
-        while let read = reads.popLast() {
+        while let read = pendingReads.popLast() {
             if let bodies = read.bodies {
                 shard.entryLoader.bodiesRead(read.id, bodies.run { log[$0.group]?[$0.index]?.bytes[$1] }, now: instant)
             } else {
@@ -138,8 +139,8 @@ final class TestNode: WiredNode {
     func schedule(after delay: Interval, _ work: @escaping () -> Void) { loops[0].schedule(after: delay, work) }
 
     func confirmMetadata(_ completion: @escaping (Bool) -> Void) {
-        if heldRequests != nil {
-            heldRequests?.append(completion)
+        if heldMetadataChecks != nil {
+            heldMetadataChecks?.append(completion)
         } else if let isCurrent {
             completion(isCurrent())
         } else {

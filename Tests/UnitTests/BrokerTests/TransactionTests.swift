@@ -75,7 +75,7 @@ import Topology
         for _ in 0..<9 { client.publish(body, key: "q") }
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         guard let group = cluster.group("q") else { return }
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         for _ in 0..<3 { other.publish(body, key: "q") }
         client.send(.txCommit(TxCommit()))
         #expect(client.read() == [])
@@ -92,7 +92,7 @@ import Topology
         client.send(.basicGet(BasicGet(queue: "q")))
         #expect(client.read() == ["get-ok 1 of 0 [order]"])
         let group = try #require(cluster.group("q"))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         if publishes { client.publish("order", key: "r") }
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.txCommit(TxCommit()))
@@ -180,7 +180,7 @@ import Topology
         let client = startJob(cluster)
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         let group = try #require(cluster.group("r"))
-        cluster.depose(group)
+        cluster.deposeLeader(group)
         client.send(.txCommit(TxCommit()))
         #expect(client.read() == [])
         cluster.change(.deleteQueue(vhost: "/", name: "r", expected: nil))
@@ -233,23 +233,23 @@ import Topology
 
     @Test func confirmAndTransactionModesAreMutuallyExclusive() {
         let cluster = TestCluster()
-        let confirming = TestClient.open(cluster)
-        confirming.send(.confirmSelect(ConfirmSelect()))
-        confirming.send(.txSelect(TxSelect()))
+        let confirmClient = TestClient.open(cluster)
+        confirmClient.send(.confirmSelect(ConfirmSelect()))
+        confirmClient.send(.txSelect(TxSelect()))
         #expect(
-            confirming.read().last
+            confirmClient.read().last
                 == "channel.close 406 PRECONDITION_FAILED - cannot switch from confirm to tx mode")
-        let transacting = start(cluster)
-        transacting.send(.txSelect(TxSelect()))
-        transacting.send(.confirmSelect(ConfirmSelect()))
+        let transactionClient = start(cluster)
+        transactionClient.send(.txSelect(TxSelect()))
+        transactionClient.send(.confirmSelect(ConfirmSelect()))
         #expect(
-            transacting.read() == [
+            transactionClient.read() == [
                 "tx.select-ok", "channel.close 406 PRECONDITION_FAILED - cannot switch from tx to confirm mode",
             ])
         for method: Method in [.txCommit(TxCommit()), .txRollback(TxRollback())] {
-            let plain = TestClient.open(cluster)
-            plain.send(method)
-            #expect(plain.read() == ["channel.close 406 PRECONDITION_FAILED - channel is not transactional"])
+            let plainClient = TestClient.open(cluster)
+            plainClient.send(method)
+            #expect(plainClient.read() == ["channel.close 406 PRECONDITION_FAILED - channel is not transactional"])
         }
     }
 

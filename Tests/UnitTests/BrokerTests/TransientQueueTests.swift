@@ -23,9 +23,9 @@ import Topology
         other.send(.basicConsume(BasicConsume(queue: name)))
         #expect(other.read().first?.hasPrefix("channel.close 405 RESOURCE_LOCKED - cannot obtain exclusive") == true)
         owner.disconnect()
-        let late = TestClient.open(cluster, node: 2)
-        late.send(.queueDeclare(QueueDeclare(queue: name, passive: true)))
-        #expect(late.read() == ["channel.close 404 NOT_FOUND - no queue '\(name)' in vhost '/'"])
+        let lateClient = TestClient.open(cluster, node: 2)
+        lateClient.send(.queueDeclare(QueueDeclare(queue: name, passive: true)))
+        #expect(lateClient.read() == ["channel.close 404 NOT_FOUND - no queue '\(name)' in vhost '/'"])
     }
 
     @Test func exclusiveQueueReceivesRepliesFromAnotherNode() {
@@ -70,7 +70,7 @@ import Topology
         let cluster = TestCluster(nodes: 2)
         let owner = TestClient.open(cluster)
         let name = declareExclusive(owner)
-        cluster.depose(.topology)
+        cluster.deposeLeader(.topology)
         owner.disconnect()
         // The first proposal times out.
         cluster.tick(11_000)

@@ -27,14 +27,14 @@ import Testing
         var ring = UnackedRing()
         // Each delivery's number is its tag.
         var open: Set<UInt64> = []
-        var held: Set<UInt64> = []
+        var heldTags: Set<UInt64> = []
         func take(_ tag: UInt64, multiple: Bool, isHeld: Bool) {
-            var taken: [UInt64] = []
-            let isKnown = ring.take(tag: tag, multiple: multiple, isHeld: isHeld) { taken += Array($1) }
+            var takenTags: [UInt64] = []
+            let isKnown = ring.take(tag: tag, multiple: multiple, isHeld: isHeld) { takenTags += Array($1) }
             let expected = !open.contains(tag) ? [] : multiple ? open.filter { $0 <= tag }.sorted() : [tag]
-            #expect(isKnown == open.contains(tag) && taken == expected)
+            #expect(isKnown == open.contains(tag) && takenTags == expected)
             open.subtract(expected)
-            if isHeld { held.formUnion(expected) }
+            if isHeld { heldTags.formUnion(expected) }
         }
         for _ in 0..<10_000 {
             let tag = ring.append(source: 0, number: ring.next)
@@ -46,11 +46,11 @@ import Testing
             guard random.oneIn(700) else { continue }
             if random.oneIn(2) {
                 ring.restoreHeld()
-                open.formUnion(held)
+                open.formUnion(heldTags)
             } else {
                 ring.dropHeld()
             }
-            held = []
+            heldTags = []
         }
         #expect(ring.count == open.count)
         var expired: [UInt64] = []

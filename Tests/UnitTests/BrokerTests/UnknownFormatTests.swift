@@ -33,11 +33,11 @@ import Topology
     }
 
     private func contents(of queue: String) throws -> [Bytes] {
-        var seen: [PeekedMessage] = []
+        var peekedMessages: [PeekedMessage] = []
         let record = try #require(cluster[1].topology.queue(queue, vhost: "/"))
-        cluster[1].gateway.peek(at: record, skipping: 0, count: 10) { seen = $0 ?? [] }
+        cluster[1].gateway.peek(at: record, skipping: 0, count: 10) { peekedMessages = $0 ?? [] }
         cluster.run()
-        return seen.map(\.message)
+        return peekedMessages.map(\.message)
     }
 
     @Test(arguments: [false, true]) func consumerLeavesAnUnknownFormatInTheQueue(noAck: Bool) throws {

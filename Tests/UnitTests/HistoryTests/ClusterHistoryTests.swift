@@ -27,13 +27,13 @@ import Testing
         let drops = Report.Entry(queue, Readings([.dropped: 5]))
         advance(drops)
         // The peer has closed the interval that is still open on the restarted node.
-        var restarted = ClusterHistory(limit: 64 << 20)
-        restarted.record(Report([drops]))
-        restarted.adopt(history.extract(part: 0, of: 1))
-        #expect(!restarted.droppingQueues.contains(GroupID(8)))
-        restarted.close(at: now)
-        #expect(restarted.droppingQueues == [GroupID(7)])
-        #expect(restarted.recentDrops(of: GroupID(7)) == 5)
+        var restartedHistory = ClusterHistory(limit: 64 << 20)
+        restartedHistory.record(Report([drops]))
+        restartedHistory.adopt(history.extract(part: 0, of: 1))
+        #expect(!restartedHistory.droppingQueues.contains(GroupID(8)))
+        restartedHistory.close(at: now)
+        #expect(restartedHistory.droppingQueues == [GroupID(7)])
+        #expect(restartedHistory.recentDrops(of: GroupID(7)) == 5)
     }
 
     @Test mutating func countersAccumulateAndGaugesKeepTheirLastValue() {
@@ -146,17 +146,17 @@ import Testing
 
     @Test mutating func subjectsOfALaterReleaseAreSkipped() throws {
         /// Gives the subject of the virtual host "later" a kind that this release does not know.
-        func relabelled(_ encoded: [UInt8]) throws -> Bytes {
+        func relabelledBytes(_ encoded: [UInt8]) throws -> Bytes {
             let subject = [5, 5] + Array("later".utf8)
             var bytes = encoded
             bytes[try #require(bytes.indices.first { bytes[$0...].starts(with: subject) })] = 99
             return Bytes(bytes)
         }
         let later = Report.Entry(.virtualHost(Bytes("later")), Readings([.unroutable: 2]), unroutableKey: "k")
-        let known = Report.Entry(queue, Readings([.ready: 3]))
-        #expect(try Report(decoding: relabelled(Report([later, known]).encoded)).entries == [known])
-        for _ in 0..<3 { advance([later, known]) }
-        let extract = try Extract(decoding: relabelled(history.extract([later.subject, queue]).encoded))
+        let knownEntry = Report.Entry(queue, Readings([.ready: 3]))
+        #expect(try Report(decoding: relabelledBytes(Report([later, knownEntry]).encoded)).entries == [knownEntry])
+        for _ in 0..<3 { advance([later, knownEntry]) }
+        let extract = try Extract(decoding: relabelledBytes(history.extract([later.subject, queue]).encoded))
         #expect(Array(extract.series.keys) == [queue])
     }
 
@@ -165,8 +165,8 @@ import Testing
         let report = Report(
             [.init(queue, Readings([.ready: .max])), .init(exchange, Readings([.unroutable: 2]), unroutableKey: "k")],
             marks: [Mark(.policySet, at: now, vhost: "/", name: "cap")])
-        let again = try Report(decoding: Bytes(report.encoded))
-        #expect(again.entries == report.entries && again.marks == report.marks)
+        let decodedReport = try Report(decoding: Bytes(report.encoded))
+        #expect(decodedReport.entries == report.entries && decodedReport.marks == report.marks)
         for _ in 0..<3 { advance(report.entries, marks: report.marks) }
         var (random, refused) = (SeededRandom(seed: UInt64(seed)), 0)
         for valid in [report.encoded, history.extract(part: 0, of: 1).encoded] {

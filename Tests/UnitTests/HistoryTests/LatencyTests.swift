@@ -15,15 +15,15 @@ import Testing
     }
 
     @Test func aPercentileNeedsAHundredSamples() {
-        let busy = point(end: 5, microseconds: Array(repeating: 400, count: 98) + [6_400, 7_400])
-        let latencies = [busy, point(end: 10, microseconds: [300, 500])].latencies(between: [0, 5, 10, 15])
+        let busyPoint = point(end: 5, microseconds: Array(repeating: 400, count: 98) + [6_400, 7_400])
+        let latencies = [busyPoint, point(end: 10, microseconds: [300, 500])].latencies(between: [0, 5, 10, 15])
         #expect(latencies.map(\.confirmMean) == [530, 400, nil])
         #expect(latencies.map(\.commitMean) == [530, 400, nil])
         #expect(latencies.map(\.confirm99) == [7_500, nil, nil])
     }
 
     @Test func timesAboveTheLastBoundCountAsThatBound() {
-        let stalled = point(end: 5, microseconds: Array(repeating: 9_000_000, count: 100))
-        #expect([stalled].latencies(between: [0, 5]).map(\.confirm99) == [5_000_000])
+        let stalledPoint = point(end: 5, microseconds: Array(repeating: 9_000_000, count: 100))
+        #expect([stalledPoint].latencies(between: [0, 5]).map(\.confirm99) == [5_000_000])
     }
 }

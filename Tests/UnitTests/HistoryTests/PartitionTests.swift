@@ -27,8 +27,8 @@ import Testing
             for (from, to) in links { try histories[to].record(report(of: from, dropped: dropped)) }
             for (from, to) in links {
                 let gaps = histories[to].gaps(through: now)
-                let missed = histories[from].reports.reports(filling: gaps, byteLimit: 4_000)
-                for report in missed + missed { try histories[to].record(report) }
+                let missedReports = histories[from].reports.reports(filling: gaps, byteLimit: 4_000)
+                for report in missedReports + missedReports { try histories[to].record(report) }
             }
             for index in histories.indices { histories[index].close(at: now) }
         }

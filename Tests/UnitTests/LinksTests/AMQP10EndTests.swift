@@ -81,10 +81,10 @@ import Topology
             "dest-application-properties": .table(["b": .bool(true)]),
         ]
         let (a, b) = (AMQP10Value.Pair(.string("a"), .null), AMQP10Value.Pair(.string("b"), .boolean(true)))
-        let own = section(.applicationProperties, .map([AMQP10Value.Pair(.string("b"), .null), a]))
+        let originalSection = section(.applicationProperties, .map([AMQP10Value.Pair(.string("b"), .null), a]))
         let (properties, body) = (Array(bare[..<8]), Array(bare[8...]))
-        let merged = section(.properties, .list([.ulong(7), .null, .null, .string("s")]))
-        let expected = merged + section(.applicationProperties, .map([a, b])) + body
-        #expect(try apply(changes, to: properties + own + body) == [expected])
+        let mergedSection = section(.properties, .list([.ulong(7), .null, .null, .string("s")]))
+        let expected = mergedSection + section(.applicationProperties, .map([a, b])) + body
+        #expect(try apply(changes, to: properties + originalSection + body) == [expected])
     }
 }

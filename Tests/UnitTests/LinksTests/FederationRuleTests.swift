@@ -6,14 +6,14 @@ import Topology
 
 /// The names, headers and bindings of federation, which must match RabbitMQ's.
 @Suite struct FederationRuleTests {
-    private let east = FederationSite(cluster: "east", vhost: "/")
-    private let west = FederationSite(cluster: "west", vhost: "/")
+    private let east = ClusterVhost(cluster: "east", vhost: "/")
+    private let west = ClusterVhost(cluster: "west", vhost: "/")
 
     private func binding(_ queue: String, _ key: String, _ arguments: TopologyArguments = [:]) -> Binding {
         Binding(vhost: "/", source: "x", destination: .queue(queue), routingKey: key, arguments: arguments)
     }
 
-    private func boundFrom(_ hops: (cluster: String, hops: Int64)...) -> TopologyArguments {
+    private func boundFromArguments(_ hops: (cluster: String, hops: Int64)...) -> TopologyArguments {
         let route = hops.map {
             TopologyValue.table(["cluster-name": .string($0.cluster), "vhost": .string("/"), "hops": .int($0.hops)])
         }
@@ -46,8 +46,10 @@ import Topology
             FederationNames.queueArguments(
                 upstream, serverProperties: ["product": .string(product), "version": .string(version)])
         }
-        let plain: FieldTable = ["x-internal-purpose": "federation", "x-queue-type": "quorum", "x-expires": .int64(5)]
-        #expect(arguments("RabbitMQ", "3.10.8") == plain && arguments("Warren", "4.3.0") == plain)
+        let plainArguments: FieldTable = [
+            "x-internal-purpose": "federation", "x-queue-type": "quorum", "x-expires": .int64(5),
+        ]
+        #expect(arguments("RabbitMQ", "3.10.8") == plainArguments && arguments("Warren", "4.3.0") == plainArguments)
         #expect(arguments("RabbitMQ", "4.3.6")["x-delivery-limit"] == .int64(-1))
     }
 
@@ -55,20 +57,20 @@ import Topology
         let filter = FederationFilter([
             "x-max-hops": .int(2), "x-downstream-name": .string("east"), "x-downstream-vhost": .string("/"),
         ])
-        func hop(_ cluster: String, _ headers: inout FieldTable) -> Bool {
+        func addHop(_ cluster: String, _ headers: inout FieldTable) -> Bool {
             FederationHeaders.addExchangeHop(
                 ["cluster-name": .string(cluster), "vhost": "/"], isRedelivered: false, to: &headers, filter: filter)
         }
         var headers: FieldTable = ["x-delivery-count": .int64(1)]
-        var passed = ["a", "b", "c"].map { hop($0, &headers) }
-        #expect(passed == [true, true, false])
+        var wasForwarded = ["a", "b", "c"].map { addHop($0, &headers) }
+        #expect(wasForwarded == [true, true, false])
         let route = ["b", "a"].map {
             FieldValue.table(["cluster-name": .string($0), "vhost": "/", "redelivered": false])
         }
         #expect(headers == ["x-received-from": .array(route)])
         headers = ["x-received-from": "from a careless publisher"]
-        passed = ["east", "b"].map { hop($0, &headers) }
-        #expect(passed == [true, false])
+        wasForwarded = ["east", "b"].map { addHop($0, &headers) }
+        #expect(wasForwarded == [true, false])
     }
 
     @Test func aQueueHopCountsVisitsAndKeepsTheFirstAddress() {
@@ -79,10 +81,11 @@ import Topology
             FederationHeaders.addQueueHop(["uri": .string(uri), "queue": "q"], of: message, to: &headers)
             (message.exchange, message.routingKey) = (Bytes(), Bytes("q"))
         }
-        func visit(_ uri: String, _ count: Int64) -> FieldValue {
+        func receivedFromEntry(_ uri: String, _ count: Int64) -> FieldValue {
             .table(["uri": .string(uri), "queue": "q", "redelivered": false, "visit-count": .int64(count)])
         }
-        #expect(headers["x-received-from"] == .array([visit("amqp://a", 2), visit("amqp://b", 1)]))
+        #expect(
+            headers["x-received-from"] == .array([receivedFromEntry("amqp://a", 2), receivedFromEntry("amqp://b", 1)]))
         #expect(headers["x-original-exchange"] == "x" && headers["x-original-routing-key"] == "k")
         #expect(headers["CC"] == nil && headers["x-original-cc"] == .array(["other"]))
     }
@@ -90,17 +93,17 @@ import Topology
     @Test func bindingPropagatesOnlyWithinTheHopLimit() {
         let propagation = BindingPropagation(to: west, maxHops: 3)
         #expect(propagation.hops(of: [:]) == 3)
-        #expect(propagation.hops(of: boundFrom(("a", 9))) == 3)
-        #expect(propagation.hops(of: boundFrom(("a", 2), ("b", 3))) == 1)
-        #expect(propagation.hops(of: boundFrom(("a", 1))) == 0)
-        #expect(propagation.hops(of: boundFrom(("a", .min))) == 0)
-        #expect(propagation.hops(of: boundFrom(("a", 2), ("west", 3))) == 0)
+        #expect(propagation.hops(of: boundFromArguments(("a", 9))) == 3)
+        #expect(propagation.hops(of: boundFromArguments(("a", 2), ("b", 3))) == 1)
+        #expect(propagation.hops(of: boundFromArguments(("a", 1))) == 0)
+        #expect(propagation.hops(of: boundFromArguments(("a", .min))) == 0)
+        #expect(propagation.hops(of: boundFromArguments(("a", 2), ("west", 3))) == 0)
         #expect(propagation.hops(of: ["x-bound-from": .list([])]) == 3)
     }
 
     @Test func aPropagatedBindingNamesItsOrigin() {
         var propagation = BindingPropagation(to: west, maxHops: 3)
-        propagation.set(binding("q", "k", boundFrom(("a", 3))), exists: true)
+        propagation.set(binding("q", "k", boundFromArguments(("a", 3))), exists: true)
         guard case .bind(let key)? = propagation.next(),
             case .array(let route)? = propagation.arguments(of: key, from: east, origin: "/:x A")["x-bound-from"]
         else {
@@ -113,7 +116,7 @@ import Topology
 
     @Test func equalBindingsShareOneUpstreamBinding() {
         var propagation = BindingPropagation(to: west, maxHops: 1)
-        propagation.setAll([binding("p", "a"), binding("q", "a"), binding("q", "far", boundFrom(("a", 1)))])
+        propagation.setAll([binding("p", "a"), binding("q", "a"), binding("q", "far", boundFromArguments(("a", 1)))])
         propagation.set(binding("p", "a"), exists: true)
         #expect(drain(&propagation) == ["+a"])
         propagation.set(binding("p", "a"), exists: false)

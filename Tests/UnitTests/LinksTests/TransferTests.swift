@@ -63,12 +63,12 @@ import Testing
     @Test func retriesThatMayDuplicateBackOffToMinutes() {
         var (schedule, now, attempts) = (RetrySchedule(), Instant.zero, 0)
         while now < Instant.zero + .seconds(3_600) {
-            now = now + schedule.plan(mayCopy: true, at: now)
+            now = now + schedule.plan(mayDuplicate: true, at: now)
             attempts += 1
         }
-        #expect(attempts == 18 && schedule.plan(mayCopy: false, at: now) == .seconds(2))
+        #expect(attempts == 18 && schedule.plan(mayDuplicate: false, at: now) == .seconds(2))
         schedule.noteProgress()
-        #expect(schedule.plan(mayCopy: true, at: now) == .milliseconds(500))
+        #expect(schedule.plan(mayDuplicate: true, at: now) == .milliseconds(500))
     }
 }
 
@@ -77,11 +77,11 @@ import Testing
         var limit = TransferLimit(.count(3))
         limit.sourceOpened(length: 10)
         #expect((0..<4).map { _ in limit.admit(isRedelivered: false) } == [true, true, true, false])
-        limit.acknowledged(1, fresh: 1)
+        limit.acknowledged(1, firstDeliveries: 1)
         limit.sourceOpened(length: 9)
         #expect(!limit.isReached)
         #expect((0..<3).map { _ in limit.admit(isRedelivered: true) } == [true, true, false])
-        limit.acknowledged(2, fresh: 0)
+        limit.acknowledged(2, firstDeliveries: 0)
         #expect(limit.remaining == 0 && limit.isReached)
     }
 
@@ -89,7 +89,7 @@ import Testing
         var limit = TransferLimit(.queueLength)
         limit.sourceOpened(length: 1)
         #expect([true, true, false, false].map { limit.admit(isRedelivered: $0) } == [true, true, true, false])
-        limit.acknowledged(3, fresh: 1)
+        limit.acknowledged(3, firstDeliveries: 1)
         #expect(limit.remaining == 0 && limit.isReached)
     }
 }

@@ -13,13 +13,13 @@ private func frames(_ methods: any MethodPayload...) -> [UInt8] {
 }
 
 struct ClientTapTests {
-    private let opening = ProtocolHeader.octets + frames(ChannelOpen(), ConfirmSelect())
+    private let handshakeBytes = ProtocolHeader.octets + frames(ChannelOpen(), ConfirmSelect())
     private let publish = frames(BasicPublish(exchange: "", routingKey: "q"))
 
     @Test func bytesPassUnchangedWhenSplitOrCorrupted() {
         for seed in 1...300 as ClosedRange<UInt64> {
             var random = SeededRandom(seed: seed)
-            var input = opening + publish + frames(BasicAck(deliveryTag: .max, multiple: true)) + publish
+            var input = handshakeBytes + publish + frames(BasicAck(deliveryTag: .max, multiple: true)) + publish
             let isDamaged = random.oneIn(2)
             if isDamaged { input[.random(in: input.indices, using: &random)] = .random(in: 0...255, using: &random) }
             var tap = ClientTap()
@@ -37,18 +37,18 @@ struct ClientTapTests {
 
     @Test func injectedLossBeginsAtTheNextConfirm() {
         var tap = ClientTap()
-        _ = tap.read((opening + publish + publish + publish + publish)[...], from: .client, at: 1)
+        _ = tap.read((handshakeBytes + publish + publish + publish + publish)[...], from: .client, at: 1)
         _ = tap.read(
             frames(BasicAck(deliveryTag: 2), BasicAck(deliveryTag: 3, multiple: true))[...], from: .node, at: 2)
-        tap.loses = .node
+        tap.droppedSender = .node
         let passed = tap.read(frames(BasicQosOk(), BasicAck(deliveryTag: 4), BasicQosOk())[...], from: .node, at: 3)
-        #expect(passed == frames(BasicQosOk()) && tap.isLosing && tap.activity.unconfirmed == 1)
+        #expect(passed == frames(BasicQosOk()) && tap.isDropping && tap.activity.unconfirmed == 1)
     }
 
     @Test func aHeldPublishIsCountedOnceWhenItIsReleased() {
         var tap = ClientTap()
         tap.holdsPublishes = true
-        #expect(tap.read((opening + publish)[...], from: .client, at: 1) == opening && tap.isHolding)
+        #expect(tap.read((handshakeBytes + publish)[...], from: .client, at: 1) == handshakeBytes && tap.isHolding)
         tap.holdsPublishes = false
         #expect(tap.read([], from: .client, at: 2) == publish && tap.activity.published == 1)
     }

@@ -39,8 +39,8 @@ private struct Client {
         if answer == false { send(BasicNack(deliveryTag: published), from: .node) }
     }
 
-    mutating func loseNextPublishes() { tap.loses = .client }
-    mutating func end(isExcused: Bool = false) { tap.end(isExcused: isExcused, at: 2) }
+    mutating func loseNextPublishes() { tap.droppedSender = .client }
+    mutating func end(wasKilledOnPurpose: Bool = false) { tap.end(wasKilledOnPurpose: wasKilledOnPurpose, at: 2) }
 }
 
 struct MessageLedgerTests {
@@ -67,8 +67,8 @@ struct MessageLedgerTests {
     @Test(arguments: [(10, 0), (11, 1), (12, 2)]) func onlyMessagesThatAreNotResentAreLost(resumed: Int, lost: Int) {
         loseTwo { "order \($0)" }
         resume(from: 12) { "order \($0)" }
-        var late = Client(3, ledger)
-        for number in resumed..<12 { late.publish("order \(number)") }
+        var lateClient = Client(3, ledger)
+        for number in resumed..<12 { lateClient.publish("order \(number)") }
         #expect(missing == (lost > 0 ? [.unstored: lost] : [:]))
         let queue = ledger.summary().queues[0]
         #expect(queue.published == 22 - lost && queue.stored == 20 - lost)
@@ -154,7 +154,7 @@ struct MessageLedgerTests {
     @Test func aWorkerThatWasKilledOnPurposeLosesNothing() {
         var client = Client(1, ledger)
         client.publish("order 1", answer: nil)
-        client.end(isExcused: true)
+        client.end(wasKilledOnPurpose: true)
         #expect(missing.isEmpty)
     }
 

@@ -35,8 +35,8 @@ import Testing
 
     @Test func conditionsForOneDirectionAreCombined() {
         let (out, back) = (Direction(from: 1, to: 2), Direction(from: 2, to: 1))
-        let slow = NetworkCondition(delay: 10, jitter: 2, loss: 0.5)
-        let text = slow.line(for: out) + "1 2 open -1 0 0\n1 2 open 1 0 7\nx\n" + slow.line(for: out)
+        let slowNetwork = NetworkCondition(delay: 10, jitter: 2, loss: 0.5)
+        let text = slowNetwork.line(for: out) + "1 2 open -1 0 0\n1 2 open 1 0 7\nx\n" + slowNetwork.line(for: out)
         let conditions = NetworkCondition.parse(text + NetworkCondition.cut.line(for: back))
         #expect(conditions == [out: NetworkCondition(delay: 20, jitter: 4, loss: 0.75), back: .cut])
     }

@@ -4,7 +4,7 @@ import Testing
 
 /// Appending records to the log of a stopped node.
 @Suite struct AmendingTests {
-    private func amend(_ disk: MemoryDisk, _ records: (RecoveredStore) -> [LogRecord]) throws(LogStoreFailure) {
+    private func amend(_ disk: MemoryDisk, _ records: (RecoveredDirectory) -> [LogRecord]) throws(LogStoreFailure) {
         var random = SeededRandom(seed: 3)
         try NodeLog.amend(disk: disk, randomness: &random, records)
     }

@@ -2,7 +2,7 @@ import Primitives
 import Testing
 
 @Suite struct ChecksumTests {
-    @Test func knownValues() {
+    @Test func checksumsMatchKnownValues() {
         // RFC 3720, B.4, and the check value of the CRC catalogue.
         #expect(CRC32C.checksum(Bytes([UInt8](repeating: 0, count: 32))) == 0x8A91_36AA)
         #expect(CRC32C.checksum(Bytes([UInt8](repeating: 0xFF, count: 32))) == 0x62A8_AB43)

@@ -20,7 +20,7 @@ private struct Model: Equatable {
 
     init() {}
 
-    init(_ store: RecoveredStore) {
+    init(_ store: RecoveredDirectory) {
         for group in store.groups {
             groups[group.group.rawValue] = Group(
                 term: group.term.rawValue, vote: group.vote?.rawValue,
@@ -43,11 +43,11 @@ private struct Model: Equatable {
                 records.append(
                     .hardState(group: GroupID(id), term: Term(group.term), vote: group.vote.map { NodeID($0) }))
             case 1 where !group.entries.isEmpty:
-                let kept = Int(random.next(below: UInt64(group.entries.count)))
-                group.entries.removeLast(group.entries.count - kept)
+                let keptCount = Int(random.next(below: UInt64(group.entries.count)))
+                group.entries.removeLast(group.entries.count - keptCount)
                 group.term += 1
                 group.vote = nil
-                records.append(.truncate(group: GroupID(id), from: LogIndex(UInt64(kept) + 1)))
+                records.append(.truncate(group: GroupID(id), from: LogIndex(UInt64(keptCount) + 1)))
                 records.append(.hardState(group: GroupID(id), term: Term(group.term), vote: nil))
             default:
                 let new = Entry(
@@ -74,7 +74,7 @@ private struct Model: Equatable {
 
         init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-        mutating func work(_ log: inout NodeLog<MemoryDisk>) throws {
+        mutating func runWorkload(_ log: inout NodeLog<MemoryDisk>) throws {
             let rounds = random.next(below: 12)
             for round in 0...rounds {
                 if random.oneIn(3) { try log.prepareSegments() }
@@ -111,23 +111,23 @@ private struct Model: Equatable {
             disk.crash(&random)
             if random.oneIn(3) {
                 var generator = SeededRandom(seed: random.next())
-                let stopping = StoppingDisk(disk, stopAfter: Int(random.next(below: 14)))
-                _ = try? NodeLog.open(disk: stopping, configuration: configuration, randomness: &generator)
+                let stoppingDisk = StoppingDisk(disk, stopAfter: Int(random.next(below: 14)))
+                _ = try? NodeLog.open(disk: stoppingDisk, configuration: configuration, randomness: &generator)
                 disk.crash(&random)
             }
             var generator = SeededRandom(seed: random.next())
             let (log, store) = try NodeLog.open(disk: disk, configuration: configuration, randomness: &generator)
-            let found = Model(store)
-            let position = states.lastIndex(of: found)
+            let recoveredModel = Model(store)
+            let position = states.lastIndex(of: recoveredModel)
             #expect(position ?? -1 >= completed, "found \(String(describing: position)), completed \(completed)")
             #expect(store.mayVote && store.report.damagedRecords == 0)
             try verifyEntries(of: store)
-            states = [found]
+            states = [recoveredModel]
             completed = 0
             return log
         }
 
-        func verifyEntries(of store: RecoveredStore) throws {
+        func verifyEntries(of store: RecoveredDirectory) throws {
             var reader = EntryReader(disk: disk)
             for group in store.groups {
                 for (result, location) in zip(reader.read(group.entries), group.entries) {
@@ -145,7 +145,7 @@ private struct Model: Equatable {
         var run = Run(seed: seed)
         for _ in 0..<8 {
             var log = try run.start()
-            try run.work(&log)
+            try run.runWorkload(&log)
         }
         _ = try run.start()
     }

@@ -8,7 +8,7 @@ import Testing
     private static let group = GroupID(7)
 
     /// Writes three frames. Returns the disk, the entry locations of each frame, and the frames' boundary offsets.
-    private func sample() throws -> (disk: MemoryDisk, locations: [[EntryLocation]], bounds: [Int]) {
+    private func sampleLog() throws -> (disk: MemoryDisk, locations: [[EntryLocation]], bounds: [Int]) {
         let configuration = LogConfiguration(segmentSize: 20 << 10, firstSegmentSize: 20 << 10)
         var log = try LogFixture(configuration: configuration)
         var locations: [[EntryLocation]] = []
@@ -26,12 +26,12 @@ import Testing
         return (log.disk, locations, bounds)
     }
 
-    private func open(_ disk: MemoryDisk) throws -> RecoveredStore {
+    private func open(_ disk: MemoryDisk) throws -> RecoveredDirectory {
         try LogFixture(disk: disk, configuration: LogFixture.small).store
     }
 
     @Test func truncatingLastFrameDropsWholeFrame() throws {
-        let (disk, locations, bounds) = try sample()
+        let (disk, locations, bounds) = try sampleLog()
         let image = disk.contents(firstSegment)
         let end = Int(locations[2][2].offset + locations[2][2].length)
         for cut in bounds[2]...end {
@@ -50,7 +50,7 @@ import Testing
     }
 
     @Test func flippedByteInLastFrameNeverLeavesPartialFrame() throws {
-        let (disk, locations, bounds) = try sample()
+        let (disk, locations, bounds) = try sampleLog()
         let image = disk.contents(firstSegment)
         let end = Int(locations[2][2].offset + locations[2][2].length)
         for position in bounds[2]..<bounds[3] {
@@ -69,9 +69,9 @@ import Testing
     }
 
     @Test func flippedByteInSyncedFrameMarksOnlyAffectedEntryDamaged() throws {
-        let (disk, locations, bounds) = try sample()
-        var synced = try LogFixture(disk: disk)
-        try synced.writeSyncMarker()
+        let (disk, locations, bounds) = try sampleLog()
+        var syncedLog = try LogFixture(disk: disk)
+        try syncedLog.writeSyncMarker()
         let image = disk.contents(firstSegment)
         let all = Array(locations.joined())
         for position in bounds[0]..<bounds[3] {
@@ -111,9 +111,9 @@ import Testing
     }
 
     @Test func corruptSectorPreservesAllEntryIndexes() throws {
-        let (disk, locations, bounds) = try sample()
-        var synced = try LogFixture(disk: disk)
-        try synced.writeSyncMarker()
+        let (disk, locations, bounds) = try sampleLog()
+        var syncedLog = try LogFixture(disk: disk)
+        try syncedLog.writeSyncMarker()
         let image = disk.contents(firstSegment)
         for sector in stride(from: bounds[0], to: bounds[3], by: 512) {
             let copy = disk.clone()
@@ -156,9 +156,9 @@ import Testing
     }
 
     @Test func losingTwoAdjacentFramesDisablesVoting() throws {
-        let (disk, _, bounds) = try sample()
-        var synced = try LogFixture(disk: disk)
-        try synced.writeSyncMarker()
+        let (disk, _, bounds) = try sampleLog()
+        var syncedLog = try LogFixture(disk: disk)
+        try syncedLog.writeSyncMarker()
         var bytes = disk.contents(firstSegment)
         for position in bounds[0]..<bounds[2] { bytes[position] = 0 }
         disk.replace(firstSegment, with: bytes)
@@ -175,7 +175,7 @@ import Testing
     }
 
     @Test func tornFrameIsZeroedAndNotRecoveredLater() throws {
-        let (disk, locations, bounds) = try sample()
+        let (disk, locations, bounds) = try sampleLog()
         var bytes = disk.contents(firstSegment)
         bytes[bounds[2] + 10] ^= 1
         disk.replace(firstSegment, with: bytes)
@@ -198,7 +198,7 @@ import Testing
                 try fixture.disk.sync(write.file)
                 let active = fixture.log.activeSegment
                 fixture.model.completed(fixture.log.frameDurable(write))
-                let last = try StoreInspection(disk: fixture.disk).contents().segments.first { $0.number == active }
+                let last = try DirectoryInspection(disk: fixture.disk).contents().segments.first { $0.number == active }
                 if fixture.log.activeSegment != active, let last, last.generation > 0 {
                     let name = String(try fixture.disk.list().first { $0.hasSuffix("\(active)") } ?? "")
                     sealed = (name, fixture.disk.clone(), fixture.model)
@@ -214,15 +214,15 @@ import Testing
         let trailer = Array(bytes.suffix(512))
         bytes.replaceSubrange((bytes.count - 512)..., with: repeatElement(0xA5, count: 512))
         disk.replace(name, with: bytes)
-        var again = try ModeledLog(disk: disk, nextGroup: model.nextGroup)
-        try again.write { $0.append(1, size: 100) }
+        var restartedLog = try ModeledLog(disk: disk, nextGroup: model.nextGroup)
+        try restartedLog.write { $0.append(1, size: 100) }
         bytes = disk.contents(name)
         // Restore the original trailer, unless the log has overwritten that sector.
         if bytes.suffix(512).allSatisfy({ $0 == 0xA5 }) {
             bytes.replaceSubrange((bytes.count - 512)..., with: trailer)
             disk.replace(name, with: bytes)
         }
-        #expect(try ModeledLog(disk: disk, nextGroup: model.nextGroup).model.groups == again.model.groups)
+        #expect(try ModeledLog(disk: disk, nextGroup: model.nextGroup).model.groups == restartedLog.model.groups)
     }
 
     /// Segment 2 is lost, and only the header of the first frame in segment 3 reached the disk. The next frame reuses
@@ -251,8 +251,8 @@ import Testing
         var log = try LogFixture()
         try log.append([.entry(entry(1))])
         log.log.stage([.entry(entry(2))], ticket: 9)
-        let prepared = try log.log.prepareFrame()
-        let write = try #require(prepared)
+        let preparedFrame = try log.log.prepareFrame()
+        let write = try #require(preparedFrame)
         // After the failed sync the frame is only in the page cache. Recovery must make it durable before using it.
         try log.disk.write(write.file, at: write.offset, write.parts)
         log.disk.failSyncs()
@@ -271,8 +271,8 @@ import Testing
         // The message body contains a well-formed frame from another data directory.
         var other = try LogFixture(seed: 2)
         try other.append([.hardState(group: DamageTests.group, term: Term(99), vote: NodeID(1))])
-        let forged = Array(other.disk.contents(firstSegment)[8_192..<12_288])
-        let body = forged + forged
+        let forgedBytes = Array(other.disk.contents(firstSegment)[8_192..<12_288])
+        let body = forgedBytes + forgedBytes
         let message = body.withUnsafeBytes { body in
             Entry(
                 kind: .commands, group: DamageTests.group, index: LogIndex(1), term: Term(1), timestamp: .zero,

@@ -37,7 +37,7 @@ import Testing
         for ticket: UInt64 in 1...8 {
             let vote = LogRecord.hardState(group: GroupID(1), term: Term(2), vote: NodeID(1))
             log.log.stage([ticket == 6 ? vote : .entry(entry(ticket, size: 10))], ticket: ticket)
-            waits.append(log.log.gatheringTime() > .zero)
+            waits.append(log.log.electionBatchingDelay() > .zero)
             while let write = try log.log.prepareFrame() {
                 _ = log.log.frameDurable(write, after: .milliseconds(milliseconds))
             }

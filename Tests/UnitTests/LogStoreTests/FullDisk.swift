@@ -16,7 +16,7 @@ final class FullDisk: Disk {
 
     init(_ memory: MemoryDisk = MemoryDisk()) { self.memory = memory }
 
-    private func used() throws(DiskFailure) -> Int {
+    private func usedBytes() throws(DiskFailure) -> Int {
         var sum = 0
         for name in try memory.list() { sum += memory.contents(name).count }
         return sum
@@ -24,7 +24,7 @@ final class FullDisk: Disk {
 
     /// Limits the capacity so that exactly `bytes` bytes are free.
     func fill(leaving bytes: Int = 0) throws {
-        let used = try used()
+        let used = try usedBytes()
         state.withLock { $0.capacity = used + bytes }
     }
 
@@ -42,8 +42,8 @@ final class FullDisk: Disk {
     func failNextSync() { state.withLock { $0.nextSyncFails = true } }
 
     /// How many of `count` further bytes fit.
-    private func space(for count: Int) throws(DiskFailure) -> Int {
-        let used = try used()
+    private func bytesThatFit(for count: Int) throws(DiskFailure) -> Int {
+        let used = try usedBytes()
         return state.withLock { max(0, min(count, $0.capacity - used)) }
     }
 
@@ -57,7 +57,7 @@ final class FullDisk: Disk {
 
     func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool {
         let growth = max(0, count - (try memory.length(of: file)))
-        if try space(for: growth) < growth { throw .noSpace }
+        if try bytesThatFit(for: growth) < growth { throw .noSpace }
         return false
     }
 
@@ -66,7 +66,7 @@ final class FullDisk: Disk {
         let bytes = Bytes(parts.flatMap { $0.toArray() })
         let length = try memory.length(of: file)
         let growth = max(0, offset + bytes.count - length)
-        let space = try space(for: growth)
+        let space = try bytesThatFit(for: growth)
         guard space < growth else { return try memory.write(file, at: offset, parts) }
         try memory.write(file, at: offset, [bytes[0..<max(0, bytes.count - growth + space)]])
         throw .noSpace

@@ -5,7 +5,7 @@ import Testing
 /// A full disk stalls the log but loses no data.
 @Suite struct FullDiskTests {
     /// A log with one group and `count` entries of a frame each.
-    private func filled(
+    private func filledLog(
         entries count: Int, disk: FullDisk = FullDisk(),
         configuration: LogConfiguration = ModeledLog<FullDisk>.small
     ) throws -> ModeledLog<FullDisk> {
@@ -19,14 +19,14 @@ import Testing
     }
 
     private func expectReopens(_ fixture: ModeledLog<FullDisk>) throws {
-        let again = try ModeledLog(disk: fixture.disk.memory.clone(), nextGroup: fixture.model.nextGroup)
-        #expect(again.model.groups == fixture.model.groups && again.store.mayVote)
-        try again.verifyEntries()
+        let reopenedLog = try ModeledLog(disk: fixture.disk.memory.clone(), nextGroup: fixture.model.nextGroup)
+        #expect(reopenedLog.model.groups == fixture.model.groups && reopenedLog.store.mayVote)
+        try reopenedLog.verifyEntries()
     }
 
     @Test func frameIsWrittenOnceSpaceIsFreed() throws {
         // No segment is prepared, so the active file must grow.
-        var fixture = try filled(entries: 0)
+        var fixture = try filledLog(entries: 0)
         try fixture.write { $0.append(1, size: 20_000) }
         let before = fixture.model.groups
         try fixture.disk.fill(leaving: 700)
@@ -34,10 +34,10 @@ import Testing
         for _ in 0..<3 {
             #expect(throws: LogStoreFailure.disk(.noSpace)) { try fixture.log.prepareFrame() }
             for seed in 0..<10 as Range<UInt64> {
-                let crashed = fixture.disk.memory.clone()
+                let crashedDisk = fixture.disk.memory.clone()
                 var random = SeededRandom(seed: seed)
-                crashed.crash(&random)
-                #expect(try ModeledLog(disk: crashed).model.groups == before)
+                crashedDisk.crash(&random)
+                #expect(try ModeledLog(disk: crashedDisk).model.groups == before)
             }
             // More may be staged meanwhile.
             fixture.stage { $0.append(1, size: 100) }
@@ -49,7 +49,7 @@ import Testing
 
     /// A copy-on-write file system needs space even for an overwrite.
     @Test func overwriteCanBeRetriedOnceSpaceIsFreed() throws {
-        var fixture = try filled(entries: 1)
+        var fixture = try filledLog(entries: 1)
         fixture.stage { $0.append(1, size: 900) }
         let prepared = try fixture.log.prepareFrame()
         let write = try #require(prepared)
@@ -67,7 +67,7 @@ import Testing
     /// On a full disk, reclaimed segments are the only source of space.
     @Test(arguments: [300, 900, 5_000])
     func stalledFrameIsWrittenToNewlyPreparedSegment(size: Int) throws {
-        var fixture = try filled(entries: 0)
+        var fixture = try filledLog(entries: 0)
         let preparation = fixture.log.beginPreparation()
         var next = try #require(preparation)
         let segment = try next.run()
@@ -92,13 +92,13 @@ import Testing
         try fixture.flush()
         #expect(fixture.log.activeSegment == active + 1)
         try expectReopens(fixture)
-        #expect(try StoreInspection(disk: fixture.disk.memory).verify().problems == [])
+        #expect(try DirectoryInspection(disk: fixture.disk.memory).verify().problems == [])
     }
 
     @Test func logAtGrowthLimitWaitsForNewSegment() throws {
         var configuration = ModeledLog<FullDisk>.small
         configuration.growthLimit = 32 << 10
-        var fixture = try filled(entries: 0, configuration: configuration)
+        var fixture = try filledLog(entries: 0, configuration: configuration)
         try fixture.write { $0.append(1, size: 40_000) }
         let names = try fixture.disk.list()
         try fixture.disk.fill(leaving: 10_000)
@@ -117,7 +117,7 @@ import Testing
     }
 
     @Test func lowDiskSpaceLowersReclaimThreshold() throws {
-        var fixture = try filled(entries: 1)
+        var fixture = try filledLog(entries: 1)
         while fixture.log.activeSegment == 1 { try fixture.write { $0.append(1, size: 900) } }
         let last = try #require(fixture.model.groups[1]?.last)
         try fixture.write { $0.snapshot(1, at: last, bytes: [1], chunk: 1) { $0 == 1 } }
@@ -130,7 +130,7 @@ import Testing
     /// One entry of the first segment is live, and so is every entry of the later segments.
     @Test func lowDiskSpaceReclaimsSparseSegmentOfMostlyLiveLog() throws {
         let configuration = LogConfiguration(segmentSize: 128 << 10, firstSegmentSize: 128 << 10)
-        var fixture = try filled(entries: 0, configuration: configuration)
+        var fixture = try filledLog(entries: 0, configuration: configuration)
         for _ in 0..<40 {
             try fixture.log.prepareSegments()
             try fixture.write { model in (0..<20).flatMap { _ in model.append(1, size: 900) } }
@@ -148,7 +148,7 @@ import Testing
     // MARK: The identity file
 
     @Test func segmentsAreReclaimedOnAFullDisk() throws {
-        var fixture = try filled(entries: 100)
+        var fixture = try filledLog(entries: 100)
         try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
         var retired = 0
         while true {
@@ -167,13 +167,13 @@ import Testing
         // Recovery needs no free space either.
         for _ in 0..<3 {
             try fixture.disk.fill()
-            let again = try ModeledLog(disk: fixture.disk, nextGroup: 2)
-            #expect(again.model.groups == fixture.model.groups)
+            let reopenedLog = try ModeledLog(disk: fixture.disk, nextGroup: 2)
+            #expect(reopenedLog.model.groups == fixture.model.groups)
         }
     }
 
     @Test func reclaimWithoutReserveFileWaitsForSpace() throws {
-        var fixture = try filled(entries: 60)
+        var fixture = try filledLog(entries: 60)
         try fixture.write { $0.snapshot(1, at: 59, bytes: [1], chunk: 1) { _ in false } }
         // Older releases create no reserve file.
         fixture.disk.memory.lose("store.new")
@@ -203,7 +203,7 @@ import Testing
     }
 
     @Test func failedIdentitySyncDeletesReserveFile() throws {
-        var fixture = try filled(entries: 60)
+        var fixture = try filledLog(entries: 60)
         try fixture.write { $0.snapshot(1, at: 59, bytes: [1], chunk: 1) { _ in false } }
         fixture.disk.failNextSync()
         // No record needs copying, so the first sync is that of the identity file.
@@ -220,8 +220,8 @@ import Testing
     // MARK: Spares
 
     /// Returns a log with no prepared segment, and the name of a retired segment's file that it keeps for recycling.
-    private func withSpare() throws -> (fixture: ModeledLog<FullDisk>, spare: String) {
-        var fixture = try filled(entries: 60)
+    private func logWithSpareSegment() throws -> (fixture: ModeledLog<FullDisk>, spare: String) {
+        var fixture = try filledLog(entries: 60)
         try fixture.write { $0.snapshot(1, at: 59, bytes: [1], chunk: 1) { _ in false } }
         let retired = Set(try fixture.reclaim())
         while fixture.log.readySegmentCount > 0 { try fixture.write { $0.append(1, size: 900) } }
@@ -231,7 +231,7 @@ import Testing
     }
 
     @Test func spareFileIsKeptAfterNoSpaceError() throws {
-        var (fixture, spare) = try withSpare()
+        var (fixture, spare) = try logWithSpareSegment()
         let before = try fixture.disk.list()
         for _ in 0..<3 {
             fixture.disk.failWritesInPlace()
@@ -248,7 +248,7 @@ import Testing
     }
 
     @Test func spareFileIsDeletedAfterIOError() throws {
-        var (fixture, spare) = try withSpare()
+        var (fixture, spare) = try logWithSpareSegment()
         let before = try fixture.disk.list()
         fixture.disk.failNextSync()
         #expect(throws: LogStoreFailure.self) { try fixture.log.prepareSegments() }

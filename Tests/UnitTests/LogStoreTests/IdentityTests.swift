@@ -3,7 +3,7 @@ import Primitives
 import Testing
 
 @Suite struct IdentityTests {
-    private func filled() throws -> LogFixture {
+    private func filledLog() throws -> LogFixture {
         var log = try LogFixture()
         for index in 1...40 as ClosedRange<UInt64> {
             try log.log.prepareSegments()
@@ -13,7 +13,7 @@ import Testing
     }
 
     @Test func newDirectoriesGetDistinctStoreIDs() throws {
-        #expect(try LogFixture(seed: 1).store.storeID != LogFixture(seed: 2).store.storeID)
+        #expect(try LogFixture(seed: 1).store.directoryID != LogFixture(seed: 2).store.directoryID)
     }
 
     /// A replaced or rolled-back data directory must continue from the node's last incarnation.
@@ -32,7 +32,7 @@ import Testing
     }
 
     @Test func segmentsWithoutIdentityFileAreRejected() throws {
-        let log = try filled()
+        let log = try filledLog()
         log.disk.lose("store")
         #expect(throws: LogStoreFailure.identityMissing) { try LogFixture(disk: log.disk) }
     }
@@ -45,7 +45,7 @@ import Testing
             for position in damage { bytes[position] = 0 }
             log.disk.replace("store", with: bytes)
             let store = try LogFixture(disk: log.disk.clone()).store
-            #expect(store.storeID == log.store.storeID && store.incarnation == Incarnation(2))
+            #expect(store.directoryID == log.store.directoryID && store.incarnation == Incarnation(2))
         }
         log.disk.replace("store", with: [UInt8](repeating: 0, count: image.count))
         #expect(throws: LogStoreFailure.identityDamaged) { try LogFixture(disk: log.disk) }
@@ -59,7 +59,7 @@ import Testing
     }
 
     @Test func anyMissingSegmentDisablesVoting() throws {
-        let log = try filled()
+        let log = try filledLog()
         for name in try log.disk.list() where name.hasPrefix("segment-") {
             // Segments after the active one are still empty.
             guard let number = UInt32(name.suffix(10)), number <= log.log.activeSegment else { continue }
@@ -116,7 +116,7 @@ import Testing
             let store = try LogFixture(disk: disk.memory, seed: seed).store
             #expect(store.isFresh && store.mayVote)
             if case .success(let opened) = first {
-                #expect(store.storeID == opened.store.storeID && store.incarnation > opened.store.incarnation)
+                #expect(store.directoryID == opened.store.directoryID && store.incarnation > opened.store.incarnation)
             }
         }
     }

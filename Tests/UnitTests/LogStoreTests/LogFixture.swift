@@ -6,7 +6,7 @@ import Testing
 struct LogFixture {
     let disk: MemoryDisk
     var log: NodeLog<MemoryDisk>
-    let store: RecoveredStore
+    let store: RecoveredDirectory
     private var ticket: UInt64 = 0
 
     static let small = LogConfiguration(segmentSize: 20 << 10, firstSegmentSize: 20 << 10)
@@ -63,7 +63,7 @@ func entry(_ index: UInt64, term: UInt64 = 1, group: UInt64 = 7, size: Int = 40)
     }
 }
 
-extension RecoveredStore {
+extension RecoveredDirectory {
     func group(_ id: UInt64) -> RecoveredGroup? { groups.first { $0.group == GroupID(id) } }
 }
 

@@ -4,7 +4,7 @@ import Testing
 
 /// The expected state of one Raft group.
 struct GroupModel: Equatable {
-    struct Item: Equatable {
+    struct EntryInfo: Equatable {
         var term: UInt64
         var size: Int
     }
@@ -17,7 +17,7 @@ struct GroupModel: Equatable {
     var baseTerm: UInt64 = 0
     var snapshot: [UInt8]?
     /// Entries by index: all above `base`, and those at or below it that are live.
-    var entries: [UInt64: Item] = [:]
+    var entries: [UInt64: EntryInfo] = [:]
     var last: UInt64 = 0
 
     init() {}
@@ -31,7 +31,7 @@ struct GroupModel: Equatable {
         baseTerm = group.snapshot?.term.rawValue ?? 0
         snapshot = group.snapshot?.bytes.toArray()
         for location in group.retained + group.entries {
-            entries[location.index.rawValue] = Item(
+            entries[location.index.rawValue] = EntryInfo(
                 term: location.term.rawValue, size: Int(location.length) - EntryHeader.size)
         }
         last = group.lastIndex.rawValue
@@ -45,24 +45,24 @@ struct LogModel {
         var index: UInt64
     }
 
-    struct Incoming {
+    struct SnapshotTransfer {
         var index: UInt64
         var term: UInt64
-        var entries: [UInt64: GroupModel.Item]
+        var entries: [UInt64: GroupModel.EntryInfo]
     }
 
     var groups: [UInt64: GroupModel] = [:]
     var nextGroup: UInt64 = 1
     private(set) var locations: [Key: EntryLocation] = [:]
     /// Snapshot transfers in progress. Their entries are written before the snapshot becomes current.
-    private(set) var incoming: [UInt64: Incoming] = [:]
+    private(set) var incoming: [UInt64: SnapshotTransfer] = [:]
     /// Dead entries that have not been released to the log yet.
     private var releases: [SegmentRelease] = []
 
     init() {}
 
     /// Rebuilds the state from a recovered log.
-    init(_ store: RecoveredStore, nextGroup: UInt64) {
+    init(_ store: RecoveredDirectory, nextGroup: UInt64) {
         self.nextGroup = nextGroup
         for group in store.groups {
             groups[group.group.rawValue] = GroupModel(group)
@@ -97,7 +97,7 @@ struct LogModel {
         }
     }
 
-    func isLive(_ asked: [EntryLocation]) -> [Bool] { asked.map { locations[Key($0)] == $0 } }
+    func isLive(_ candidates: [EntryLocation]) -> [Bool] { candidates.map { locations[Key($0)] == $0 } }
 
     mutating func takeReleases() -> [SegmentRelease] {
         defer { releases = [] }
@@ -126,7 +126,7 @@ struct LogModel {
     mutating func append(_ id: UInt64, size: Int) -> [LogRecord] {
         guard var group = groups[id] else { return [] }
         group.last += 1
-        group.entries[group.last] = GroupModel.Item(term: group.term, size: size)
+        group.entries[group.last] = GroupModel.EntryInfo(term: group.term, size: size)
         groups[id] = group
         return [.entry(entry(group.last, term: group.term, group: id, size: size))]
     }
@@ -147,7 +147,7 @@ struct LogModel {
     /// Removes the entries after `index`, which must not be below the snapshot's index.
     mutating func truncate(_ id: UInt64, after index: UInt64) -> [LogRecord] {
         guard var group = groups[id], index >= group.base else { return [] }
-        for gone in group.entries.keys.filter({ $0 > index }).sorted() { drop(gone, of: id, &group) }
+        for droppedIndex in group.entries.keys.filter({ $0 > index }).sorted() { drop(droppedIndex, of: id, &group) }
         group.last = index
         group.term += 1
         group.vote = nil
@@ -163,7 +163,9 @@ struct LogModel {
         _ id: UInt64, at index: UInt64, bytes: [UInt8], chunk: Int, keeping isKept: (UInt64) -> Bool
     ) -> [LogRecord] {
         guard var group = groups[id], index > group.base, let last = group.entries[index] else { return [] }
-        for gone in group.entries.keys.filter({ $0 <= index && !isKept($0) }).sorted() { drop(gone, of: id, &group) }
+        for droppedIndex in group.entries.keys.filter({ $0 <= index && !isKept($0) }).sorted() {
+            drop(droppedIndex, of: id, &group)
+        }
         group.base = index
         group.baseTerm = last.term
         group.snapshot = bytes
@@ -185,7 +187,7 @@ struct LogModel {
                     SnapshotChunk(
                         group: GroupID(id), index: LogIndex(index), term: Term(term), offset: offset, bytes: part)))
         }
-        let mark = SnapshotMark(
+        let mark = SnapshotCommit(
             group: GroupID(id), index: LogIndex(index), term: Term(term), byteCount: bytes.count, live: live,
             replacesLog: replacesLog)
         return records + [.snapshotCurrent(mark)]
@@ -198,10 +200,10 @@ struct LogModel {
         group.vote = nil
         groups[id] = group
         var records: [LogRecord] = [.hardState(group: GroupID(id), term: Term(group.term), vote: nil)]
-        var transfer = Incoming(index: group.last + 3 * UInt64(sizes.count) + 1, term: group.term, entries: [:])
+        var transfer = SnapshotTransfer(index: group.last + 3 * UInt64(sizes.count) + 1, term: group.term, entries: [:])
         for (position, size) in sizes.enumerated() {
             let index = group.last + 2 + 3 * UInt64(position)
-            transfer.entries[index] = GroupModel.Item(term: group.term, size: size)
+            transfer.entries[index] = GroupModel.EntryInfo(term: group.term, size: size)
             records.append(.entry(entry(index, term: group.term, group: id, size: size)))
         }
         incoming[id] = transfer
@@ -211,7 +213,7 @@ struct LogModel {
     /// Makes the transferred snapshot current. Earlier entries stay live only if `isKept` returns true.
     mutating func finishInstall(_ id: UInt64, bytes: [UInt8], keeping isKept: (UInt64) -> Bool) -> [LogRecord] {
         guard var group = groups[id], let transfer = incoming.removeValue(forKey: id) else { return [] }
-        for gone in group.entries.keys.filter({ !isKept($0) }).sorted() { drop(gone, of: id, &group) }
+        for droppedIndex in group.entries.keys.filter({ !isKept($0) }).sorted() { drop(droppedIndex, of: id, &group) }
         group.entries.merge(transfer.entries) { $1 }
         group.base = transfer.index
         group.baseTerm = transfer.term
@@ -242,7 +244,7 @@ struct LogModel {
     mutating func remove(_ id: UInt64) -> [LogRecord] {
         guard var group = groups[id] else { return [] }
         forgetInstall(id)
-        for gone in group.entries.keys.sorted() { drop(gone, of: id, &group) }
+        for droppedIndex in group.entries.keys.sorted() { drop(droppedIndex, of: id, &group) }
         groups[id] = nil
         return [.groupRemoved(group: GroupID(id), at: LogIndex(id))]
     }
@@ -281,7 +283,7 @@ struct ModeledLog<D: Disk> {
     let disk: D
     var log: NodeLog<D>
     var model: LogModel
-    let store: RecoveredStore
+    let store: RecoveredDirectory
     private(set) var submitted: UInt64 = 0
     /// Submissions known to be durable.
     private(set) var completed: UInt64 = 0

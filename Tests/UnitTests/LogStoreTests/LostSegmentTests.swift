@@ -6,7 +6,7 @@ import Testing
     private static let active = "segment-0000000002"
 
     /// A disk with a sealed segment, an active one that holds frames, and prepared ones.
-    private func sample() throws -> MemoryDisk {
+    private func sampleDisk() throws -> MemoryDisk {
         var log = try LogFixture()
         var index: UInt64 = 1
         try log.log.prepareSegments()
@@ -20,25 +20,25 @@ import Testing
     }
 
     @Test(arguments: [false, true]) func earlierSegmentsKeepTheirLiveRecordCounts(losesPrepared: Bool) throws {
-        let disk = try sample()
+        let disk = try sampleDisk()
         for name in try disk.list() where name.hasPrefix("segment-") && name != firstSegment {
             if losesPrepared || name == Self.active { disk.lose(name) }
         }
         let log = try LogFixture(disk: disk)
-        let account = try #require(log.log.segmentAccounts.first)
+        let account = try #require(log.log.segmentUsages.first)
         #expect(account.segment == 1 && account.isSealed && account.liveRecords > 0)
         #expect(!log.store.mayVote)
     }
 
     @Test func droppedPreparedSegmentIsNotLostAtNextStart() throws {
-        var log = try LogFixture(disk: try sample())
+        var log = try LogFixture(disk: try sampleDisk())
         let isDropped = log.log.dropPreparedSegment()
         #expect(isDropped)
         #expect(try LogFixture(disk: log.disk).store.mayVote)
     }
 
     @Test func preparedSegmentReplacesLostActiveSegment() throws {
-        let disk = try sample()
+        let disk = try sampleDisk()
         disk.lose(Self.active)
         let names = try disk.list().filter { $0.hasPrefix("segment-") }
         for _ in 0..<2 { #expect(try LogFixture(disk: disk).log.activeSegment == 3) }
@@ -47,7 +47,7 @@ import Testing
 
     @Test(arguments: [(1, false), (30, false), (30, true)])
     func recoveryFailsIfLostSegmentReappearsAfterLaterWrites(frames: Int, isCompacted: Bool) throws {
-        let disk = try sample()
+        let disk = try sampleDisk()
         let bytes = disk.contents(Self.active)
         try disk.rename(Self.active, to: "away")
         var log = try LogFixture(disk: disk)
@@ -71,7 +71,7 @@ import Testing
     }
 
     @Test func lostSegmentThatReappearsBeforeAnyWriteIsRecovered() throws {
-        let disk = try sample()
+        let disk = try sampleDisk()
         let entries = try #require(try LogFixture(disk: disk).store.group(7)).entries
         try disk.rename(Self.active, to: "away")
         _ = try LogFixture(disk: disk)

@@ -3,14 +3,14 @@ import Synchronization
 
 /// A thread-safe countdown.
 final class CountDown: Sendable {
-    private let left: Mutex<Int>
-    init(_ count: Int) { left = Mutex(count) }
+    private let remaining: Mutex<Int>
+    init(_ count: Int) { remaining = Mutex(count) }
 
     /// Decrements the count. Returns false if it was already zero.
     func take() -> Bool {
-        left.withLock { left in
-            guard left > 0 else { return false }
-            left -= 1
+        remaining.withLock { remaining in
+            guard remaining > 0 else { return false }
+            remaining -= 1
             return true
         }
     }
@@ -22,15 +22,15 @@ final class MemoryDisk: Disk {
         let node: Int
     }
 
-    struct Node: Sendable {
+    struct Inode: Sendable {
         var bytes: [UInt8] = []
         var durable: [UInt8] = []
         /// Sectors written since the last sync.
-        var dirty: Set<Int> = []
+        var dirtySectors: Set<Int> = []
     }
 
     struct State: Sendable {
-        var nodes: [Node] = []
+        var inodes: [Inode] = []
         /// The current directory entries. `durableNames` has those of the last directory sync.
         var names: [String: Int] = [:]
         var durableNames: [String: Int] = [:]
@@ -56,7 +56,7 @@ final class MemoryDisk: Disk {
     func crash(_ random: inout SeededRandom) {
         var generator = random
         state.withLock { state in
-            for index in state.nodes.indices { state.nodes[index].crash(&generator) }
+            for index in state.inodes.indices { state.inodes[index].crash(&generator) }
             // Unsynced directory changes are either all kept or all lost.
             if generator.oneIn(2) { state.names = state.durableNames } else { state.durableNames = state.names }
         }
@@ -64,14 +64,14 @@ final class MemoryDisk: Disk {
     }
 
     func contents(_ name: String) -> [UInt8] {
-        state.withLock { state in state.names[name].map { state.nodes[$0].bytes } ?? [] }
+        state.withLock { state in state.names[name].map { state.inodes[$0].bytes } ?? [] }
     }
 
     /// Replaces a file's contents, durably.
     func replace(_ name: String, with bytes: [UInt8]) {
         state.withLock { state in
             guard let node = state.names[name] else { return }
-            state.nodes[node] = Node(bytes: bytes, durable: bytes)
+            state.inodes[node] = Inode(bytes: bytes, durable: bytes)
         }
     }
 
@@ -93,9 +93,9 @@ final class MemoryDisk: Disk {
     func create(_ name: String) throws(DiskFailure) -> File {
         let node: Int? = state.withLock { state in
             guard state.names[name] == nil else { return nil }
-            state.nodes.append(Node())
-            state.names[name] = state.nodes.count - 1
-            return state.nodes.count - 1
+            state.inodes.append(Inode())
+            state.names[name] = state.inodes.count - 1
+            return state.inodes.count - 1
         }
         guard let node else { throw .system(errno: 17, operation: "create", file: name) }
         return File(node: node)
@@ -103,16 +103,16 @@ final class MemoryDisk: Disk {
 
     func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool {
         let zeros = [UInt8](repeating: 0, count: count)
-        state.withLock { state in zeros.withUnsafeBytes { state.nodes[file.node].write($0, at: 0) } }
+        state.withLock { state in zeros.withUnsafeBytes { state.inodes[file.node].write($0, at: 0) } }
         return true
     }
 
-    func length(of file: File) throws(DiskFailure) -> Int { state.withLock { $0.nodes[file.node].bytes.count } }
+    func length(of file: File) throws(DiskFailure) -> Int { state.withLock { $0.inodes[file.node].bytes.count } }
 
     func read(_ file: File, at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(DiskFailure) -> Int {
         let target = UnsafeMutableRawBufferPointer(rebasing: buffer[...])
         return state.withLock { state in
-            state.nodes[file.node].bytes.withUnsafeBytes { bytes in
+            state.inodes[file.node].bytes.withUnsafeBytes { bytes in
                 let start = min(offset, bytes.count)
                 let count = min(target.count, bytes.count - start)
                 target.copyMemory(from: UnsafeRawBufferPointer(rebasing: bytes[start..<start + count]))
@@ -125,7 +125,7 @@ final class MemoryDisk: Disk {
         state.withLock { state in
             var position = offset
             for part in parts {
-                part.withUnsafeBytes { state.nodes[file.node].write($0, at: position) }
+                part.withUnsafeBytes { state.inodes[file.node].write($0, at: position) }
                 position += part.count
             }
         }
@@ -135,11 +135,11 @@ final class MemoryDisk: Disk {
         let failed = state.withLock { state in
             if state.failingSyncs {
                 // As on Linux, the pages are marked clean and stay readable, but the next crash loses them.
-                state.nodes[file.node].dirty = []
+                state.inodes[file.node].dirtySectors = []
                 return true
             }
             state.syncs += 1
-            state.nodes[file.node].sync()
+            state.inodes[file.node].sync()
             return false
         }
         if failed { throw .system(errno: 5, operation: "fdatasync", file: "") }
@@ -174,7 +174,7 @@ final class MemoryDisk: Disk {
     func syncDirectory() throws(DiskFailure) { state.withLock { $0.durableNames = $0.names } }
 }
 
-extension MemoryDisk.Node {
+extension MemoryDisk.Inode {
     mutating func write(_ data: UnsafeRawBufferPointer, at offset: Int) {
         guard !data.isEmpty else { return }
         if bytes.count < offset + data.count {
@@ -182,7 +182,7 @@ extension MemoryDisk.Node {
         }
         bytes.withUnsafeMutableBytes { UnsafeMutableRawBufferPointer(rebasing: $0[offset...]).copyMemory(from: data) }
         for sector in offset / MemoryDisk.sector...(offset + data.count - 1) / MemoryDisk.sector {
-            dirty.insert(sector)
+            dirtySectors.insert(sector)
         }
     }
 
@@ -190,12 +190,12 @@ extension MemoryDisk.Node {
         if durable.count < bytes.count {
             durable.append(contentsOf: [UInt8](repeating: 0, count: bytes.count - durable.count))
         }
-        for sector in dirty {
+        for sector in dirtySectors {
             let start = sector * MemoryDisk.sector
             let end = min(start + MemoryDisk.sector, bytes.count)
             durable.replaceSubrange(start..<end, with: bytes[start..<end])
         }
-        dirty = []
+        dirtySectors = []
     }
 
     mutating func crash(_ random: inout SeededRandom) {
@@ -203,21 +203,21 @@ extension MemoryDisk.Node {
         if bytes.count > result.count && random.oneIn(2) {
             result.append(contentsOf: [UInt8](repeating: 0, count: bytes.count - result.count))
         }
-        for sector in dirty.sorted() {
+        for sector in dirtySectors.sorted() {
             let start = sector * MemoryDisk.sector
             let end = min(start + MemoryDisk.sector, bytes.count)
-            let kept: Int
+            let keptBytes: Int
             switch random.next(below: 3) {
-            case 0: kept = 0
-            case 1: kept = end - start
-            default: kept = Int(random.next(below: UInt64(end - start) + 1))
+            case 0: keptBytes = 0
+            case 1: keptBytes = end - start
+            default: keptBytes = Int(random.next(below: UInt64(end - start) + 1))
             }
-            if kept == 0 { continue }
-            if result.count < start + kept {
-                result.append(contentsOf: [UInt8](repeating: 0, count: start + kept - result.count))
+            if keptBytes == 0 { continue }
+            if result.count < start + keptBytes {
+                result.append(contentsOf: [UInt8](repeating: 0, count: start + keptBytes - result.count))
             }
-            result.replaceSubrange(start..<start + kept, with: bytes[start..<start + kept])
+            result.replaceSubrange(start..<start + keptBytes, with: bytes[start..<start + keptBytes])
         }
-        self = MemoryDisk.Node(bytes: result, durable: result)
+        self = MemoryDisk.Inode(bytes: result, durable: result)
     }
 }

@@ -11,7 +11,7 @@ import Testing
         try body(try FileDisk(path: path), path)
     }
 
-    private static func open(_ disk: FileDisk, from incarnation: UInt32 = 1) throws -> RecoveredStore {
+    private static func open(_ disk: FileDisk, from incarnation: UInt32 = 1) throws -> RecoveredDirectory {
         var randomness = SystemRandomNumberGenerator()
         let (log, store) = try NodeLog.open(
             disk: disk, configuration: LogConfiguration(segmentSize: 1 << 16, firstSegmentSize: 1 << 16),
@@ -37,7 +37,7 @@ import Testing
         try NextStartTests.withDisk { disk, path in
             let old = try NextStartTests.open(disk, from: 40)
             disk.close(try disk.create("stream-7-1-0.seg"))
-            let held = try disk.list().filter { $0 != "lock" }
+            let fileNames = try disk.list().filter { $0 != "lock" }
             // Only root may move a volume's lost+found directory, so it must stay in place.
             try FileManager.default.createDirectory(atPath: path + "/lost+found", withIntermediateDirectories: false)
             var nextStart = NextStart()
@@ -45,11 +45,11 @@ import Testing
             nextStart = try NextStart(on: disk)
             try nextStart.setAside(on: disk)
             #expect(try disk.list() == ["lock", "lost+found", "next-start", "set-aside-1"])
-            #expect(try FileManager.default.contentsOfDirectory(atPath: path + "/set-aside-1").sorted() == held)
+            #expect(try FileManager.default.contentsOfDirectory(atPath: path + "/set-aside-1").sorted() == fileNames)
             // Peers know the node's last incarnation, so the empty directory must continue after it.
             #expect(nextStart.minimumIncarnation == Incarnation(old.incarnation.rawValue + 1))
             let new = try NextStartTests.open(disk)
-            #expect(new.isFresh && new.storeID != old.storeID)
+            #expect(new.isFresh && new.directoryID != old.directoryID)
             #expect(try nextStart.scheduleSetAside(on: disk) == "set-aside-2")
         }
     }

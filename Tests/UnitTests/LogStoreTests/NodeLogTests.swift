@@ -22,7 +22,7 @@ import Testing
         #expect(try first.read(locations[1]).bytes == entry(2).bytes)
 
         let second = try LogFixture(disk: first.disk)
-        #expect(second.store.storeID == first.store.storeID)
+        #expect(second.store.directoryID == first.store.directoryID)
         #expect(second.store.incarnation == Incarnation(2))
         #expect(!second.store.isFresh && second.store.mayVote)
         #expect(second.store.groups.map(\.group.rawValue) == [7, 9])
@@ -49,9 +49,9 @@ import Testing
 
     @Test func directoryStaysFreshUntilFirstRecordIsDurable() throws {
         var log = try LogFixture()
-        let again = try LogFixture(disk: log.disk)
-        #expect(again.store.isFresh && again.store.incarnation == Incarnation(2))
-        log = again
+        let reopenedLog = try LogFixture(disk: log.disk)
+        #expect(reopenedLog.store.isFresh && reopenedLog.store.incarnation == Incarnation(2))
+        log = reopenedLog
         // The frame is partly written and never synced, so nothing was acknowledged.
         log.log.stage([.entry(entry(1))], ticket: 1)
         let prepared = try log.log.prepareFrame()
@@ -116,11 +116,11 @@ import Testing
             locations += try log.append([.entry(entry(index, size: 900))])
         }
         #expect(log.log.activeSegment > 3)
-        let again = try LogFixture(disk: log.disk)
-        #expect(again.store.group(7)?.entries == locations)
-        #expect(again.store.report.sealedSegments == Int(log.log.activeSegment) - 1)
-        #expect(again.log.activeSegment == log.log.activeSegment)
-        var reader = EntryReader(disk: again.disk)
+        let reopenedLog = try LogFixture(disk: log.disk)
+        #expect(reopenedLog.store.group(7)?.entries == locations)
+        #expect(reopenedLog.store.report.sealedSegments == Int(log.log.activeSegment) - 1)
+        #expect(reopenedLog.log.activeSegment == log.log.activeSegment)
+        var reader = EntryReader(disk: reopenedLog.disk)
         for (result, location) in zip(reader.read(locations), locations) {
             #expect(try result.get().bytes == entry(location.index.rawValue, size: 900).bytes)
         }
@@ -134,13 +134,13 @@ import Testing
         let preparation = try #require(preparationBegun)
         let another = log.log.beginPreparation()
         #expect(another == nil)
-        var running = preparation
-        log.log.prepared(try running.run())
+        var runningPreparation = preparation
+        log.log.prepared(try runningPreparation.run())
         for index in 41...45 as ClosedRange<UInt64> { try log.append([.entry(entry(index, size: 900))]) }
         #expect(log.log.activeSegment == 2)
-        let again = try LogFixture(disk: log.disk)
-        #expect(again.store.group(7)?.entries.count == 45)
-        #expect(again.store.report.sealedSegments == 1)
+        let reopenedLog = try LogFixture(disk: log.disk)
+        #expect(reopenedLog.store.group(7)?.entries.count == 45)
+        #expect(reopenedLog.store.report.sealedSegments == 1)
     }
 
     @Test func urgentPreparationFinishesWithoutZeroFilling() throws {
@@ -157,8 +157,8 @@ import Testing
             locations += try log.append([.entry(entry(index, size: 900))])
         }
         #expect(log.log.activeSegment == 2)
-        let again = try LogFixture(disk: log.disk)
-        #expect(again.store.group(7)?.entries == locations)
+        let reopenedLog = try LogFixture(disk: log.disk)
+        #expect(reopenedLog.store.group(7)?.entries == locations)
     }
 
     @Test func activeFileStopsGrowingAtLimit() throws {
@@ -168,19 +168,19 @@ import Testing
         for index in 1...30 as ClosedRange<UInt64> { try log.append([.entry(entry(index, size: 900))]) }
         #expect(log.log.activeSegment == 2)
         // The log waits for a segment whose preparation has already begun.
-        var waiting = try LogFixture(configuration: configuration)
-        let preparationBegun = waiting.log.beginPreparation()
+        var waitingLog = try LogFixture(configuration: configuration)
+        let preparationBegun = waitingLog.log.beginPreparation()
         let preparation = try #require(preparationBegun)
-        waiting.log.stage([.entry(entry(1, size: 40_000))], ticket: 1)
-        try waiting.flush()
-        waiting.log.stage([.entry(entry(2, size: 900))], ticket: 2)
-        let none = try waiting.log.prepareFrame()
-        #expect(none == nil && waiting.log.isWaitingForSegment)
-        var running = preparation
-        waiting.log.prepared(try running.run())
-        let completed = try waiting.flush()
+        waitingLog.log.stage([.entry(entry(1, size: 40_000))], ticket: 1)
+        try waitingLog.flush()
+        waitingLog.log.stage([.entry(entry(2, size: 900))], ticket: 2)
+        let none = try waitingLog.log.prepareFrame()
+        #expect(none == nil && waitingLog.log.isWaitingForSegment)
+        var runningPreparation = preparation
+        waitingLog.log.prepared(try runningPreparation.run())
+        let completed = try waitingLog.flush()
         #expect(completed.map(\.ticket) == [2])
-        #expect(waiting.log.activeSegment == 2)
+        #expect(waitingLog.log.activeSegment == 2)
     }
 
     @Test func failedSegmentPreparationIsRetried() throws {
@@ -211,8 +211,8 @@ import Testing
         #expect(try damaged.read(locations[2]).bytes == entry(3).bytes)
         let repaired = try damaged.append([.entry(entry(2))])
 
-        let whole = try LogFixture(disk: log.disk)
-        let after = try #require(whole.store.group(7))
+        let repairedLog = try LogFixture(disk: log.disk)
+        let after = try #require(repairedLog.store.group(7))
         #expect(after.damaged.isEmpty && after.mayLead)
         #expect(after.entries == [locations[0], repaired[0], locations[2]])
     }

@@ -5,7 +5,7 @@ import Testing
 /// Recovery must treat a read error as damage, never as the end of the log.
 @Suite struct ReadErrorTests {
     /// Writes three frames of three entries each, without a final sync marker. Returns the disk and the locations.
-    private func sample() throws -> (disk: MemoryDisk, locations: [EntryLocation]) {
+    private func sampleLog() throws -> (disk: MemoryDisk, locations: [EntryLocation]) {
         var log = try LogFixture()
         var locations: [EntryLocation] = []
         for round in 0..<3 as Range<UInt64> {
@@ -16,7 +16,7 @@ import Testing
         return (log.disk, locations)
     }
 
-    private func open(_ disk: RefusingDisk) throws -> RecoveredStore {
+    private func open(_ disk: ReadErrorDisk) throws -> RecoveredDirectory {
         var random = SeededRandom(seed: 1)
         let (log, store) = try NodeLog.open(disk: disk, configuration: LogFixture.small, randomness: &random)
         log.close()
@@ -29,19 +29,19 @@ import Testing
         let ids: [UInt64] = Array(1...100)
         let payloads: [Bytes] = ids.map { Bytes("group \($0)") }
         for (id, payload) in zip(ids, payloads) { try log.append([.groupCreated(group: GroupID(id), payload)]) }
-        let disk = RefusingDisk(log.disk)
+        let disk = ReadErrorDisk(log.disk)
         let found: [Bytes] = try open(disk).groups.compactMap(\.created)
         #expect(found == payloads)
         #expect(disk.opens < ids.count)
     }
 
     @Test func unreadableSectorNeverSilentlyShortensLog() throws {
-        let (memory, locations) = try sample()
+        let (memory, locations) = try sampleLog()
         let last = try #require(locations.last)
         let end = (Int(last.offset + last.length) + 511) & ~511
         for sector in stride(from: 8_192, to: end, by: 512) {
-            let disk = RefusingDisk(memory.clone())
-            disk.refuse(firstSegment, sector..<sector + 512)
+            let disk = ReadErrorDisk(memory.clone())
+            disk.failReads(firstSegment, sector..<sector + 512)
             let store = try open(disk)
             #expect(store.report.readErrors > 0)
             guard store.mayVote else {
@@ -58,30 +58,30 @@ import Testing
     }
 
     @Test func unreadableSectorAtPossibleFrameStartDisablesVoting() throws {
-        let (memory, locations) = try sample()
+        let (memory, locations) = try sampleLog()
         let last = try #require(locations.last)
         let end = (Int(last.offset + last.length) + 511) & ~511
-        let hidden = RefusingDisk(memory.clone())
-        hidden.refuse(firstSegment, end..<end + 512)
+        let hidden = ReadErrorDisk(memory.clone())
+        hidden.failReads(firstSegment, end..<end + 512)
         #expect(try !open(hidden).mayVote)
         // After an idle period, the next frame starts at a page boundary.
         let page = (end + 4_095) / 4_096 * 4_096
-        let later = RefusingDisk(memory.clone())
-        later.refuse(firstSegment, page..<page + 4_096)
+        let later = ReadErrorDisk(memory.clone())
+        later.failReads(firstSegment, page..<page + 4_096)
         #expect(try !open(later).mayVote)
         // No frame can start at any other offset.
-        let other = RefusingDisk(memory.clone())
-        other.refuse(firstSegment, page + 512..<page + 1_024)
+        let other = ReadErrorDisk(memory.clone())
+        other.failReads(firstSegment, page + 512..<page + 1_024)
         let store = try open(other)
         #expect(store.mayVote && store.group(7)?.lastIndex == LogIndex(9))
     }
 
     @Test func oneReadableHeaderCopyIsSufficient() throws {
-        let (memory, _) = try sample()
+        let (memory, _) = try sampleLog()
         for (name, copy) in [(firstSegment, 0), (firstSegment, 4_096), ("store", 0), ("store", 4_096)] {
-            let disk = RefusingDisk(memory.clone())
+            let disk = ReadErrorDisk(memory.clone())
             // A sector may be as large as a page.
-            disk.refuse(name, copy..<copy + 4_096)
+            disk.failReads(name, copy..<copy + 4_096)
             let store = try open(disk)
             #expect(store.mayVote && store.group(7)?.lastIndex == LogIndex(9), "\(name) at \(copy)")
         }
@@ -89,18 +89,18 @@ import Testing
 
     /// A partial write to a page fails if the rest of the page is unreadable.
     @Test func logWithUnreadableLastPageOpensAndAcceptsWrites() throws {
-        let (memory, locations) = try sample()
+        let (memory, locations) = try sampleLog()
         let last = try #require(locations.last)
         let end = (Int(last.offset + last.length) + 511) & ~511
         for page in [end / 4_096 * 4_096, (end + 4_095) / 4_096 * 4_096] {
-            let disk = RefusingDisk(memory.clone())
-            disk.refuse(firstSegment, page..<page + 4_096)
-            disk.refusesPartsOfUnreadablePages()
+            let disk = ReadErrorDisk(memory.clone())
+            disk.failReads(firstSegment, page..<page + 4_096)
+            disk.failPartialWritesToUnreadablePages()
             var random = SeededRandom(seed: 1)
             var (log, _) = try NodeLog.open(disk: disk, configuration: LogFixture.small, randomness: &random)
             log.stage([.entry(entry(10))], ticket: 1)
-            let prepared = try log.prepareFrame()
-            let write = try #require(prepared)
+            let preparedFrame = try log.prepareFrame()
+            let write = try #require(preparedFrame)
             try disk.write(write.file, at: write.offset, write.parts)
             try disk.sync(write.file)
             let location = try #require(log.frameDurable(write).first?.locations.first)
@@ -112,12 +112,12 @@ import Testing
     }
 
     @Test func transientReadErrorDoesNotAffectRecovery() throws {
-        let (memory, locations) = try sample()
-        let untouched = RefusingDisk(memory.clone())
-        _ = try open(untouched)
-        for count in 0..<untouched.reads {
-            let disk = RefusingDisk(memory.clone())
-            disk.refuse(after: count, failures: 2)
+        let (memory, locations) = try sampleLog()
+        let healthyDisk = ReadErrorDisk(memory.clone())
+        _ = try open(healthyDisk)
+        for count in 0..<healthyDisk.reads {
+            let disk = ReadErrorDisk(memory.clone())
+            disk.failReads(after: count, failures: 2)
             let store = try open(disk)
             let group = try #require(store.group(7))
             #expect(group.entries == locations && group.damaged.isEmpty && group.mayLead, "read \(count)")
@@ -125,9 +125,9 @@ import Testing
     }
 
     @Test func unreadableEntryDoesNotAffectAdjacentEntries() throws {
-        let (memory, locations) = try sample()
-        let disk = RefusingDisk(memory)
-        disk.refuse(firstSegment, Int(locations[4].offset)..<Int(locations[4].offset) + 1)
+        let (memory, locations) = try sampleLog()
+        let disk = ReadErrorDisk(memory)
+        disk.failReads(firstSegment, Int(locations[4].offset)..<Int(locations[4].offset) + 1)
         var reader = EntryReader(disk: disk)
         let results = reader.read(locations)
         for (position, result) in results.enumerated() {

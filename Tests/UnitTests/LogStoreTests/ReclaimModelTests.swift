@@ -40,8 +40,8 @@ import Testing
                 let isKept = random.oneIn(2)
                 return model.finishInstall(id, bytes: bytes) { $0.isMultiple(of: 2) == isKept }
             }
-            let aborted = model.abortInstall(id)
-            return aborted + ordinaryChange(id, &model)
+            let abortRecords = model.abortInstall(id)
+            return abortRecords + ordinaryChange(id, &model)
         }
 
         private mutating func ordinaryChange(_ id: UInt64, _ model: inout LogModel) -> [LogRecord] {
@@ -69,15 +69,15 @@ import Testing
 
         /// Opens the log, runs the workload until it ends or the disk fails, and then simulates a power failure.
         mutating func runUntilCrash(steps: Int) throws {
-            let stopping = StoppingDisk(disk, stopAfter: Int(20 + random.next(below: 400)))
+            let stoppingDisk = StoppingDisk(disk, stopAfter: Int(20 + random.next(below: 400)))
             do {
-                var fixture = try ModeledLog(disk: stopping, nextGroup: nextGroup, seed: random.next())
+                var fixture = try ModeledLog(disk: stoppingDisk, nextGroup: nextGroup, seed: random.next())
                 try check(fixture.store)
                 states = [fixture.model.groups]
                 completed = 0
                 defer { nextGroup = fixture.model.nextGroup }
                 do {
-                    try work(&fixture, steps: steps)
+                    try runWorkload(&fixture, steps: steps)
                 } catch is LogStoreFailure {
                 } catch is DiskFailure {}
                 completed = Int(fixture.completed)
@@ -91,7 +91,7 @@ import Testing
             states.append(fixture.model.groups)
         }
 
-        private mutating func work(_ fixture: inout ModeledLog<StoppingDisk>, steps: Int) throws {
+        private mutating func runWorkload(_ fixture: inout ModeledLog<StoppingDisk>, steps: Int) throws {
             abortTransfers(&fixture)
             for _ in 0..<steps {
                 if random.oneIn(3) { try fixture.log.prepareSegments() }
@@ -122,9 +122,10 @@ import Testing
             return progress
         }
 
-        func check(_ store: RecoveredStore) throws {
-            let found = Dictionary(uniqueKeysWithValues: store.groups.map { ($0.group.rawValue, GroupModel($0)) })
-            let position = states.lastIndex(of: found)
+        func check(_ store: RecoveredDirectory) throws {
+            let recoveredGroups = Dictionary(
+                uniqueKeysWithValues: store.groups.map { ($0.group.rawValue, GroupModel($0)) })
+            let position = states.lastIndex(of: recoveredGroups)
             #expect(position ?? -1 >= completed, "found \(String(describing: position)), completed \(completed)")
             #expect(store.mayVote && store.report.damagedRecords == 0 && store.report.lostFrames == 0)
             #expect(store.groups.allSatisfy { $0.mayVote && $0.mayLead && $0.missing.isEmpty })
@@ -148,21 +149,25 @@ import Testing
             try fixture.verifyEntries()
             let segment = ModeledLog<MemoryDisk>.small.segmentSize
             let limit = 3 * (fixture.model.liveBytes + 2 * segment)
-            let used = try disk.segmentBytes()
+            let usedBytes = try disk.segmentBytes()
             #expect(
-                used < limit,
+                usedBytes < limit,
                 """
-                \(used) used, \(fixture.model.liveBytes) live, \(fixture.log.readySegmentCount) ready; \
-                \(fixture.log.segmentAccounts.map { ($0.segment, $0.size, $0.liveBytes, $0.liveRecords) })
+                \(usedBytes) used, \(fixture.model.liveBytes) live, \(fixture.log.readySegmentCount) ready; \
+                \(fixture.log.segmentUsages.map { ($0.segment, $0.size, $0.liveBytes, $0.liveRecords) })
                 """)
             // A restart must recover the same state.
-            let again = try ModeledLog(disk: disk, nextGroup: 1, seed: random.next())
-            #expect(again.model.groups == fixture.model.groups && again.model.locations == fixture.model.locations)
-            try again.verifyEntries()
+            let reopenedLog = try ModeledLog(disk: disk, nextGroup: 1, seed: random.next())
+            #expect(
+                reopenedLog.model.groups == fixture.model.groups
+                    && reopenedLog.model.locations == fixture.model.locations)
+            try reopenedLog.verifyEntries()
             // No dead record is counted as live. Recovery may count more: obsolete truncations and removals.
-            for (account, found) in zip(fixture.log.segmentAccounts, again.log.segmentAccounts) {
-                #expect(account.segment == found.segment && account.size <= found.size)
-                #expect(account.liveRecords <= found.liveRecords && account.liveRecordBytes <= found.liveRecordBytes)
+            for (account, recoveredGroups) in zip(fixture.log.segmentUsages, reopenedLog.log.segmentUsages) {
+                #expect(account.segment == recoveredGroups.segment && account.size <= recoveredGroups.size)
+                #expect(
+                    account.liveRecords <= recoveredGroups.liveRecords
+                        && account.liveRecordBytes <= recoveredGroups.liveRecordBytes)
             }
         }
     }

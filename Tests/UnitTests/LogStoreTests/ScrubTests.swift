@@ -12,7 +12,7 @@ import Testing
     }
 
     /// Returns a log of many small segments. The first segment has the group's control records.
-    private func filled(entries count: Int = 70, size: Int = 900) throws -> ModeledLog<MemoryDisk> {
+    private func filledLog(entries count: Int = 70, size: Int = 900) throws -> ModeledLog<MemoryDisk> {
         var fixture = try ModeledLog(disk: MemoryDisk())
         try fixture.write { $0.create() + $0.vote(1, for: 2) + $0.configure(1, "three nodes") }
         for _ in 0..<count {
@@ -32,14 +32,14 @@ import Testing
         return reports
     }
 
-    private func flip(_ disk: MemoryDisk, _ segment: UInt32, _ position: Int) {
+    private func corruptByte(_ disk: MemoryDisk, _ segment: UInt32, _ position: Int) {
         var bytes = disk.contents(ScrubTests.name(of: segment))
         bytes[position] ^= 0x10
         disk.replace(ScrubTests.name(of: segment), with: bytes)
     }
 
     @Test func aPassReadsEverySealedSegmentAndFindsNothingInACleanStore() throws {
-        var fixture = try filled()
+        var fixture = try filledLog()
         for _ in 0..<2 {
             var read: [UInt32] = []
             while let job = fixture.log.nextScrub() {
@@ -47,17 +47,17 @@ import Testing
                 #expect(report.isClean && report.bytes >= 16 << 10)
                 read.append(job.segment)
             }
-            #expect(read == fixture.log.segmentAccounts.filter(\.isSealed).map(\.segment) && read.count >= 3)
+            #expect(read == fixture.log.segmentUsages.filter(\.isSealed).map(\.segment) && read.count >= 3)
         }
         // Repeat after a restart, when the log knows the segments only from their footers.
-        var again = try ModeledLog(disk: fixture.disk.clone(), nextGroup: 2)
-        #expect(scrub(&again).isEmpty)
+        var reopenedLog = try ModeledLog(disk: fixture.disk.clone(), nextGroup: 2)
+        #expect(scrub(&reopenedLog).isEmpty)
     }
 
     @Test func passEndsEvenIfLogKeepsGrowing() throws {
-        var fixture = try filled()
+        var fixture = try filledLog()
         var read = 0
-        let sealed = fixture.log.segmentAccounts.count { $0.isSealed }
+        let sealed = fixture.log.segmentUsages.count { $0.isSealed }
         while let job = fixture.log.nextScrub() {
             _ = fixture.log.scrubbed(job.run(on: fixture.disk))
             read += 1
@@ -70,15 +70,15 @@ import Testing
     }
 
     @Test func aLogWithoutSealedSegmentsIsIdle() throws {
-        var fixture = try filled(entries: 1)
+        var fixture = try filledLog(entries: 1)
         #expect(fixture.log.nextScrub() == nil)
     }
 
     @Test func flippingAnyNonzeroByteOfSealedSegmentIsDetected() throws {
-        var fixture = try filled()
+        var fixture = try filledLog()
         let image = fixture.disk.contents(ScrubTests.name(of: 1))
         for position in image.indices where image[position] != 0 {
-            flip(fixture.disk, 1, position)
+            corruptByte(fixture.disk, 1, position)
             let next = fixture.log.nextScrub()
             let job = try #require(next)
             #expect(job.segment == 1)
@@ -89,21 +89,21 @@ import Testing
     }
 
     @Test func damagedEntryIsReportedWithItsLocation() throws {
-        var fixture = try filled()
+        var fixture = try filledLog()
         for (_, location) in fixture.model.locations where location.segment < fixture.log.activeSegment {
-            flip(fixture.disk, location.segment, Int(location.offset + location.length) - 1)
+            corruptByte(fixture.disk, location.segment, Int(location.offset + location.length) - 1)
             let reports = scrub(&fixture)
             #expect(reports.map(\.entries) == [[location]])
             #expect(reports.allSatisfy { $0.problems.isEmpty && $0.records.isEmpty })
-            flip(fixture.disk, location.segment, Int(location.offset + location.length) - 1)
+            corruptByte(fixture.disk, location.segment, Int(location.offset + location.length) - 1)
         }
         #expect(scrub(&fixture).isEmpty)
     }
 
     @Test func repairedEntryIsReadFromItsNewLocation() throws {
-        var fixture = try filled()
+        var fixture = try filledLog()
         let location = try #require(fixture.model.locations[LogModel.Key(group: 1, index: 10)])
-        flip(fixture.disk, location.segment, Int(location.offset) + 70)
+        corruptByte(fixture.disk, location.segment, Int(location.offset) + 70)
         #expect(scrub(&fixture).flatMap(\.entries) == [location])
         try fixture.write { _ in [.entry(entry(10, term: location.term.rawValue, group: 1, size: 900))] }
         try fixture.verifyEntries()
@@ -111,9 +111,9 @@ import Testing
     }
 
     @Test func damagedConfigurationIsDistinguishedFromAbsentOne() throws {
-        let fixture = try filled()
+        let fixture = try filledLog()
         let (segment, index) = try #require(find(Array("three nodes".utf8), fixture))
-        flip(fixture.disk, segment, index)
+        corruptByte(fixture.disk, segment, index)
         var random = SeededRandom(seed: 2)
         let (_, store) = try NodeLog.open(disk: fixture.disk, configuration: LogFixture.small, randomness: &random)
         let group = try #require(store.group(1))
@@ -123,7 +123,7 @@ import Testing
     }
 
     @Test func damagedControlRecordsAreReportedOnlyWhileLive() throws {
-        var fixture = try filled()
+        var fixture = try filledLog()
         let state = (0..<200).map { UInt8(255 - $0) }
         try fixture.write { $0.snapshot(1, at: 40, bytes: state, chunk: 300) { _ in true } }
         for _ in 0..<30 {
@@ -135,7 +135,7 @@ import Testing
         ]
         for (text, kind) in texts {
             let (segment, index) = try #require(find(text, fixture))
-            flip(fixture.disk, segment, index)
+            corruptByte(fixture.disk, segment, index)
             let reports = scrub(&fixture)
             let record = try #require(reports.flatMap(\.records).first { $0.kind == kind })
             #expect(record.group == GroupID(1) && record.segment == segment)
@@ -148,7 +148,7 @@ import Testing
     }
 
     private func find(_ text: [UInt8], _ fixture: ModeledLog<MemoryDisk>) -> (UInt32, Int)? {
-        for account in fixture.log.segmentAccounts where account.isSealed {
+        for account in fixture.log.segmentUsages where account.isSealed {
             let bytes = fixture.disk.contents(ScrubTests.name(of: account.segment))
             let starts = bytes.indices.dropLast(text.count)
             if let index = starts.first(where: {
@@ -165,13 +165,13 @@ import Testing
     /// Live records are copied out of a segment with a damaged header, frame or footer, and survive a restart.
     @Test func damagedSegmentIsEvacuatedAndRetired() throws {
         // The segments are mostly live, so only damage triggers reclamation.
-        let fixture = try filled(size: 1_800)
+        let fixture = try filledLog(size: 1_800)
         let length = fixture.disk.contents(ScrubTests.name(of: 2)).count
         // Both header copies, the first frame's header, the footer, and the trailer.
         for position in [10, 2_060, 4_100, length - 600, length - 512 + 20] {
             var copy = try ModeledLog(disk: fixture.disk.clone(), nextGroup: 2)
             #expect(scrub(&copy).isEmpty)
-            flip(copy.disk, 2, position)
+            corruptByte(copy.disk, 2, position)
             let reports = scrub(&copy)
             let report = try #require(reports.first)
             #expect(report.segment == 2 && !report.problems.isEmpty, "byte \(position)")
@@ -179,15 +179,16 @@ import Testing
             #expect(retired == [2], "byte \(position)")
             try copy.verifyEntries()
             #expect(scrub(&copy).isEmpty)
-            let again = try ModeledLog(disk: copy.disk.clone(), nextGroup: 2)
-            #expect(again.model.groups == fixture.model.groups && again.model.locations == copy.model.locations)
-            #expect(again.store.mayVote && again.store.groups.allSatisfy { $0.mayLead })
+            let reopenedLog = try ModeledLog(disk: copy.disk.clone(), nextGroup: 2)
+            #expect(
+                reopenedLog.model.groups == fixture.model.groups && reopenedLog.model.locations == copy.model.locations)
+            #expect(reopenedLog.store.mayVote && reopenedLog.store.groups.allSatisfy { $0.mayLead })
         }
     }
 
     /// With both the footer and the last frame's header damaged, the segment may hold unknown live records.
     @Test func segmentWithUnknownContentsIsNotRetired() throws {
-        var fixture = try filled(size: 1_800)
+        var fixture = try filledLog(size: 1_800)
         let name = ScrubTests.name(of: 2)
         var bytes = fixture.disk.contents(name)
         let last = try #require(fixture.model.locations.values.filter { $0.segment == 2 }.max { $0.offset < $1.offset })
@@ -203,8 +204,8 @@ import Testing
 
     /// Reclamation skips the damaged segment until a scrub has checked it.
     @Test func damagedSegmentWithoutLiveRecordsIsRetiredAfterScrub() throws {
-        var fixture = try filled(entries: 100)
-        flip(fixture.disk, 2, fixture.disk.contents(ScrubTests.name(of: 2)).count - 500)
+        var fixture = try filledLog(entries: 100)
+        corruptByte(fixture.disk, 2, fixture.disk.contents(ScrubTests.name(of: 2)).count - 500)
         try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
         let retired = try fixture.reclaim()
         #expect(retired.contains(3) && !retired.contains(2))
@@ -215,9 +216,9 @@ import Testing
 
     /// A transient read error is not damage.
     @Test func unreadableSegmentIsReportedOnlyAfterTwoConsecutivePasses() throws {
-        var fixture = try filled()
-        let disk = RefusingDisk(fixture.disk)
-        disk.refuse(ScrubTests.name(of: 2), 0..<1 << 30)
+        var fixture = try filledLog()
+        let disk = ReadErrorDisk(fixture.disk)
+        disk.failReads(ScrubTests.name(of: 2), 0..<1 << 30)
         func reports() -> [UInt32] {
             var reports: [UInt32] = []
             while let job = fixture.log.nextScrub() {
@@ -227,20 +228,20 @@ import Testing
         }
         #expect(reports() == [])
         #expect(reports() == [2])
-        disk.refuse(ScrubTests.name(of: 2), 0..<0)
+        disk.failReads(ScrubTests.name(of: 2), 0..<0)
         #expect(reports() == [])
-        disk.refuse(ScrubTests.name(of: 2), 0..<1 << 30)
+        disk.failReads(ScrubTests.name(of: 2), 0..<1 << 30)
         #expect(reports() == [])
     }
 
     @Test func aSegmentThatIsMissingIsReported() throws {
-        var fixture = try filled()
+        var fixture = try filledLog()
         fixture.disk.lose(ScrubTests.name(of: 2))
         #expect(scrub(&fixture).map(\.segment) == [2])
     }
 
     @Test func segmentRecycledDuringScrubIsNotReported() throws {
-        var fixture = try filled(entries: 100)
+        var fixture = try filledLog(entries: 100)
         var jobs: [ScrubJob] = []
         while let job = fixture.log.nextScrub() { jobs.append(job) }
         try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
@@ -259,7 +260,7 @@ import Testing
     }
 
     @Test func staleDescriptorOfRecycledSegmentIsNotReported() throws {
-        var fixture = try filled(entries: 100)
+        var fixture = try filledLog(entries: 100)
         let disk = SwitchingDisk(fixture.disk)
         // The job's descriptor refers to a file that has since been recycled as another segment. Skip the first
         // segment, because it holds live control records.
@@ -277,13 +278,13 @@ import Testing
     }
 
     @Test func cancelledScrubStopsReading() throws {
-        var fixture = try filled()
+        var fixture = try filledLog()
         let next = fixture.log.nextScrub()
         let job = try #require(next)
-        let disk = RefusingDisk(fixture.disk)
+        let disk = ReadErrorDisk(fixture.disk)
         _ = job.run(on: disk)
         for count in 0...disk.reads {
-            let disk = RefusingDisk(fixture.disk)
+            let disk = ReadErrorDisk(fixture.disk)
             disk.cancel(after: count)
             _ = job.run(on: disk)
             // Each stage of the check may attempt one more read before it sees the cancellation.
@@ -302,7 +303,7 @@ import Testing
             try fixture.write { $0.append(1, size: 900) }
         }
         let location = try #require(fixture.model.locations[LogModel.Key(group: 1, index: 10)])
-        flip(disk, location.segment, Int(location.offset) + 70)
+        corruptByte(disk, location.segment, Int(location.offset) + 70)
         var random = SeededRandom(seed: 2)
         let (log, _) = try NodeLog.open(disk: disk, configuration: LogFixture.small, randomness: &random)
         var configuration = ScrubConfiguration()
@@ -324,7 +325,7 @@ import Testing
     }
 
     @Test func runningScrubDoesNotDelayShutdown() async throws {
-        let fixture = try filled()
+        let fixture = try filledLog()
         var random = SeededRandom(seed: 2)
         let (log, _) = try NodeLog.open(
             disk: fixture.disk, configuration: LogFixture.small, randomness: &random)
@@ -343,13 +344,13 @@ import Testing
 /// A disk on which every name opens the same file.
 private final class SwitchingDisk: Disk {
     private let memory: MemoryDisk
-    private let opened = Mutex<MemoryDisk.File?>(nil)
+    private let openedFile = Mutex<MemoryDisk.File?>(nil)
 
     init(_ memory: MemoryDisk) { self.memory = memory }
 
     var file: MemoryDisk.File? {
-        get { opened.withLock { $0 } }
-        set { opened.withLock { $0 = newValue } }
+        get { openedFile.withLock { $0 } }
+        set { openedFile.withLock { $0 = newValue } }
     }
 
     func list() throws(DiskFailure) -> [String] { try memory.list() }

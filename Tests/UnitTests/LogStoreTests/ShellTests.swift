@@ -50,7 +50,7 @@ private final class SharedModel: Sendable {
         model.withLock { $0.locations[LogModel.Key(group: 1, index: index)] }
     }
     /// Returns whether the recovered log has the same groups and entry locations as the host.
-    func holds(_ store: RecoveredStore) -> Bool {
+    func holds(_ store: RecoveredDirectory) -> Bool {
         let found = LogModel(store, nextGroup: 1)
         return model.withLock { $0.groups == found.groups && $0.locations == found.locations }
     }
@@ -178,8 +178,8 @@ private final class SharedModel: Sendable {
         let writer = DiskLogWriter(
             log: log, onCompletion: { completions.add($0) }, onFailure: { failures.add([$0]) })
         writer.submit([.entry(entry(1))], ticket: 1)
-        let reported = await failures.wait(for: 1)
-        #expect(reported == [.disk(.system(errno: 5, operation: "fdatasync", file: ""))])
+        let reportedFailures = await failures.wait(for: 1)
+        #expect(reportedFailures == [.disk(.system(errno: 5, operation: "fdatasync", file: ""))])
         writer.submit([.entry(entry(2))], ticket: 2)
         writer.shutdown()
         #expect(completions.all.isEmpty && failures.all.count == 1)

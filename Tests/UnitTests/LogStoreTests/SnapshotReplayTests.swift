@@ -19,7 +19,7 @@ import Testing
             live: live.map { LogIndex($0.lowerBound)...LogIndex($0.upperBound) }, replacesLog: replacesLog)
     }
 
-    private func recovered(_ log: LogFixture) throws -> RecoveredGroup {
+    private func recoveredGroup(_ log: LogFixture) throws -> RecoveredGroup {
         try #require(try LogFixture(disk: log.disk).store.group(7))
     }
 
@@ -42,10 +42,10 @@ import Testing
     private func recoverAfterSnapshotDamage(_ log: inout LogFixture) throws -> RecoveredGroup {
         try log.append(entries(10...14, term: 2))
         try log.writeSyncMarker()
-        let intact = try recovered(log)
+        let intact = try recoveredGroup(log)
         #expect(intact.snapshot != nil && intact.mayLead && indexes(intact.entries) == Array(10...14))
         try damageChunk(log)
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(group.snapshot == nil && indexes(group.entries) == Array(1...14))
         return group
     }
@@ -57,10 +57,15 @@ import Testing
         try log.append(entries(1...20))
         try log.append(snapshot(at: 15, live: [2...3, 9...9, 15...15]))
         try log.append(entries(21...22))
-        let group = try recovered(log)
-        let found = try #require(group.snapshot)
-        #expect(found.index == LogIndex(15) && found.term == Term(1) && found.bytes.toArray() == Array(0..<100))
-        #expect(found.live == [LogIndex(2)...LogIndex(3), LogIndex(9)...LogIndex(9), LogIndex(15)...LogIndex(15)])
+        let group = try recoveredGroup(log)
+        let recoveredSnapshot = try #require(group.snapshot)
+        #expect(
+            recoveredSnapshot.index == LogIndex(15) && recoveredSnapshot.term == Term(1)
+                && recoveredSnapshot.bytes.toArray() == Array(0..<100))
+        #expect(
+            recoveredSnapshot.live == [
+                LogIndex(2)...LogIndex(3), LogIndex(9)...LogIndex(9), LogIndex(15)...LogIndex(15),
+            ])
         #expect(indexes(group.retained) == [2, 3, 9, 15] && indexes(group.entries) == Array(16...22))
         #expect(group.missing.isEmpty && group.mayVote && group.mayLead && group.lastIndex == LogIndex(22))
     }
@@ -70,7 +75,7 @@ import Testing
         try log.append(entries(1...20))
         try log.append(snapshot(at: 10, bytes: [1, 2, 3], live: [4...5]))
         try log.append(snapshot(at: 18, bytes: [], live: [5...5]))
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(group.snapshot?.index == LogIndex(18) && group.snapshot?.bytes.isEmpty == true)
         #expect(indexes(group.retained) == [5] && indexes(group.entries) == [19, 20])
     }
@@ -81,7 +86,7 @@ import Testing
         try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(101))])
         try log.append(entries(40...40) + entries(90...90))
         try log.append(snapshot(at: 100, live: [3...3, 40...40, 90...90]))
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(indexes(group.retained) == [3, 40, 90] && group.entries.isEmpty && group.lastIndex == LogIndex(100))
         #expect(group.mayVote && group.mayLead)
     }
@@ -90,10 +95,10 @@ import Testing
         var log = try LogFixture()
         try log.append(entries(1...5))
         try log.append(snapshot(at: 9, live: [2...3, 7...8]))
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(group.missing == [LogIndex(7), LogIndex(8)] && !group.mayLead && group.mayVote)
         try log.append(entries(7...8))
-        let repaired = try recovered(log)
+        let repaired = try recoveredGroup(log)
         #expect(repaired.missing.isEmpty && repaired.mayLead && indexes(repaired.retained) == [2, 3, 7, 8])
     }
 
@@ -101,22 +106,22 @@ import Testing
         var log = try LogFixture()
         try log.append(entries(1...5))
         try log.append(entries(40...40) + entries(42...43))
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(indexes(group.entries) == Array(1...5) && group.mayVote && group.mayLead && group.damaged.isEmpty)
         // The log grows past the transfer's entries, which a truncation removes first.
         try log.append(entries(6...8))
-        #expect(try indexes(recovered(log).entries) == Array(1...8))
+        #expect(try indexes(recoveredGroup(log).entries) == Array(1...8))
         try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(9))])
         try log.append(entries(9...39))
-        #expect(try indexes(recovered(log).entries) == Array(1...39))
+        #expect(try indexes(recoveredGroup(log).entries) == Array(1...39))
     }
 
     @Test func abandonedTransferToEmptyLogIsNotDataLoss() throws {
         var log = try LogFixture()
         try log.append(entries(4...6))
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(group.entries.isEmpty && group.mayVote && group.lostThrough == .zero)
-        #expect(group.strayThrough == LogIndex(6))
+        #expect(group.orphanedEntriesThrough == LogIndex(6))
     }
 
     /// An abandoned transfer leaves the same entries. Only the snapshot mark shows that records were lost.
@@ -125,7 +130,7 @@ import Testing
         try log.append(snapshot(at: 3) + entries(4...6))
         try log.writeSyncMarker()
         try damageChunk(log)
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(group.entries.isEmpty && !group.mayVote && !group.mayLead && group.lostThrough == LogIndex(6))
     }
 
@@ -134,10 +139,10 @@ import Testing
         var log = try LogFixture()
         try log.append(entries(1...3) + entries(4...4, term: 3))
         try log.append(entries(2...2, term: 2))
-        #expect(try indexes(recovered(log).entries) == [1, 2])
+        #expect(try indexes(recoveredGroup(log).entries) == [1, 2])
         if isTruncated { try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(3))]) }
         try log.append(entries(3...3, term: 2))
-        #expect(try indexes(recovered(log).entries) == (isTruncated ? [1, 2, 3] : [1, 2, 3, 4]))
+        #expect(try indexes(recoveredGroup(log).entries) == (isTruncated ? [1, 2, 3] : [1, 2, 3, 4]))
     }
 
     @Test func newEntryDropsOnlyLaterEntriesOfOlderTerms() throws {
@@ -146,7 +151,7 @@ import Testing
         try log.append(entries(20...20, term: 3))
         try log.append(entries(3...3, term: 2))
         try log.append(snapshot(at: 30, live: [2...3, 20...20]))
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(group.retained.map(\.term.rawValue) == [1, 2, 3] && group.missing.isEmpty)
     }
 
@@ -156,7 +161,7 @@ import Testing
         try log.append(snapshot(at: 10, live: [4...5]))
         try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(13))])
         try log.append(entries(13...14, term: 2))
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(indexes(group.retained) == [4, 5] && indexes(group.entries) == [11, 12, 13, 14])
         #expect(group.entries.map(\.term.rawValue) == [1, 1, 2, 2])
     }
@@ -168,7 +173,7 @@ import Testing
         try log.append([.groupRemoved(group: SnapshotReplayTests.group, at: LogIndex(5))])
         #expect(try LogFixture(disk: log.disk).store.groups.isEmpty)
         try log.append([.groupCreated(group: SnapshotReplayTests.group, Bytes("again"))])
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(group.snapshot == nil && group.entries.isEmpty && group.mayLead)
     }
 
@@ -198,7 +203,7 @@ import Testing
             try log.flush()
         }
         try #require(log.log.takeRetiredSegments() == [middle])
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(indexes(group.entries) == Array(1...8) && group.vote == NodeID(2))
     }
 
@@ -206,13 +211,13 @@ import Testing
         var log = try LogFixture()
         try log.append(entries(1...5))
         try log.append(Array(snapshot(at: 4, bytes: Array(100..<200)).dropLast()))
-        #expect(try recovered(log).snapshot == nil)
+        #expect(try recoveredGroup(log).snapshot == nil)
         // Write the snapshot again with different bytes and chunk sizes.
         try log.append(snapshot(at: 4, bytes: Array(0..<90), chunk: 45))
-        #expect(try recovered(log).snapshot?.bytes.toArray() == Array(0..<90))
+        #expect(try recoveredGroup(log).snapshot?.bytes.toArray() == Array(0..<90))
         // A mark whose chunks are not all there does not count.
         try log.append(Array(snapshot(at: 5).dropFirst()))
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(group.snapshot?.index == LogIndex(4) && indexes(group.entries) == [5] && group.mayLead)
     }
 
@@ -224,8 +229,8 @@ import Testing
         try log.append(snapshot(at: 6, live: [2...2, 4...4]))
         try log.writeSyncMarker()
         let image = log.disk.contents(firstSegment)
-        let changed = image.indices.filter { image[$0] != mark[$0] }
-        let range = try #require(changed.first)...(try #require(changed.last))
+        let changedOffsets = image.indices.filter { image[$0] != mark[$0] }
+        let range = try #require(changedOffsets.first)...(try #require(changedOffsets.last))
         var fallbacks = 0
         for position in range {
             let copy = log.disk.clone()
@@ -252,7 +257,7 @@ import Testing
         try log.append(entries(10...12))
         try log.writeSyncMarker()
         try damageChunk(log)
-        let group = try recovered(log)
+        let group = try recoveredGroup(log)
         #expect(group.snapshot == nil && indexes(group.entries) == Array(1...6))
         #expect(!group.mayVote && !group.mayLead)
         // The replica may have acknowledged entries up to the last one written, but none beyond it.
@@ -265,7 +270,7 @@ import Testing
         try log.append(entries(1...12))
         let truncation = LogRecord.truncate(group: SnapshotReplayTests.group, from: LogIndex(10))
         try log.append([truncation] + snapshot(at: 9, bytes: Array(10..<29), replacesLog: true))
-        #expect(try recovered(log).snapshot?.replacesLog == true)
+        #expect(try recoveredGroup(log).snapshot?.replacesLog == true)
         let group = try recoverAfterSnapshotDamage(&log)
         #expect(!group.mayVote && !group.mayLead && group.lostThrough == LogIndex(14))
     }
@@ -308,7 +313,7 @@ import Testing
             try fill(index * 20...index * 20 + 19)
         }
         try log.append(snapshot(at: 9, bytes: Array(10..<29), live: [1...9], replacesLog: true))
-        let marked = log.log.activeSegment
+        let segmentWithMark = log.log.activeSegment
         try fill(200...260)
         try log.append([.groupRemoved(group: GroupID(8), at: LogIndex(260))])
         log.log.release(dead.map { SegmentRelease($0) })
@@ -318,7 +323,7 @@ import Testing
             log.log.release(log.log.takeRelocations().map { SegmentRelease($0.from) })
             if progress == .idle { break }
         }
-        #expect(log.log.takeRetiredSegments().contains(marked))
+        #expect(log.log.takeRetiredSegments().contains(segmentWithMark))
         let group = try recoverAfterSnapshotDamage(&log)
         #expect(!group.mayVote && !group.mayLead)
     }

@@ -9,8 +9,8 @@ import Testing
     private let page = (96 << 10)..<(100 << 10)
 
     /// A log whose first segment is sealed and has no live entry.
-    private func drained() throws -> ModeledLog<RefusingDisk> {
-        var fixture = try ModeledLog(disk: RefusingDisk(MemoryDisk()), configuration: configuration)
+    private func drainedLog() throws -> ModeledLog<ReadErrorDisk> {
+        var fixture = try ModeledLog(disk: ReadErrorDisk(MemoryDisk()), configuration: configuration)
         try fixture.write { $0.create() + $0.vote(1, for: 2) }
         var last: UInt64 = 0
         while fixture.log.activeSegment == 1 {
@@ -23,15 +23,15 @@ import Testing
         return fixture
     }
 
-    private func keepsFirstFile(_ fixture: inout ModeledLog<RefusingDisk>) throws -> Bool {
+    private func keepsFirstFile(_ fixture: inout ModeledLog<ReadErrorDisk>) throws -> Bool {
         #expect(try fixture.reclaim() == [1])
         return try fixture.disk.list().contains(firstSegment)
     }
 
     /// The unreadable page has not been noticed yet when its segment is retired.
     @Test func fileWithUnreadablePageIsNotRecycled() throws {
-        var fixture = try drained()
-        fixture.disk.refuse(firstSegment, page)
+        var fixture = try drainedLog()
+        fixture.disk.failReads(firstSegment, page)
         #expect(try !keepsFirstFile(&fixture))
         var starts = 0
         while starts < 2 {
@@ -48,7 +48,7 @@ import Testing
 
     @Test(arguments: [false, true])
     func fileWithDamageFoundByScrubIsNotRecycled(isDamaged: Bool) throws {
-        var fixture = try drained()
+        var fixture = try drainedLog()
         var bytes = fixture.disk.memory.contents(firstSegment)
         if isDamaged { for index in page { bytes[index] ^= 1 } }
         fixture.disk.memory.replace(firstSegment, with: bytes)
@@ -58,7 +58,7 @@ import Testing
 
     @Test(arguments: [false, true])
     func diskAlarmDeletesSpareOnlyIfSegmentIsPrepared(isReady: Bool) throws {
-        var fixture = try drained()
+        var fixture = try drainedLog()
         if isReady { try fixture.log.prepareSegments() }
         #expect(try keepsFirstFile(&fixture))
         fixture.log.hasDiskAlarm = true
@@ -68,11 +68,11 @@ import Testing
     }
 
     @Test func transientReadErrorDoesNotPreventRecycling() throws {
-        var untouched = try drained()
-        let before = untouched.disk.reads
-        #expect(try keepsFirstFile(&untouched))
-        var fixture = try drained()
-        fixture.disk.refuse(after: untouched.disk.reads - before - 1, failures: 2)
+        var untouchedLog = try drainedLog()
+        let before = untouchedLog.disk.reads
+        #expect(try keepsFirstFile(&untouchedLog))
+        var fixture = try drainedLog()
+        fixture.disk.failReads(after: untouchedLog.disk.reads - before - 1, failures: 2)
         #expect(try keepsFirstFile(&fixture))
     }
 }

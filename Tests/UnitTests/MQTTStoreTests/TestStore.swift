@@ -85,8 +85,9 @@ final class TestStore {
     }
 
     func sender(_ node: UInt16, process: UInt32? = nil) -> MQTTStoreBatch.Sender {
-        let known = machine.gateways.incarnations[NodeID(node)]?.rawValue
-        return MQTTStoreBatch.Sender(GatewayID(node: NodeID(node), loop: 0), Incarnation(process ?? known ?? 1))
+        let knownIncarnation = machine.gateways.incarnations[NodeID(node)]?.rawValue
+        return MQTTStoreBatch.Sender(
+            GatewayID(node: NodeID(node), loop: 0), Incarnation(process ?? knownIncarnation ?? 1))
     }
 
     /// The next batch of a gateway that has seen all its outcomes.

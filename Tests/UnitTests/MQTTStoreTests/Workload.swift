@@ -18,14 +18,14 @@ final class Workload {
 
     private func pick<Value>(_ values: [Value]) -> Value { values[Int(random.next(below: UInt64(values.count)))] }
 
-    private func anyMessage() -> MQTTMessage {
+    private func randomMessage() -> MQTTMessage {
         serial += 1
         return message(
             pick(["t/1", "t/2", "u"]), random.oneIn(10) ? "" : "m\(serial)", pick(QoS.allCases + [.atLeastOnce]),
             retain: random.oneIn(4), expiry: pick([nil, nil, 3, 30]))
     }
 
-    private func anySubscription() -> MQTTSubscription {
+    private func randomSubscription() -> MQTTSubscription {
         let filter = pick(["#", "t/+", "t/1", "u", "$share/g/t/#", "$share/g/t/#", "$share/h/#"])
         return subscription(filter, pick([0, 1, 2, 0x09, 0x12, 0x21]), id: pick([0, 1, 200]))
     }
@@ -37,17 +37,17 @@ final class Workload {
         }
         guard !random.oneIn(15) else { return store.apply([MQTTStoreBatch([leaderCommand()])]) }
         let client = pick(Workload.clients)
-        let own = random.oneIn(12) ? nil : store.session(client)?.connection?.gateway.node.rawValue
+        let ownerNode = random.oneIn(12) ? nil : store.session(client)?.connection?.gateway.node.rawValue
         let commands = (0...random.next(below: 3)).map { _ in command(for: client) }
-        let sender = store.sender(own ?? pick([1, 2]))
+        let sender = store.sender(ownerNode ?? pick([1, 2]))
         let (start, batch) = (store.batch([commands[0]], from: sender), store.batch(commands, from: sender))
         store.apply(random.oneIn(10) ? [start, batch] : [batch])
     }
 
     private func leaderCommand() -> MQTTStoreCommand {
         let node: UInt16 = pick([1, 2])
-        let stored = Array(store.machine.queues.messages.messages(after: 0))
-        if random.oneIn(2), let first = stored.first, let content = store.content(first) {
+        let storedMessages = Array(store.machine.queues.messages.messages(after: 0))
+        if random.oneIn(2), let first = storedMessages.first, let content = store.content(first) {
             return .relocate(id: first.id, content)
         }
         let next = Incarnation(store.sender(node).incarnation.rawValue + 1)
@@ -64,11 +64,11 @@ final class Workload {
             return .disconnect(
                 connection: connection, expiry: pick([nil, nil, 0, 20]), publishesWill: random.oneIn(2),
                 sentThrough: delivery)
-        case 1...3: return .subscribe(connection: connection, [anySubscription(), anySubscription()])
-        case 4: return .unsubscribe(connection: connection, [anySubscription().filter])
+        case 1...3: return .subscribe(connection: connection, [randomSubscription(), randomSubscription()])
+        case 4: return .unsubscribe(connection: connection, [randomSubscription().filter])
         case 5...7:
             return .publish(
-                connection: connection, packetID: pick([0, 1, 2]), checksum: UInt32(serial % 2), anyMessage())
+                connection: connection, packetID: pick([0, 1, 2]), checksum: UInt32(serial % 2), randomMessage())
         case 8: return .publish(connection: connection, packetID: 3, nil)
         case 9: return .release(connection: connection, packetID: pick([1, 2, 3]))
         case 10: return .received(connection: connection, number: delivery)
@@ -80,7 +80,7 @@ final class Workload {
         var packet = Connect(.v5, clientID: client)
         (packet.cleanStart, packet.sessionExpiry) = (random.oneIn(5), pick([0, 5, 60, Connect.neverExpires]))
         packet.receiveMaximum = pick([1, 2, .max])
-        if random.oneIn(2) { packet.will = Will(anyMessage(), delay: pick([0, 2, 10])) }
+        if random.oneIn(2) { packet.will = Will(randomMessage(), delay: pick([0, 2, 10])) }
         serial += 1
         return .connect(connection: serial, SessionRequest(packet, user: "ann", stamp: random.oneIn(10) ? 1 : serial))
     }
@@ -98,7 +98,7 @@ final class Workload {
             return .clearRetainedPart(filter: Bytes("t/+"), below: pick([nil, serial + 1]))
         case 3: return .acknowledge(connection: 0, number: store.machine.queues.sessions[0]?.queue.first ?? 0)
         case 4...7: return .restore(backupRecord(client))
-        default: return .publish(connection: 0, packetID: 0, anyMessage())
+        default: return .publish(connection: 0, packetID: 0, randomMessage())
         }
     }
 
@@ -106,13 +106,14 @@ final class Workload {
         let first = store.machine.queues.messages.messages(after: 0).first { _ in true }
         switch (random.next(below: 7), first) {
         case (0, _): return .finish
-        case (1, _): return .retained(storedAt: store.time, anyMessage())
-        case (2...3, _): return .session(clientID: Bytes(client), user: Bytes("bob"), expiry: 30, [anySubscription()])
+        case (1, _): return .retained(storedAt: store.time, randomMessage())
+        case (2...3, _):
+            return .session(clientID: Bytes(client), user: Bytes("bob"), expiry: 30, [randomSubscription()])
         case (4...5, let first?):
             let owner: RestoreCommand.QueueOwner =
                 random.oneIn(3) ? .sharedSubscription(filter: Bytes("$share/g/t/#")) : .session(clientID: Bytes(client))
             return .deliveries(owner, position: 0, [QueuedMessage(first)])
-        default: return .message(key: first?.id ?? 1, storedAt: store.time, anyMessage())
+        default: return .message(key: first?.id ?? 1, storedAt: store.time, randomMessage())
         }
     }
 }

@@ -107,12 +107,12 @@ import Testing
     }
 
     @Test func theStoredFormOfAMessageIsFixed() throws {
-        let stored = try message("t", .atLeastOnce, retain: true, properties: "0101 0200000009", payload: [7])
-        #expect(stored.bytes.toArray() == wire("0d 09000000 0100 't 02000000 0101 07"))
-        #expect(try MQTTMessage(decoding: stored.bytes) == stored)
-        #expect(stored.isValid && stored.expiry == 9 && !stored.withoutRetain.retain)
-        for end in 0..<stored.bytes.count - 1 {
-            #expect(throws: DecodingFailure.self) { try MQTTMessage(decoding: stored.bytes[0..<end]) }
+        let storedMessage = try message("t", .atLeastOnce, retain: true, properties: "0101 0200000009", payload: [7])
+        #expect(storedMessage.bytes.toArray() == wire("0d 09000000 0100 't 02000000 0101 07"))
+        #expect(try MQTTMessage(decoding: storedMessage.bytes) == storedMessage)
+        #expect(storedMessage.isValid && storedMessage.expiry == 9 && !storedMessage.withoutRetain.retain)
+        for end in 0..<storedMessage.bytes.count - 1 {
+            #expect(throws: DecodingFailure.self) { try MQTTMessage(decoding: storedMessage.bytes[0..<end]) }
         }
         for invalid in ["00 0100 '# 00000000", "00 0100 00 00000000", "00 0100 't 03000000 230001"] {
             #expect(try !MQTTMessage(decoding: Bytes(wire(invalid))).isValid)

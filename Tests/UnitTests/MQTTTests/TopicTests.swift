@@ -6,9 +6,9 @@ import Testing
     /// A simple reference implementation of section 4.7 of MQTT 5.0.
     private func naiveMatch(_ filter: String, _ name: String) -> Bool {
         func match(_ filter: ArraySlice<Substring>, _ name: ArraySlice<Substring>) -> Bool {
-            guard let wanted = filter.first else { return name.isEmpty }
-            if wanted == "#" { return true }
-            guard let level = name.first, wanted == "+" || wanted == level else { return false }
+            guard let filterLevel = filter.first else { return name.isEmpty }
+            if filterLevel == "#" { return true }
+            guard let level = name.first, filterLevel == "+" || filterLevel == level else { return false }
             return match(filter.dropFirst(), name.dropFirst())
         }
         func levels(_ text: String) -> [Substring] { text.split(separator: "/", omittingEmptySubsequences: false) }

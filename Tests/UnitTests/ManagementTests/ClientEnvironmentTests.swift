@@ -12,14 +12,18 @@ import Testing
 
     @Test(arguments: ["", "https://b:15671/"])
     func loginFromTheEnvironmentIsUsedForItsListedNodes(node: String) {
-        let found = environment(node: node)
-        #expect(found.user == "ops" && found.passwordFile == "file" && !found.withholdsLogin)
+        let resolvedEnvironment = environment(node: node)
+        #expect(
+            resolvedEnvironment.user == "ops" && resolvedEnvironment.passwordFile == "file"
+                && !resolvedEnvironment.withholdsLogin)
     }
 
     @Test(arguments: ["https://c", "https://a,https://c", "http://a:15671", "https://a:1"])
     func loginFromTheEnvironmentIsWithheldFromOtherNodes(node: String) {
-        let found = environment(node: node)
-        #expect(found.user == nil && found.passwordFile == nil && found.withholdsLogin)
+        let resolvedEnvironment = environment(node: node)
+        #expect(
+            resolvedEnvironment.user == nil && resolvedEnvironment.passwordFile == nil
+                && resolvedEnvironment.withholdsLogin)
     }
 
     @Test func onlyAnUnsetListAllowsEveryNode() {

@@ -70,8 +70,9 @@ import Testing
         let down = report(nodes: [("a", true), ("b", false)], queues: [("p", "quorum", "a")])
         #expect(!down.isHealthy && down.verdict == "b is down")
         // A queue whose leader is on a down node counts as leaderless.
-        let stale = report(nodes: [("a", true), ("b", false)], queues: [("p", "quorum", "b"), ("q", "classic", nil)])
-        #expect(!stale.isHealthy && stale.verdict == "b is down; 2 without a leader: p, q")
+        let staleReport = report(
+            nodes: [("a", true), ("b", false)], queues: [("p", "quorum", "b"), ("q", "classic", nil)])
+        #expect(!staleReport.isHealthy && staleReport.verdict == "b is down; 2 without a leader: p, q")
     }
 
     @Test func verdictReportsDrainedNodes() {
@@ -98,21 +99,21 @@ import Testing
                 return cells.count > 1 ? cells[1].trimmingCharacters(in: .whitespaces) : ""
             }
         }
-        let unlinked = report(
+        let unlinkedReport = report(
             ["name": "warren-1", "running": true, "not_linked": []],
             ["name": "warren-2", "running": true, "not_linked": ["warren-3"]],
             ["name": "warren-3", "running": true, "not_linked": ["warren-2"]])
-        #expect(!unlinked.isHealthy && unlinked.verdict == "warren-2 and warren-3 are not connected")
-        #expect(states(unlinked) == ["up", "link down", "link down"])
-        let rejoining = report(
+        #expect(!unlinkedReport.isHealthy && unlinkedReport.verdict == "warren-2 and warren-3 are not connected")
+        #expect(states(unlinkedReport) == ["up", "link down", "link down"])
+        let rejoiningReport = report(
             ["name": "warren-1", "running": true],
             [
                 "name": "warren-2", "running": true, "not_ready": "it rejoins",
                 "rejoining": ["queues": .integer(22), "whole": .integer(19)],
             ])
-        #expect(!rejoining.isHealthy && rejoining.verdict == "warren-2 is not ready")
-        #expect(rejoining.text.contains("\nwarren-2 is not ready: it rejoins.\n"))
-        #expect(states(rejoining) == ["up", "rejoining 19/22"])
+        #expect(!rejoiningReport.isHealthy && rejoiningReport.verdict == "warren-2 is not ready")
+        #expect(rejoiningReport.text.contains("\nwarren-2 is not ready: it rejoins.\n"))
+        #expect(states(rejoiningReport) == ["up", "rejoining 19/22"])
         #expect(states(report(["name": "warren-1", "running": true, "not_ready": "why"])) == ["not ready"])
     }
 
@@ -185,7 +186,7 @@ import Testing
         #expect(lines[7].hasSuffix("not yet"))
         #expect(!listing.isCaughtUp && listing.verdict == "1 still catching up: p")
         #expect(lines.last == "1 still catching up: p")
-        let whole = RecoveryListing(["node": "a", "queues": [row("q", "/", after: 20)]])
-        #expect(whole.isCaughtUp && whole.verdict == "everything found is applied")
+        let completeListing = RecoveryListing(["node": "a", "queues": [row("q", "/", after: 20)]])
+        #expect(completeListing.isCaughtUp && completeListing.verdict == "everything found is applied")
     }
 }

@@ -7,16 +7,19 @@ import Testing
     private func name(_ number: Int) -> JSON { .string("warren-\(number)@127.0.0.\(number)") }
 
     /// A node that the queried node can reach. `hears` maps each peer to the microseconds since its last heartbeat.
-    private func up(_ number: Int, hears: [Int: Int64] = [:], _ more: [String: JSON] = [:]) -> JSON {
+    private func runningNode(_ number: Int, hears: [Int: Int64] = [:], _ more: [String: JSON] = [:]) -> JSON {
         let links: [JSON] = hears.map { ["name": name($0.key), "silence_microseconds": .integer($0.value)] }
         let members: [String: JSON] = ["name": name(number), "running": true, "cluster_links": .array(links)]
         return .object(members.merging(more) { $1 })
     }
 
-    private func unreachable(_ number: Int) -> JSON { ["name": name(number), "running": false] }
+    private func unreachableNode(_ number: Int) -> JSON { ["name": name(number), "running": false] }
 
     private var isolated: [JSON] {
-        [up(1, ["not_ready": "no leader", "clock_error": .integer(3_000)]), unreachable(2), unreachable(3)]
+        [
+            runningNode(1, ["not_ready": "no leader", "clock_error": .integer(3_000)]), unreachableNode(2),
+            unreachableNode(3),
+        ]
     }
 
     private func queue(on members: [Int], name: String = "q") -> JSON {
@@ -47,25 +50,29 @@ import Testing
     }
 
     @Test func nodeReachableFromAnotherNodeIsNotReportedDown() {
-        let cut = report([up(1), up(2, hears: [3: 20_000]), unreachable(3)])
+        let cut = report([runningNode(1), runningNode(2, hears: [3: 20_000]), unreachableNode(3)])
         #expect(!cut.isHealthy && cut.verdict == "warren-3 is reachable from warren-2 but not from warren-1")
-        let paused = report([up(1), up(2, hears: [3: 400_000]), unreachable(3)])
+        let paused = report([runningNode(1), runningNode(2, hears: [3: 400_000]), unreachableNode(3)])
         #expect(paused.verdict == "warren-3 is down" && paused.caveat == nil)
     }
 
     @Test func computesRemainingFaultTolerance() {
-        let five = (1...5).map { up($0) }
+        let five = (1...5).map { runningNode($0) }
         #expect(report(five).faultTolerance == 2)
         #expect(report(five, [queue(on: [1, 2, 3])]).faultTolerance == 1)
-        #expect(report(five.dropLast() + [unreachable(5)], [queue(on: [1, 2, 3])]).faultTolerance == 1)
-        #expect(report(five.dropLast() + [unreachable(5)], [queue(on: [1, 2, 5])]).faultTolerance == 0)
-        #expect(report([up(1), up(2), up(3, ["rejoining": ["queues": .integer(2)]])]).faultTolerance == 0)
-        let cut = [up(1), up(2, ["not_linked": [name(3)]]), up(3, ["not_linked": [name(2)]])]
+        #expect(report(five.dropLast() + [unreachableNode(5)], [queue(on: [1, 2, 3])]).faultTolerance == 1)
+        #expect(report(five.dropLast() + [unreachableNode(5)], [queue(on: [1, 2, 5])]).faultTolerance == 0)
+        #expect(
+            report([runningNode(1), runningNode(2), runningNode(3, ["rejoining": ["queues": .integer(2)]])])
+                .faultTolerance == 0)
+        let cut = [
+            runningNode(1), runningNode(2, ["not_linked": [name(3)]]), runningNode(3, ["not_linked": [name(2)]]),
+        ]
         #expect(report(cut).faultTolerance == 0 && report(cut).text.contains("\nFault tolerance: none."))
     }
 
     @Test(arguments: [1, 12, 30]) func fitsInAHundredColumns(nameLength: Int) {
-        let nodes = [up(1), up(2, ["not_ready": .string(String(repeating: "word ", count: 60))])]
+        let nodes = [runningNode(1), runningNode(2, ["not_ready": .string(String(repeating: "word ", count: 60))])]
         let text = report(nodes, [queue(on: [1, 2], name: String(repeating: "q", count: nameLength))]).text
         #expect(text.split(separator: "\n").allSatisfy { $0.count <= 100 })
     }

@@ -30,10 +30,10 @@ import Topology
         #expect(!Principal(name: "u", tags: []).mayEnter)
         #expect(!Principal(name: "u", tags: ["impersonator"]).mayEnter)
         #expect(Principal(name: "u", tags: ["management"]).mayEnter)
-        #expect(!Principal(name: "u", tags: ["management"]).seesEverything)
-        #expect(!Principal(name: "u", tags: ["policymaker"]).seesEverything)
-        #expect(Principal(name: "u", tags: ["monitoring"]).seesEverything)
-        #expect(Principal(name: "u", tags: ["management", "administrator"]).seesEverything)
+        #expect(!Principal(name: "u", tags: ["management"]).isMonitorOrAdmin)
+        #expect(!Principal(name: "u", tags: ["policymaker"]).isMonitorOrAdmin)
+        #expect(Principal(name: "u", tags: ["monitoring"]).isMonitorOrAdmin)
+        #expect(Principal(name: "u", tags: ["management", "administrator"]).isMonitorOrAdmin)
     }
 
     @Test func virtualHostIsVisibleWithPermissionsOrTheMonitoringTag() {

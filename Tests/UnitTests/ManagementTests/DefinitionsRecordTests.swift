@@ -8,7 +8,7 @@ import Topology
 @Suite struct DefinitionsRecordTests {
     private typealias File = DefinitionsRecord.File
 
-    /// A cluster's metadata, and the starts of its nodes.
+    /// A cluster's metadata, in which starting nodes record their definitions files.
     private struct Cluster {
         var topology = Topology()
         private var index: UInt64 = 0
@@ -41,60 +41,60 @@ import Topology
         }
     }
 
-    private let first = File(path: "/etc/d.json", checksum: "1")
-    private let second = File(path: "/etc/d.json", checksum: "2")
-    private let other = File(path: "/etc/rescue.json", checksum: "3")
+    private let originalFile = File(path: "/etc/d.json", checksum: "1")
+    private let changedFile = File(path: "/etc/d.json", checksum: "2")
+    private let rescueFile = File(path: "/etc/rescue.json", checksum: "3")
 
     @Test func unchangedFileIsNotLoadedAgain() {
         var cluster = Cluster()
-        #expect(cluster.start(1, first, isPartlyImported: false) == .new)
-        for node: UInt16 in [2, 3, 1] { #expect(cluster.start(node, first) == .known) }
+        #expect(cluster.start(1, originalFile, isPartlyImported: false) == .new)
+        for node: UInt16 in [2, 3, 1] { #expect(cluster.start(node, originalFile) == .known) }
         let before = cluster.topology.stateHash()
-        #expect(cluster.start(1, first) == .known)
-        #expect(cluster.record(of: 1).changes(noting: first, isNewest: false).isEmpty)
+        #expect(cluster.start(1, originalFile) == .known)
+        #expect(cluster.record(of: 1).changes(noting: originalFile, isNewest: false).isEmpty)
         #expect(cluster.topology.stateHash() == before)
     }
 
     @Test func aChangedFileIsLoadedByOneNode() {
         var cluster = Cluster()
-        for node: UInt16 in 1...3 { _ = cluster.start(node, first, isPartlyImported: false) }
-        #expect(cluster.start(1, second) == .new)
+        for node: UInt16 in 1...3 { _ = cluster.start(node, originalFile, isPartlyImported: false) }
+        #expect(cluster.start(1, changedFile) == .new)
         // A node that starts with the old file does not revert the change.
-        #expect(cluster.start(2, first) == .known)
-        #expect(cluster.start(2, second) == .known)
-        #expect(cluster.start(3, second) == .known)
+        #expect(cluster.start(2, originalFile) == .known)
+        #expect(cluster.start(2, changedFile) == .known)
+        #expect(cluster.start(3, changedFile) == .known)
         // Reverting the file on a node that had the new version counts as a change.
-        #expect(cluster.start(1, first) == .new)
-        #expect(cluster.start(2, first) == .known)
+        #expect(cluster.start(1, originalFile) == .new)
+        #expect(cluster.start(2, originalFile) == .known)
     }
 
     @Test func temporarilyUsingAnotherFileDoesNotReloadTheOriginal() {
         var cluster = Cluster()
-        for node: UInt16 in 1...3 { _ = cluster.start(node, first, isPartlyImported: false) }
-        #expect(cluster.start(1, other, isPartlyImported: false) == .new)
-        #expect(cluster.start(1, first) == .known)
-        #expect(cluster.start(2, first) == .known)
+        for node: UInt16 in 1...3 { _ = cluster.start(node, originalFile, isPartlyImported: false) }
+        #expect(cluster.start(1, rescueFile, isPartlyImported: false) == .new)
+        #expect(cluster.start(1, originalFile) == .known)
+        #expect(cluster.start(2, originalFile) == .known)
     }
 
     @Test func withoutARecordExistingObjectsDecideWhetherToLoad() {
-        var upgraded = Cluster()
-        #expect(upgraded.start(3, first) == .unclear)
-        #expect(upgraded.start(2, first) == .known)
-        #expect(upgraded.start(3, second) == .new)
-        var unrelated = Cluster()
-        #expect(unrelated.start(1, first, isPartlyImported: false) == .new)
+        var upgradedCluster = Cluster()
+        #expect(upgradedCluster.start(3, originalFile) == .unclear)
+        #expect(upgradedCluster.start(2, originalFile) == .known)
+        #expect(upgradedCluster.start(3, changedFile) == .new)
+        var unrelatedCluster = Cluster()
+        #expect(unrelatedCluster.start(1, originalFile, isPartlyImported: false) == .new)
         // An older release recorded only a checksum, and only if configured to.
         var withLegacyChecksum = Cluster(.setParameter(name: "internal_definitions_checksum", .string("1")))
-        #expect(withLegacyChecksum.start(1, first) == .known)
-        #expect(withLegacyChecksum.start(1, second) == .new)
+        #expect(withLegacyChecksum.start(1, originalFile) == .known)
+        #expect(withLegacyChecksum.start(1, changedFile) == .new)
     }
 
     @Test func interruptedLoadIsRepeated() {
         var cluster = Cluster()
-        cluster.apply(cluster.record(of: 1).changes(beginning: first))
-        #expect(cluster.record(of: 1).verdict(on: first, isPartlyImported: true) == .new)
-        #expect(cluster.start(1, first) == .new)
-        #expect(cluster.start(1, first) == .known)
+        cluster.apply(cluster.record(of: 1).changes(beginning: originalFile))
+        #expect(cluster.record(of: 1).verdict(on: originalFile, isPartlyImported: true) == .new)
+        #expect(cluster.start(1, originalFile) == .new)
+        #expect(cluster.start(1, originalFile) == .known)
     }
 
     @Test func theOldestFilesAreForgotten() {
@@ -109,11 +109,13 @@ import Topology
     @Test func existingItemsAreDetectedByName() throws {
         let cluster = Cluster(
             .putVirtualHost(VirtualHostRecord(name: "v")), .putUser(UserRecord(name: "ann", passwordHash: nil)))
-        func isThere(_ document: String) throws -> Bool {
+        func hasExistingObjects(_ document: String) throws -> Bool {
             try ImportedDefinitions(Data(document.utf8)).isPartlyImported(in: cluster.topology)
         }
-        #expect(try isThere(#"{"users":[{"name":"ann","password_hash":"","tags":[]}]}"#))
-        #expect(try !isThere(#"{"users":[{"name":"bob","password_hash":"","tags":[]}],"vhosts":[{"name":"v"}]}"#))
-        #expect(try !isThere(#"{"queues":[{"name":"q","vhost":"v","durable":true,"arguments":{}}]}"#))
+        #expect(try hasExistingObjects(#"{"users":[{"name":"ann","password_hash":"","tags":[]}]}"#))
+        #expect(
+            try !hasExistingObjects(#"{"users":[{"name":"bob","password_hash":"","tags":[]}],"vhosts":[{"name":"v"}]}"#)
+        )
+        #expect(try !hasExistingObjects(#"{"queues":[{"name":"q","vhost":"v","durable":true,"arguments":{}}]}"#))
     }
 }

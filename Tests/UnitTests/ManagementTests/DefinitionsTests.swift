@@ -218,11 +218,11 @@ import Topology
                 "parameter 's' in vhost 'v': the component backup has no effect in Warren",
             ])
         var topology = try topology(text)
-        let given = try JSONText.value(in: Data(text.utf8))
+        let inputJSON = try JSONText.value(in: Data(text.utf8))
         let document = DefinitionsDocument.cluster(topology, name: "c")
-        #expect(document["quotas"] == given["quotas"])
-        #expect(document["policies"] == given["policies"])
-        #expect(document["parameters"]?.array?.first == given["parameters"]?.array?.first)
+        #expect(document["quotas"] == inputJSON["quotas"])
+        #expect(document["policies"] == inputJSON["policies"])
+        #expect(document["parameters"]?.array?.first == inputJSON["parameters"]?.array?.first)
         #expect(document["parameters"]?.array?.count == 1 && document["global_parameters"] == [])
         #expect(document["vhosts"]?.array?.first?["tags"] == ["a"])
         #expect(document["vhosts"]?.array?.first?["metadata"]?["protected_from_deletion"] == true)
@@ -249,7 +249,7 @@ import Topology
     }
 
     @Test func acceptsAlternativeSpellingsOfFieldsAndValues() throws {
-        let plain = #"""
+        let plainDocument = #"""
             {"queues":[{"vhost":"v","name":"1","durable":false,"auto_delete":true}],
              "policies":[
               {"vhost":"v","name":"p","pattern":"","apply-to":"all","definition":{"max-length":9},"priority":2}],
@@ -261,7 +261,7 @@ import Topology
                 "priority":"2"}],
              "bindings":[{"vhost":"v","source":"e","destination":1,"destination-type":"queue","Routing Key":7}]}
             """#
-        #expect(try changes(other) == changes(plain))
+        #expect(try changes(other) == changes(plainDocument))
         #expect(
             try read(#"{"queues":[{"vhost":"v","name":"q","durabel":false}]}"#).unknownFields == ["'durabel' of queues"]
         )

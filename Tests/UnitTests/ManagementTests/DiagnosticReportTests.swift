@@ -19,18 +19,18 @@ import Testing
 
     @Test func reportsMissingSectionsAndOmitsFreeText() async throws {
         let alone = try await node("a", peer: "b")
-        let found = await report(of: [alone])
-        #expect(found.failure == nil)
-        #expect(found.problems == ["missing for b: status, events, configuration"])
-        #expect(JSON.object(found.members).description.firstRange(of: "hush") == nil)
+        let diagnosticReport = await report(of: [alone])
+        #expect(diagnosticReport.failure == nil)
+        #expect(diagnosticReport.problems == ["missing for b: status, events, configuration"])
+        #expect(JSON.object(diagnosticReport.members).description.firstRange(of: "hush") == nil)
         try await alone.stop()
     }
 
     @Test func mergesBothSidesOfAPartitionAndQueriesNoFurtherNodes() async throws {
         let nodes = try await [node("a", peer: "b"), node("b", peer: "a"), node("c", peer: "d")]
-        let found = await report(of: nodes)
-        let unwanted = try await nodes[2].requests
-        #expect(found.problems.isEmpty && unwanted.isEmpty)
+        let diagnosticReport = await report(of: nodes)
+        let unexpectedRequests = try await nodes[2].requests
+        #expect(diagnosticReport.problems.isEmpty && unexpectedRequests.isEmpty)
         for node in nodes { try await node.stop() }
     }
 }

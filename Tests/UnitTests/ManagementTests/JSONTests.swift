@@ -17,9 +17,9 @@ import Topology
 
     @Test func escapesQuotesBackslashesAndControlCharacters() throws {
         let text = "quote \" slash / back \\ line \n tab \t bell \u{7} é 😀"
-        let written = JSON.string(text).description
-        #expect(written == #""quote \" slash / back \\ line \n tab \t bell \u0007 é 😀""#)
-        #expect(try decode(written) == .string(text))
+        let encodedText = JSON.string(text).description
+        #expect(encodedText == #""quote \" slash / back \\ line \n tab \t bell \u0007 é 😀""#)
+        #expect(try decode(encodedText) == .string(text))
     }
 
     @Test func nonFiniteNumbersAreWrittenAsNull() throws {

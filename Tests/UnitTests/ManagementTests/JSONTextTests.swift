@@ -4,7 +4,7 @@ import Testing
 
 /// Lenient parsing of hand-written and pasted JSON documents.
 @Suite struct JSONTextTests {
-    private func problem(_ content: some Sequence<UInt8>) -> String? {
+    private func parseError(_ content: some Sequence<UInt8>) -> String? {
         #expect(throws: JSONProblem.self) { try JSONText.value(in: Data(content)) }?.description
     }
 
@@ -69,12 +69,12 @@ import Testing
             "line 1, column 65: objects and lists are nested more than 64 levels deep"
         ),
     ])
-    func syntaxErrorsReportLineAndColumn(text: String, reason: String) { #expect(problem(text.utf8) == reason) }
+    func syntaxErrorsReportLineAndColumn(text: String, reason: String) { #expect(parseError(text.utf8) == reason) }
 
     @Test func reportsInvalidEncodings() {
         #expect(
-            problem([0x7B, 0x0A] + Array("\"f".utf8) + [0xFC] + Array("r\": 1}".utf8))
+            parseError([0x7B, 0x0A] + Array("\"f".utf8) + [0xFC] + Array("r\": 1}".utf8))
                 == "line 2, column 1: this string is not valid UTF-8; save the document as UTF-8")
-        #expect(problem([0xFF, 0xFE, 0x7B]) == "line 1, column 1: the document is neither UTF-8 nor UTF-16")
+        #expect(parseError([0xFF, 0xFE, 0x7B]) == "line 1, column 1: the document is neither UTF-8 nor UTF-16")
     }
 }

@@ -40,7 +40,9 @@ import Testing
     @Test func refusesToSendAnEmptyPathSegment() async throws {
         try await withNode(204, "") { (client, node) async throws in
             await #expect(throws: ManagementFailure.self) { try await client.delete(["queues", "/", "", "contents"]) }
-            await #expect(throws: ManagementFailure.self) { try await client.take(Array("{}".utf8), into: "") }
+            await #expect(throws: ManagementFailure.self) {
+                try await client.importDefinitions(Array("{}".utf8), into: "")
+            }
             #expect(try await node.requests.isEmpty)
         }
     }

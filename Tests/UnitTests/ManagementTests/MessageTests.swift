@@ -15,8 +15,10 @@ import Testing
     }
 
     @Test func parsesValidRequests() throws {
-        let plain = try MessageRequest(validRequest)
-        #expect(plain.mode == .ack_requeue_true && plain.count == 3 && plain.showsText && plain.truncate == nil)
+        let plainRequest = try MessageRequest(validRequest)
+        #expect(
+            plainRequest.mode == .ack_requeue_true && plainRequest.count == 3 && plainRequest.showsText
+                && plainRequest.truncate == nil)
         #expect(try requestWith("count", "5").count == 5)
         #expect(try requestWith("truncate", .integer(50_000)).truncate == 50_000)
         #expect(try !requestWith("encoding", "base64").showsText)
@@ -32,12 +34,12 @@ import Testing
     }
 
     @Test func rendersBodiesAsTextOrBase64() throws {
-        let plain = try MessageRequest(validRequest)
-        #expect(ShownMessage.show(Array("né".utf8), plain) == ("né", "string"))
-        #expect(ShownMessage.show([0xff, 0], plain) == ("/wA=", "base64"))
-        #expect(ShownMessage.show(Array("abc".utf8), try requestWith("truncate", .integer(2))) == ("ab", "string"))
-        #expect(ShownMessage.show(Array("abc".utf8), try requestWith("encoding", "base64")) == ("YWJj", "base64"))
-        #expect(ShownMessage.show([], plain) == ("", "string"))
+        let plainRequest = try MessageRequest(validRequest)
+        #expect(MessageJSON.show(Array("né".utf8), plainRequest) == ("né", "string"))
+        #expect(MessageJSON.show([0xff, 0], plainRequest) == ("/wA=", "base64"))
+        #expect(MessageJSON.show(Array("abc".utf8), try requestWith("truncate", .integer(2))) == ("ab", "string"))
+        #expect(MessageJSON.show(Array("abc".utf8), try requestWith("encoding", "base64")) == ("YWJj", "base64"))
+        #expect(MessageJSON.show([], plainRequest) == ("", "string"))
     }
 
     @Test func propertiesRoundTrip() throws {

@@ -3,20 +3,20 @@ import ManagementFormat
 import Testing
 
 @Suite struct ParkedMessagesTests {
-    private let plain = QueueSummary(json: ["name": "a", "state": "running", "messages_dlx": .integer(0)])
-    private let parking = QueueSummary(
+    private let plainQueue = QueueSummary(json: ["name": "a", "state": "running", "messages_dlx": .integer(0)])
+    private let queueWithParkedMessages = QueueSummary(
         json: ["name": "b", "state": "running", "messages_delayed": .integer(2), "messages_dlx": .integer(3)])
 
     @Test func parkedColumnDoesNotChangeOtherRows() {
-        let before = QueueListing.table([plain]).split(separator: "\n")
-        let after = QueueListing.table([plain, parking]).split(separator: "\n")
+        let before = QueueListing.table([plainQueue]).split(separator: "\n")
+        let after = QueueListing.table([plainQueue, queueWithParkedMessages]).split(separator: "\n")
         #expect(before[0].hasSuffix("state") && after[0].hasSuffix("parked"))
         #expect(after[1] == before[1] && after[2].hasSuffix("running  3"))
     }
 
     @Test func contentsListOnlyNonEmptyStates() {
-        #expect(QueueListing.contents(of: plain) == nil)
-        #expect(QueueListing.contents(of: parking) == "2 delayed, 3 parked")
+        #expect(QueueListing.contents(of: plainQueue) == nil)
+        #expect(QueueListing.contents(of: queueWithParkedMessages) == "2 delayed, 3 parked")
     }
 
     @Test func theNoteSaysWhenItsListIsIncomplete() {

@@ -3,15 +3,15 @@ import ManagementFormat
 import Testing
 
 @Suite struct QueueFailoversTests {
-    private func lane(_ node: String, _ time: Int64, _ text: String) -> JSON {
+    private func timelineLane(_ node: String, _ time: Int64, _ text: String) -> JSON {
         let event: JSON = ["event": "of_a_later_release", "microseconds": .integer(time), "text": .string(text)]
         return ["node": .string(node), "recorded": .bool(node != "a"), "events": [event]]
     }
 
     @Test func eachNodeHasAColumnAndTheEventsAreInOrder() throws {
         let lanes = [
-            lane("a", 500, "beats"), lane("b", 4_250, "wins\u{1b}[2J"),
-            lane("c", 2_000, "refuses a pre-vote because it has a leader"),
+            timelineLane("a", 500, "beats"), timelineLane("b", 4_250, "wins\u{1b}[2J"),
+            timelineLane("c", 2_000, "refuses a pre-vote because it has a leader"),
         ]
         let timeline: JSON = [
             "term": .integer(2), "old_leader": "a", "new_leader": "b", "reason": "link_reset",

@@ -46,7 +46,7 @@ import Testing
         return node
     }
 
-    private func missing(_ nodes: NodeStatus...) -> [[String]?] {
+    private func missingLinks(_ nodes: NodeStatus...) -> [[String]?] {
         var nodes = nodes
         nodes.markMissingPeerLinks()
         return nodes.map(\.not_linked)
@@ -55,11 +55,11 @@ import Testing
     @Test func reportsMissingPeerLinks() throws {
         let (a, b) = (try node("a", linkedWith: ["b"]), try node("b", linkedWith: ["a"]))
         // A node without any links cannot be queried.
-        #expect(try missing(a, b, node("c", linkedWith: nil)) == [["c"], ["c"], ["a", "b"]])
-        #expect(try missing(a, b, node("c", running: false, linkedWith: nil)) == [[], [], nil])
+        #expect(try missingLinks(a, b, node("c", linkedWith: nil)) == [["c"], ["c"], ["a", "b"]])
+        #expect(try missingLinks(a, b, node("c", running: false, linkedWith: nil)) == [[], [], nil])
         // A link is missing only if a responding node lacks it and the other end does not report it either.
-        #expect(try missing(a, node("b", linkedWith: [])) == [[], []])
-        #expect(try missing(node("b", linkedWith: nil), node("c", linkedWith: nil)) == [[], []])
+        #expect(try missingLinks(a, node("b", linkedWith: [])) == [[], []])
+        #expect(try missingLinks(node("b", linkedWith: nil), node("c", linkedWith: nil)) == [[], []])
     }
 
     @Test func unresponsiveNodeCountsAsUnlinked() throws {
@@ -77,9 +77,11 @@ import Testing
             {"name":"a","os_pid":"1","uptime":5,"processors":2,"sockets_used":0,"being_drained":false,
              "product_version":"0.1.0","cluster_links":[]}
             """#
-        let own = try JSONDecoder().decode(NodeOwnStatistics.self, from: Data(text.utf8))
-        #expect(own.header.id == nil && own.process.uptime == 5)
-        #expect(own.process.not_ready == nil && own.process.rejoining == nil && own.process.set_aside == nil)
+        let ownStatistics = try JSONDecoder().decode(NodeOwnStatistics.self, from: Data(text.utf8))
+        #expect(ownStatistics.header.id == nil && ownStatistics.process.uptime == 5)
+        #expect(
+            ownStatistics.process.not_ready == nil && ownStatistics.process.rejoining == nil
+                && ownStatistics.process.set_aside == nil)
     }
 
     @Test func findsSetAsideDirectories() throws {

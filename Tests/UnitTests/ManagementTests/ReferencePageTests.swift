@@ -27,32 +27,37 @@ import Topology
     ]
 
     @Test func everyRouteIsListed() async throws {
-        var listed = Self.otherRoutes
+        var documentedNames = Self.otherRoutes
         for cells in rows(of: try page("reference/http-api")) where cells.count > 1 {
             let methods = cells[1].components(separatedBy: ", ")
             guard ["GET", "PUT", "POST", "DELETE"].contains(methods[0]) else { continue }
             for path in codeSpans(in: cells[0]) {
                 let pattern = path.replacing(#/:(\w+)/#) { "{\($0.1)}" }
-                listed.formUnion(methods.map { "\($0) /api/\(pattern)" })
+                documentedNames.formUnion(methods.map { "\($0) /api/\(pattern)" })
             }
         }
-        let served = Set(try await routes())
-        #expect(served.count > 100)
-        compare(listed, with: served)
+        let servedRoutes = Set(try await routes())
+        #expect(servedRoutes.count > 100)
+        compare(documentedNames, with: servedRoutes)
     }
 
     @Test func everyQueueArgumentIsListed() throws {
         // The later tables of the stream guide have the arguments of consumers.
         let text = try page("reference/queues") + page("streams").components(separatedBy: "## Consuming")[0]
-        let listed = rows(of: text).compactMap(\.first).filter { $0.hasPrefix("`x-") }.flatMap(codeSpans)
+        let documentedNames = rows(of: text).compactMap(\.first).filter { $0.hasPrefix("`x-") }.flatMap(codeSpans)
         let policyKeys = WorkQueueKey.allCases.map(\.rawValue) + DeduplicationKey.allCases.map(\.rawValue)
-        let known = Self.argumentsWithoutRule.union(ArgumentRule.all.keys).union(ArgumentRule.streamOnly.keys)
-        compare(Set(listed), with: known.union(policyKeys.map { "x-\($0)" }))
+        let implementedNames = Self.argumentsWithoutRule.union(ArgumentRule.all.keys).union(
+            ArgumentRule.streamOnly.keys)
+        compare(Set(documentedNames), with: implementedNames.union(policyKeys.map { "x-\($0)" }))
     }
 
-    private func compare(_ listed: Set<String>, with known: Set<String>) {
-        for name in known.subtracting(listed).sorted() { Issue.record("\(name) is missing in the manual") }
-        for name in listed.subtracting(known).sorted() { Issue.record("\(name) is listed, but does not exist") }
+    private func compare(_ documentedNames: Set<String>, with implementedNames: Set<String>) {
+        for name in implementedNames.subtracting(documentedNames).sorted() {
+            Issue.record("\(name) is missing in the manual")
+        }
+        for name in documentedNames.subtracting(implementedNames).sorted() {
+            Issue.record("\(name) is listed, but does not exist")
+        }
     }
 
     private func page(_ name: String) throws -> String {
@@ -79,11 +84,12 @@ import Topology
             secrets: [])
         configuration.log = LogConfiguration(segmentSize: 64 << 10, firstSegmentSize: 64 << 10)
         let logger = Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
-        let store = try OpenedDirectory(configuration: configuration, logger: logger)
+        let openedDirectory = try OpenedDirectory(configuration: configuration, logger: logger)
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
         let (view, closeStore) = try await loop.submit {
-            let node = ReplicationNode(store: store, services: [QueueService.self], eventLoop: loop, logger: logger)
+            let node = ReplicationNode(
+                directory: openedDirectory, services: [QueueService.self], eventLoop: loop, logger: logger)
             return (Self.view(of: node, logger: logger), node.logCloser)
         }.get()
         let server = ManagementServer(
@@ -97,7 +103,7 @@ import Topology
 
     private static func view(of node: ReplicationNode, logger: Logger) -> NodeView {
         let record = NodeRecord(
-            id: NodeID(1), name: "node", store: node.shard.store, peerAddress: "", clientAddress: "",
+            id: NodeID(1), name: "node", directoryID: node.shard.directoryID, peerAddress: "", clientAddress: "",
             managementAddress: "")
         let broker = NodeBroker(
             replication: node, configuration: BrokerConfiguration(), record: record,

@@ -178,19 +178,19 @@ import Topology
     }
 
     @Test func encodesHealthChecks() throws {
-        try expect(HealthVerdict(), #""status":"ok""#)
-        try expect(HealthVerdict("why"), #""reason":"why""#, #""status":"failed""#)
-        try expect(HealthVerdict(port: 5_672, ports: [5_672, 15_672]), #""port":5672"#, #""status":"ok""#)
+        try expect(HealthCheckResult(), #""status":"ok""#)
+        try expect(HealthCheckResult("why"), #""reason":"why""#, #""status":"failed""#)
+        try expect(HealthCheckResult(port: 5_672, ports: [5_672, 15_672]), #""port":5672"#, #""status":"ok""#)
         try expect(
-            HealthVerdict(port: 1, ports: [5_672]), #""missing":1"#, #""ports":[5672]"#,
+            HealthCheckResult(port: 1, ports: [5_672]), #""missing":1"#, #""ports":[5672]"#,
             #""reason":"No active listener""#, #""status":"failed""#)
     }
 
     @Test func encodesAlarms() throws {
-        try expect(HealthVerdict(alarms: [], in: "cluster"), #""status":"ok""#)
-        let alarms = HealthVerdict.Alarm.list([.memory, .disk], node: "a")
+        try expect(HealthCheckResult(alarms: [], in: "cluster"), #""status":"ok""#)
+        let alarms = HealthCheckResult.Alarm.list([.memory, .disk], node: "a")
         try expect(
-            HealthVerdict(alarms: alarms, in: "cluster"),
+            HealthCheckResult(alarms: alarms, in: "cluster"),
             #""alarms":[{"node":"a","resource":"memory"},{"node":"a","resource":"disk space"}]"#,
             #""reason":"There are alarms in effect in the cluster""#, #""status":"failed""#)
     }

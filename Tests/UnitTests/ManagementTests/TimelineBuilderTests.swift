@@ -48,11 +48,11 @@ import Testing
     @Test func detectionStartsAtTheLastHeartbeatSeenByAnyNode() throws {
         let winner = history(
             2, suspicion(at: 5_220, lastAppend: 5_010) + election(at: 5_220) + [(5_230, .firstConfirm(Term(2)))])
-        let found = try timeline(winner, history(3, suspicion(at: 5_221, lastAppend: 5_030)))
-        #expect(stages(found) == "detection 190, pre_vote 1, vote 2, commit 3, confirm 4")
-        #expect(found.total_microseconds == 200_000 && found.reason == "silence")
-        #expect(found.lanes.map(\.recorded) == [false, true, true])
-        #expect(found.lanes[0].events.map(\.kind) == [.lastHeartbeat])
+        let builtTimeline = try timeline(winner, history(3, suspicion(at: 5_221, lastAppend: 5_030)))
+        #expect(stages(builtTimeline) == "detection 190, pre_vote 1, vote 2, commit 3, confirm 4")
+        #expect(builtTimeline.total_microseconds == 200_000 && builtTimeline.reason == "silence")
+        #expect(builtTimeline.lanes.map(\.recorded) == [false, true, true])
+        #expect(builtTimeline.lanes[0].events.map(\.kind) == [.lastHeartbeat])
     }
 
     @Test func aHeartbeatThatWasReadLateDoesNotShortenTheDetection() throws {
@@ -68,16 +68,17 @@ import Testing
 
     @Test func aHandoverHasNoDetectionEvenIfAFollowerIsCutOff() throws {
         let winner = history(2, [(5_001, .leaderLost(old, lastAppend: at(10)))] + election(at: 5_000).dropFirst())
-        let found = try timeline(winner, history(3, suspicion(at: 4_500, lastAppend: 10)))
-        #expect(stages(found) == "vote 2, commit 3" && found.reason == "handover")
+        let builtTimeline = try timeline(winner, history(3, suspicion(at: 4_500, lastAppend: 10)))
+        #expect(stages(builtTimeline) == "vote 2, commit 3" && builtTimeline.reason == "handover")
     }
 
     @Test func timelineUsesASurvivorsJournalIfTheWinnerRestarted() throws {
         let campaigns = (6_000..<8_000).map { (UInt64($0), ElectionStep.preVoteRequested(Term(2))) }
         let survivor = history(3, suspicion(at: 5_220, lastAppend: 10) + campaigns)
-        let found = try timeline(history(1, since: 20_000, []), history(2, since: 8_900, election(at: 9_000)), survivor)
-        #expect(found.old_leader == "n1" && found.total_microseconds == 4_006_000)
-        #expect(found.lanes.map(\.recorded) == [false, true, true])
+        let builtTimeline = try timeline(
+            history(1, since: 20_000, []), history(2, since: 8_900, election(at: 9_000)), survivor)
+        #expect(builtTimeline.old_leader == "n1" && builtTimeline.total_microseconds == 4_006_000)
+        #expect(builtTimeline.lanes.map(\.recorded) == [false, true, true])
     }
 
     @Test func firstElectionIsNotAFailover() {
@@ -87,10 +88,11 @@ import Testing
     @Test func clockOffsetIsCorrectedAndItsUncertaintyReported() throws {
         var offset = ClockOffset(asked: 0, reading: 60_000_300, answered: 2_000)
         offset.narrow(to: ClockOffset(asked: 3_000, reading: 60_003_900, answered: 4_200))
-        var ahead = history(3, suspicion(at: 65_221, lastAppend: 65_030))
-        ahead.correct(by: offset)
-        let found = try timeline(history(2, suspicion(at: 5_220, lastAppend: 10) + election(at: 5_220)), ahead)
-        #expect(found.began_microseconds == 5_030_000 && found.clock_uncertainty_microseconds == 300)
+        var historyWithClockAhead = history(3, suspicion(at: 65_221, lastAppend: 65_030))
+        historyWithClockAhead.correct(by: offset)
+        let builtTimeline = try timeline(
+            history(2, suspicion(at: 5_220, lastAppend: 10) + election(at: 5_220)), historyWithClockAhead)
+        #expect(builtTimeline.began_microseconds == 5_030_000 && builtTimeline.clock_uncertainty_microseconds == 300)
     }
 
     @Test func theJournalIsBounded() {

@@ -73,10 +73,13 @@ struct SectionList {
 
     /// Stores the message and converts it. By default, the broker properties hold the message's TTL and user.
     func converted(brokerProperties: BasicProperties? = nil) throws -> BasicMessage {
-        var own = BasicProperties()
-        if case .uint(let ttl) = self[.header, HeaderField.ttl.rawValue] { own.expiration = String(ttl) }
-        if case .binary(let user) = self[.properties, PropertyField.userID.rawValue] { own[bytes: .userID] = user }
-        let envelope = BasicMessage(properties: brokerProperties ?? own, body: encoded).envelope(format: .amqp10)
+        var defaultProperties = BasicProperties()
+        if case .uint(let ttl) = self[.header, HeaderField.ttl.rawValue] { defaultProperties.expiration = String(ttl) }
+        if case .binary(let user) = self[.properties, PropertyField.userID.rawValue] {
+            defaultProperties[bytes: .userID] = user
+        }
+        let envelope = BasicMessage(properties: brokerProperties ?? defaultProperties, body: encoded).envelope(
+            format: .amqp10)
         return try envelope.withUnsafeBytes { buffer throws in
             let converted = try MessageView(buffer).withAMQP091 { view in
                 view.decodedProperties.map { BasicMessage(properties: $0, body: Bytes(copying: view.body)) }
@@ -126,7 +129,7 @@ struct MessageGenerator {
         values[Int(random.next(below: UInt64(values.count)))]
     }
 
-    private mutating func several<Value>(_ limit: UInt64, _ make: (inout Self) -> Value) -> [Value] {
+    private mutating func randomList<Value>(_ limit: UInt64, _ make: (inout Self) -> Value) -> [Value] {
         (0..<random.next(below: limit + 1)).map { _ in make(&self) }
     }
 
@@ -208,8 +211,8 @@ struct MessageGenerator {
 
     private mutating func body() -> [(section: MessageSection, value: AMQP10Value)] {
         switch random.next(below: 5) {
-        case 0: several(3) { (.data, .binary($0.bytes())) }
-        case 1: several(2) { (.sequence, .list([$0.value(depth: 1)])) }
+        case 0: randomList(3) { (.data, .binary($0.bytes())) }
+        case 1: randomList(2) { (.sequence, .list([$0.value(depth: 1)])) }
         case 2: [(.value, value(depth: 2))]
         case 3: [(.value, random.oneIn(2) ? .string(pick(Self.texts)) : .binary(bytes()))]
         default: [(.data, .binary(SectionList([(.value, .int(1))]).encoded))]
@@ -219,7 +222,7 @@ struct MessageGenerator {
     private mutating func map(key: (String) -> AMQP10Value, depth: Int) -> AMQP10Value {
         var seen = Set<AMQP10Value>()
         let names = Self.names + [Self.long, "x-opt-amqp-sections", "x-opt-amqp-body"]
-        let keys = several(4) { $0.random.oneIn(20) ? .ulong(1) : key($0.pick(names)) }
+        let keys = randomList(4) { $0.random.oneIn(20) ? .ulong(1) : key($0.pick(names)) }
         return .map(keys.filter { seen.insert($0).inserted }.map { AMQP10Value.Pair($0, value(depth: depth)) })
     }
 
@@ -233,13 +236,13 @@ struct MessageGenerator {
             ])
         }
         let (bits, raw, text) = (number(), bytes(), pick(Self.texts + [Self.long]))
-        let (word, wide) = (UInt32(truncatingIfNeeded: bits), AMQP10Value.Bits128(high: bits, low: 1))
+        let (word, bits128) = (UInt32(truncatingIfNeeded: bits), AMQP10Value.Bits128(high: bits, low: 1))
         return pick([
             .null, .boolean(true), .ubyte(UInt8(truncatingIfNeeded: bits)), .ushort(UInt16(truncatingIfNeeded: bits)),
             .uint(word), .ulong(bits), .byte(Int8(truncatingIfNeeded: bits)), .short(Int16(truncatingIfNeeded: bits)),
             .int(Int32(bitPattern: word)), .long(Int64(bitPattern: bits)), .float(Float(bitPattern: word)),
-            .double(Double(bitPattern: bits)), .decimal32(word), .decimal64(bits), .decimal128(wide), .char(0xE9),
-            .timestamp(Int64(bitPattern: bits)), .timestamp(5_000), .uuid(wide), .binary(raw), .string(text),
+            .double(Double(bitPattern: bits)), .decimal32(word), .decimal64(bits), .decimal128(bits128), .char(0xE9),
+            .timestamp(Int64(bitPattern: bits)), .timestamp(5_000), .uuid(bits128), .binary(raw), .string(text),
             .symbol(text), .list([]), .map([]),
         ])
     }

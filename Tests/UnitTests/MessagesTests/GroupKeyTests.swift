@@ -13,8 +13,8 @@ import Testing
         let message = BasicMessage(properties: properties)
         let converted = BasicMessage(body: try message.converted().encoded)
         for envelope in [message.envelope(), converted.envelope(format: .amqp10)] {
-            let found = envelope.withUnsafeBytes { source.key(of: $0) }
-            #expect(found == key.map { Bytes($0) }, "\(text)")
+            let extractedKey = envelope.withUnsafeBytes { source.key(of: $0) }
+            #expect(extractedKey == key.map { Bytes($0) }, "\(text)")
         }
     }
 

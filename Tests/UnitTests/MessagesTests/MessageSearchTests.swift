@@ -14,20 +14,20 @@ import Testing
     }
 
     /// One message in both formats.
-    private func orders() throws -> [Bytes] {
+    private func orderMessages() throws -> [Bytes] {
         var properties = BasicProperties()
         properties.messageID = "m1"
         properties.type = "order"
         properties.headers = FieldTable([
             .init("body", .int32(7)), .init("x-tenant", .string("acme")), .init("customer", .string("42")),
         ])
-        let plain = envelope(Bytes("two crates"), properties, .amqp091)
-        let sections = try plain.withUnsafeBytes { bytes in
+        let plainMessage = envelope(Bytes("two crates"), properties, .amqp091)
+        let sections = try plainMessage.withUnsafeBytes { bytes in
             var writer = ByteWriter()
             try MessageView(bytes).appendAMQP10Record(to: &writer)
             return writer.take()
         }
-        return [plain, envelope(sections, BasicProperties(), .amqp10)]
+        return [plainMessage, envelope(sections, BasicProperties(), .amqp10)]
     }
 
     private func matches(_ message: Bytes, filter: String? = nil, text: String? = nil) throws -> Bool {
@@ -44,7 +44,7 @@ import Testing
         "('acme') = [x-tenant]", "1 = 1", "body = '7'", "customer = 42", "customer IN (7, 42)", "customer > 41.5",
     ])
     func filterMatchesBothMessageFormats(_ filter: String) throws {
-        for order in try orders() {
+        for order in try orderMessages() {
             #expect(try matches(order, filter: filter, text: "crate"))
             #expect(try !matches(order, filter: "NOT (\(filter))"))
             #expect(try !matches(order, filter: filter, text: "acme"))
@@ -53,7 +53,7 @@ import Testing
 
     @Test(arguments: ["[x-tenant] = 42", "[x-tenant] IN (1, 2)", "body = TRUE", "body < 'many'"])
     func comparisonsOfMismatchedTypesAreUnknown(_ filter: String) throws {
-        for order in try orders() {
+        for order in try orderMessages() {
             #expect(try !matches(order, filter: filter))
             #expect(try !matches(order, filter: "NOT (\(filter))"))
         }
@@ -83,11 +83,11 @@ import Testing
 
     @Test func aTextIsFoundAtAnyOffset() throws {
         var random = SeededRandom(seed: 1)
-        func letters(_ counts: Range<Int>) -> [UInt8] {
+        func randomLetters(_ counts: Range<Int>) -> [UInt8] {
             (0..<Int.random(in: counts, using: &random)).map { _ in UInt8.random(in: 97...98, using: &random) }
         }
         for _ in 0..<500 {
-            let (body, text) = (letters(0..<60), letters(1..<9))
+            let (body, text) = (randomLetters(0..<60), randomLetters(1..<9))
             let isContained = body.indices.contains { body[$0...].starts(with: text) }
             let message = envelope(Bytes(body), BasicProperties(), .amqp091)
             #expect(try matches(message, text: String(decoding: Bytes(text))) == isContained)

@@ -4,18 +4,18 @@ import Primitives
 import Testing
 
 @Suite struct MessageViewTests {
-    private func head(_ properties: Bytes, deaths: Int = 0, keys: FurtherKeys? = nil) -> EnvelopeHead {
+    private func head(_ properties: Bytes, deaths: Int = 0, keys: ExtraRoutingKeys? = nil) -> EnvelopeHead {
         var head = EnvelopeHead()
         Bytes("x").withUnsafeBytes { exchange in
             Bytes("key").withUnsafeBytes {
-                head.begin(exchange: exchange, routingKey: $0, deaths: deaths, furtherKeys: keys)
+                head.begin(exchange: exchange, routingKey: $0, deaths: deaths, extraRoutingKeys: keys)
             }
         }
         properties.withUnsafeBytes { head.finish(properties: $0) }
         return head
     }
 
-    private func message(_ properties: Bytes, deaths: Int = 0, keys: FurtherKeys? = nil) -> Bytes {
+    private func message(_ properties: Bytes, deaths: Int = 0, keys: ExtraRoutingKeys? = nil) -> Bytes {
         Bytes("body").withUnsafeBytes { head(properties, deaths: deaths, keys: keys).message(body: $0) }
     }
 
@@ -40,25 +40,25 @@ import Testing
     @Test func theStoredLayoutIsFixed() {
         let rest = [1] + Array("x".utf8) + [3] + Array("key".utf8) + [2, 0, 0, 0, 0, 0] + Array("body".utf8)
         #expect(message(properties(nil)).toArray() == [1] + rest)
-        let keys = FurtherKeys(hidden: [Bytes("b")], replaceCopies: true)
+        let keys = ExtraRoutingKeys(hidden: [Bytes("b")], ignoresCCHeader: true)
         #expect(message(properties(nil), deaths: 2, keys: keys).toArray() == [0, 3, 4, 0, 0, 0, 1, 1, 1, 98] + rest)
     }
 
-    @Test(arguments: [0, 1, 254, 300], [nil, FurtherKeys(hidden: [Bytes("a"), Bytes("")])])
-    func viewReturnsTheFieldsThatTheHeadWrote(deaths: Int, keys: FurtherKeys?) throws {
+    @Test(arguments: [0, 1, 254, 300], [nil, ExtraRoutingKeys(hidden: [Bytes("a"), Bytes("")])])
+    func viewReturnsTheFieldsThatTheHeadWrote(deaths: Int, keys: ExtraRoutingKeys?) throws {
         try message(Bytes("props"), deaths: deaths, keys: keys).withUnsafeBytes { buffer in
             let view = try MessageView(buffer)
             let parts = [view.exchange, view.routingKey, view.properties, view.body]
             #expect(parts.map { String(decoding: $0, as: UTF8.self) } == ["x", "key", "props", "body"])
             #expect(view.deaths == min(deaths, 254))
-            #expect(view.furtherKeys == keys)
+            #expect(view.extraRoutingKeys == keys)
         }
     }
 
     @Test func aTruncatedHeadIsMalformed() {
-        let whole = message(Bytes("props"), keys: FurtherKeys(hidden: [Bytes("a")])).toArray()
-        for count in 0..<whole.count - "body".utf8.count {
-            #expect(failure(Array(whole[..<count])) == .malformed(.truncated))
+        let completeMessage = message(Bytes("props"), keys: ExtraRoutingKeys(hidden: [Bytes("a")])).toArray()
+        for count in 0..<completeMessage.count - "body".utf8.count {
+            #expect(failure(Array(completeMessage[..<count])) == .malformed(.truncated))
         }
     }
 
@@ -85,13 +85,13 @@ import Testing
     }
 
     @Test func bccHeaderIsReplacedByHiddenKeys() throws {
-        let keys = FurtherKeys(hidden: [Bytes("b")])
-        var changed = head(properties(["BCC": .array(["b"]), "a": .int32(1)]))
-        changed.removeHeader("BCC", keeping: keys)
-        let stored = Bytes("body").withUnsafeBytes { changed.message(body: $0) }
-        #expect(stored == message(properties(["a": .int32(1)]), keys: keys))
+        let keys = ExtraRoutingKeys(hidden: [Bytes("b")])
+        var changedHead = head(properties(["BCC": .array(["b"]), "a": .int32(1)]))
+        changedHead.removeHeader("BCC", keeping: keys)
+        let storedMessage = Bytes("body").withUnsafeBytes { changedHead.message(body: $0) }
+        #expect(storedMessage == message(properties(["a": .int32(1)]), keys: keys))
         var restored = EnvelopeHead()
-        restored.restore(changed.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: changed.addressEnd)
+        restored.restore(changedHead.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: changedHead.addressEnd)
         let parts = restored.withParts { [Bytes(copying: $0), Bytes(copying: $1), Bytes(copying: $2)] }
         #expect(parts == [Bytes("x"), Bytes("key"), properties(["a": .int32(1)])])
     }

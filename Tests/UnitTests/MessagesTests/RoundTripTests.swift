@@ -23,8 +23,9 @@ import Testing
             let converted = try message.converted()
             let order = converted.sections.map(\.section.rawValue)
             try #require(order == order.sorted() && order.first == MessageSection.header.rawValue, "seed \(seed)")
-            let returned = try converted.converted()
-            try #require(returned.normalized == message.normalized, "seed \(seed): \(message) became \(returned)")
+            let roundTripped = try converted.converted()
+            try #require(
+                roundTripped.normalized == message.normalized, "seed \(seed): \(message) became \(roundTripped)")
         }
     }
 
@@ -32,8 +33,9 @@ import Testing
         for seed in 0..<UInt64(2_000) {
             var generator = MessageGenerator(random: SeededRandom(seed: seed))
             let message = generator.sectionList()
-            let returned = try message.converted().converted()
-            try #require(returned.normalized == message.normalized, "seed \(seed): \(message) became \(returned)")
+            let roundTripped = try message.converted().converted()
+            try #require(
+                roundTripped.normalized == message.normalized, "seed \(seed): \(message) became \(roundTripped)")
         }
     }
 
@@ -109,11 +111,11 @@ import Testing
     }
 
     @Test func originalsCannotSetTheUserOrTheRoute() throws {
-        let forged = SectionList([
+        let forgedMessage = SectionList([
             (.messageAnnotations, pairs(["x-exchange": .string("other")], key: AMQP10Value.symbol)),
             (.properties, .list([.null, .binary(Bytes(String(repeating: "u", count: 256)))])),
         ])
-        let converted = try message(headers: ["x-opt-amqp-sections": .bytes(forged.encoded)]).converted()
+        let converted = try message(headers: ["x-opt-amqp-sections": .bytes(forgedMessage.encoded)]).converted()
         #expect(converted[.properties, PropertyField.userID.rawValue] == .null)
         #expect(converted[.messageAnnotations, "x-exchange"] == .string("e"))
     }
@@ -125,11 +127,11 @@ import Testing
             (.applicationProperties, pairs(["b": .int(1), "c": .int(1)], key: AMQP10Value.string)),
             (.data, .binary(Bytes("b"))),
         ])
-        var own = BasicProperties()
-        own.headers = ["x-a": 2, "b": 2]
-        let properties = try sent.converted(brokerProperties: own).properties
+        var brokerSetProperties = BasicProperties()
+        brokerSetProperties.headers = ["x-a": 2, "b": 2]
+        let properties = try sent.converted(brokerProperties: brokerSetProperties).properties
         #expect(properties.expiration == nil && properties.headers == ["c": 1, "x-a": 2, "b": 2])
-        let envelope = BasicMessage(properties: own, body: sent.encoded).envelope(format: .amqp10)
+        let envelope = BasicMessage(properties: brokerSetProperties, body: sent.encoded).envelope(format: .amqp10)
         try envelope.withUnsafeBytes { buffer throws in
             let view = try MessageView(buffer)
             #expect(MessageConversion.amqp091Properties(of: view) == properties)
@@ -166,8 +168,8 @@ import Testing
             #expect(try deep.converted().converted().normalized == deep.normalized)
         }
         let wide = FieldValue.array(Array(repeating: .void, count: 40_000))
-        let returned = try message(headers: ["x-a": wide, "x-b": wide]).converted().converted()
-        #expect(returned.properties.headers?.fields.map(\.name) == ["x-a"])
+        let roundTripped = try message(headers: ["x-a": wide, "x-b": wide]).converted().converted()
+        #expect(roundTripped.properties.headers?.fields.map(\.name) == ["x-a"])
 
         let deep = (0..<AMQP10Value.maximumDepth).reduce(AMQP10Value.null) { inner, _ in .list([inner]) }
         let sent = SectionList([(.messageAnnotations, pairs(["x-a": deep], key: AMQP10Value.symbol))])

@@ -14,7 +14,7 @@ import Testing
         return Listeners(overview: ["node": "rabbit@a", "listeners": .array(items)])
     }
 
-    private func derived(_ listeners: Listeners, from url: String) throws -> [String] {
+    private func derivedAddresses(_ listeners: Listeners, from url: String) throws -> [String] {
         listeners.amqpAddresses(
             management: try #require(NodeAddress(url)), user: "u", password: "p", verifiesPeer: true
         )
@@ -47,22 +47,22 @@ import Testing
             ("rabbit@d", "amqp", "127.0.0.1", 5_672),
         ])
         #expect(
-            try derived(cluster, from: "a.example:15672")
+            try derivedAddresses(cluster, from: "a.example:15672")
                 == ["amqp://a.example:5672", "amqp://b:5672", "amqp://10.0.0.3:5673"])
-        #expect(try derived(cluster, from: "proxy.example:80").first == "amqp://a:5672")
+        #expect(try derivedAddresses(cluster, from: "proxy.example:80").first == "amqp://a:5672")
         let others = cluster.managementAddresses(beside: try #require(NodeAddress("a.example")))
         #expect(others.map { "\($0.node) \($0.address)" } == ["rabbit@b http://b:15672"])
     }
 
     @Test func anEncryptedManagementAddressSelectsEncryptedListeners() throws {
         let cluster = listeners([("rabbit@a", "amqp", "::", 5_672), ("rabbit@a", "amqp/ssl", "10.0.0.1", 5_671)])
-        #expect(try derived(cluster, from: "https://proxy.example") == ["amqps://a:5671"])
-        #expect(try derived(cluster, from: "http://proxy.example") == ["amqp://a:5672"])
+        #expect(try derivedAddresses(cluster, from: "https://proxy.example") == ["amqps://a:5671"])
+        #expect(try derivedAddresses(cluster, from: "http://proxy.example") == ["amqp://a:5672"])
     }
 
     @Test func warrenRecognizesItsOwnAddress() {
-        #expect(listeners([("warren@w", "amqp", "::", 5_681)]).accepts(rabbit, hosts: []))
-        #expect(!listeners([("warren@w", "amqp", "127.0.0.2", 5_681)]).accepts(rabbit, hosts: []))
-        #expect(!listeners([("warren@w", "amqp", "::", 5_672)]).accepts(rabbit, hosts: []))
+        #expect(listeners([("warren@w", "amqp", "::", 5_681)]).accepts(rabbitMQAddress, hosts: []))
+        #expect(!listeners([("warren@w", "amqp", "127.0.0.2", 5_681)]).accepts(rabbitMQAddress, hosts: []))
+        #expect(!listeners([("warren@w", "amqp", "::", 5_672)]).accepts(rabbitMQAddress, hosts: []))
     }
 }

@@ -56,14 +56,14 @@ import Testing
             ClientConnection(["vhost": "/", "user": "app", "peer_host": "h", "protocol": .string(name)])
         }
         let source = ClusterSnapshot(definitions: ["users": [["name": "app"]]], connections: clients)
-        let blocked = try report(source, skipped: ["shovel 's': amqp://u:s3cret@h is invalid"])
-        #expect(blocked.findings.map(\.code) == ["definitions", "protocols", "listeners", "amqp10-messages"])
-        #expect(blocked.findings[1].objects == ["user 'app' from h in vhost '/' (XMPP)"])
-        #expect(blocked.findings[2].objects.contains { $0.contains("MQTT 5-0") })
-        #expect(blocked.findings[2].objects.filter { $0.contains("AMQP") }.map { $0.contains("Web") } == [true])
-        #expect(blocked.findings[3].objects.count == 2)
-        #expect(blocked.isBlocked && blocked.json["blocked"] == true)
-        #expect(!blocked.text.contains("s3cret") && !blocked.json.description.contains("s3cret"))
+        let blockedReport = try report(source, skipped: ["shovel 's': amqp://u:s3cret@h is invalid"])
+        #expect(blockedReport.findings.map(\.code) == ["definitions", "protocols", "listeners", "amqp10-messages"])
+        #expect(blockedReport.findings[1].objects == ["user 'app' from h in vhost '/' (XMPP)"])
+        #expect(blockedReport.findings[2].objects.contains { $0.contains("MQTT 5-0") })
+        #expect(blockedReport.findings[2].objects.filter { $0.contains("AMQP") }.map { $0.contains("Web") } == [true])
+        #expect(blockedReport.findings[3].objects.count == 2)
+        #expect(blockedReport.isBlocked && blockedReport.json["blocked"] == true)
+        #expect(!blockedReport.text.contains("s3cret") && !blockedReport.json.description.contains("s3cret"))
         #expect(try !report(source, skips: true).isBlocked)
     }
 

@@ -9,12 +9,14 @@ func queue(_ name: String, messages: Int64? = 0, _ members: [String: JSON] = [:]
     return QueueSnapshot(.object(item.members.merging(members) { _, given in given }))
 }
 
-let rabbit = SourceAddress(host: "127.0.0.1", port: 5_681, isEncrypted: false, user: "admin", password: "s3cret")
+let rabbitMQAddress = SourceAddress(
+    host: "127.0.0.1", port: 5_681, isEncrypted: false, user: "admin", password: "s3cret")
 
 func shovelParameter(_ name: String) -> JSON {
     [
         "vhost": "/", "component": "shovel", "name": .string(MigrationShovel.name(for: name)),
-        "value": MigrationShovel.value(for: QueueName(vhost: "/", name: name), sources: [rabbit], prefetch: 1_000),
+        "value": MigrationShovel.value(
+            for: QueueName(vhost: "/", name: name), sources: [rabbitMQAddress], prefetch: 1_000),
     ]
 }
 
@@ -28,17 +30,17 @@ func shovel(_ name: String, state: String = "running", forwarded: Int64 = 0, pen
 
 func options(vhosts: [String] = [], queues: String? = nil) throws -> MigrationOptions {
     var options = MigrationOptions(selection: try #require(Selection(vhosts: vhosts, queues: queues)))
-    options.sources = [rabbit]
+    options.sources = [rabbitMQAddress]
     return options
 }
 
 /// - Parameter target: by default, Warren has the same queues.
 func state(
     _ source: [QueueSnapshot], target: [QueueSnapshot]? = nil, shovels: [MigrationShovel] = [], idle: [String] = [],
-    published: Int64 = 0, _ chosen: MigrationOptions? = nil
+    published: Int64 = 0, _ customOptions: MigrationOptions? = nil
 ) throws -> MigrationState {
     MigrationState(
         source: source, vhosts: [["name": "/", "message_stats": ["publish": .integer(published)]]],
         target: target ?? source, shovels: shovels, idle: Set(idle.map { QueueName(vhost: "/", name: $0) }),
-        options: try chosen ?? options())
+        options: try customOptions ?? options())
 }

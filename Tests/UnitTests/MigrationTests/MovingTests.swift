@@ -51,13 +51,14 @@ import Testing
     }
 
     @Test func onlyANewAddressOrPrefetchCountRestartsAShovel() throws {
-        let existing = try #require(shovel("q").first)
-        var other = rabbit
+        let existingShovel = try #require(shovel("q").first)
+        var other = rabbitMQAddress
         other.password = "changed"
         func isOutdated(_ sources: [SourceAddress], prefetch: Int = 1_000) -> Bool {
-            existing.isOutdated(by: MigrationShovel.value(for: existing.queue, sources: sources, prefetch: prefetch))
+            existingShovel.isOutdated(
+                by: MigrationShovel.value(for: existingShovel.queue, sources: sources, prefetch: prefetch))
         }
-        #expect(!isOutdated([rabbit]) && isOutdated([other]) && isOutdated([rabbit], prefetch: 1))
+        #expect(!isOutdated([rabbitMQAddress]) && isOutdated([other]) && isOutdated([rabbitMQAddress], prefetch: 1))
         #expect(MigrationShovel.queue(of: shovelParameter("q").setting("name", to: "mine")) == nil)
     }
 }

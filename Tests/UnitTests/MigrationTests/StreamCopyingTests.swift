@@ -4,7 +4,7 @@ import StreamLog
 import Testing
 
 /// A chunk as RabbitMQ delivers it, with messages of these sizes.
-private func delivered(at offset: UInt64, _ sizes: [Int]) -> StreamChunk {
+private func deliveredChunk(at offset: UInt64, _ sizes: [Int]) -> StreamChunk {
     var writer = ByteWriter()
     for size in sizes {
         writer.writeBigEndian(UInt32(size))
@@ -20,16 +20,20 @@ private func delivered(at offset: UInt64, _ sizes: [Int]) -> StreamChunk {
 @Suite struct StreamCopyingTests {
     @Test func undeliveredOffsetsBecomeGapsAndLargeChunksAreSplit() throws {
         var chunks = CopiedChunks(from: 11)
-        let added = [delivered(at: 10, [1, 1]), delivered(at: 15, [600_000, 600_000, 1])].map { chunks.add($0) }
-        let taken = chunks.take()
-        let part = try StreamBackupPart(decoding: try #require(taken).encoded)
+        let added = [deliveredChunk(at: 10, [1, 1]), deliveredChunk(at: 15, [600_000, 600_000, 1])].map {
+            chunks.add($0)
+        }
+        let takenChunks = chunks.take()
+        let part = try StreamBackupPart(decoding: try #require(takenChunks).encoded)
         #expect(added == [true, true] && part.offsets == 11..<18)
         #expect(part.chunks.map(\.firstOffset) == [11, 12, 15, 16] && part.messageCount == 4)
         #expect(StreamFilter(values: [Bytes("any")], matchesUnfiltered: false).mayMatch(part.chunks[0].filter))
     }
 
     @Test func aDamagedChunkIsRefused() {
-        var (chunks, wrongSum, wrongCount) = (CopiedChunks(from: 0), delivered(at: 0, [1]), delivered(at: 0, [1]))
+        var (chunks, wrongSum, wrongCount) = (
+            CopiedChunks(from: 0), deliveredChunk(at: 0, [1]), deliveredChunk(at: 0, [1])
+        )
         wrongSum.checksum ^= 1
         wrongCount.recordCount = 2
         let added = [wrongSum, wrongCount].map { chunks.add($0) }
@@ -51,7 +55,7 @@ private func delivered(at offset: UInt64, _ sizes: [Int]) -> StreamChunk {
     @Test(
         arguments: [
             ("streams", StreamProgress(.notCopied("of a reason"))), ("streams-in-use", StreamProgress(.inUse)),
-            ("stream-offsets", StreamProgress(.behind(1), hasUnlistedNames: true)),
+            ("stream-offsets", StreamProgress(.behind(1), mayHaveUnlistedOffsets: true)),
         ])
     func findingListsOnlyAffectedStreams(code: String, special: StreamProgress) {
         let findings = StreamChecks([

@@ -9,7 +9,7 @@ import Testing
     private typealias Pair = (dialler: HandshakeSide, acceptor: HandshakeSide)
 
     /// Creates the two sides of a connection. The acceptor speaks protocols up to `newest`.
-    private func sides(
+    private func handshakeSides(
         _ kind: PeerConnectionKind = .heartbeat, newest: UInt16 = 3, nonce: UInt8 = 0xb
     ) throws -> Pair {
         var accepting = try parameters(2, nonce: nonce, kind: kind)
@@ -20,7 +20,7 @@ import Testing
         )
     }
 
-    private func established(_ pair: Pair) throws -> Pair {
+    private func completeHandshake(_ pair: Pair) throws -> Pair {
         var (dialler, acceptor) = pair
         try runHandshake(&dialler, &acceptor)
         return (dialler, acceptor)
@@ -55,56 +55,62 @@ import Testing
     @Test(arguments: [PeerRefusalCode.notAdmitted, .retired, .wentBack, .older, .stale])
     func anUnsignedRefusalIsNotActedOn(code: PeerRefusalCode) throws {
         // The code, an empty text and a later incarnation; then the same with a counter and a wrong signature.
-        let plain = [code.rawValue, 0, 9, 0, 0, 0]
-        for payload in [plain, plain + [UInt8](repeating: 1, count: 40)] {
-            #expect(try deliverRefusal(unsigned: payload, try sides(.heartbeat)) == [nil, nil])
-            #expect(try deliverRefusal(unsigned: payload, try sides(.data)) == [nil, nil])
+        let plainPayload = [code.rawValue, 0, 9, 0, 0, 0]
+        for payload in [plainPayload, plainPayload + [UInt8](repeating: 1, count: 40)] {
+            #expect(try deliverRefusal(unsigned: payload, try handshakeSides(.heartbeat)) == [nil, nil])
+            #expect(try deliverRefusal(unsigned: payload, try handshakeSides(.data)) == [nil, nil])
         }
         let harmless = PeerRefusal(code == .stale ? .stale : .malformed, "")
-        #expect(try deliverRefusal(unsigned: plain, try sides(.heartbeat, newest: 2)) == [harmless, harmless])
+        #expect(
+            try deliverRefusal(unsigned: plainPayload, try handshakeSides(.heartbeat, newest: 2)) == [
+                harmless, harmless,
+            ])
         // A node of the previous release sends its final refusals to an upgraded node in this form.
-        let unchanged = PeerRefusal(code, "", known: Incarnation(9))
-        #expect(try deliverRefusal(unsigned: plain, try sides(.data, newest: 2)) == [unchanged, unchanged])
+        let originalRefusal = PeerRefusal(code, "", known: Incarnation(9))
+        #expect(
+            try deliverRefusal(unsigned: plainPayload, try handshakeSides(.data, newest: 2)) == [
+                originalRefusal, originalRefusal,
+            ])
     }
 
     @Test func signedFrameIsAcceptedOnceAndOnlyOnItsConnection() throws {
-        let (dialler, acceptor) = try established(try sides())
+        let (dialler, acceptor) = try completeHandshake(try handshakeSides())
         var sender = dialler.handshake.authenticator
         var receiver = acceptor.handshake.authenticator
-        var elsewhere = try established(try sides(nonce: 0xc)).acceptor.handshake.authenticator
-        let dropped = try sign("dropped", with: &sender)
+        var elsewhere = try completeHandshake(try handshakeSides(nonce: 0xc)).acceptor.handshake.authenticator
+        let droppedFrame = try sign("dropped", with: &sender)
         let frame = try sign("beat", with: &sender)
-        var changed = [
+        var tamperedFrames = [
             PeerFrame(kind: .farewell, payload: frame.payload),
             PeerFrame(kind: .heartbeat, isContinued: true, payload: frame.payload),
         ]
         for index in 0..<frame.payload.count {
             var bytes = frame.payload.toArray()
             bytes[index] ^= 1
-            changed.append(PeerFrame(kind: .heartbeat, payload: Bytes(bytes)))
-            changed.append(PeerFrame(kind: .heartbeat, payload: frame.payload[0..<index]))
+            tamperedFrames.append(PeerFrame(kind: .heartbeat, payload: Bytes(bytes)))
+            tamperedFrames.append(PeerFrame(kind: .heartbeat, payload: frame.payload[0..<index]))
         }
-        let accepted = changed.compactMap { receiver.verify($0) }
+        let accepted = tamperedFrames.compactMap { receiver.verify($0) }
         #expect(accepted.isEmpty)
         let results = [
             sender.verify(frame), elsewhere.verify(frame), receiver.verify(frame), receiver.verify(frame),
-            receiver.verify(dropped),
+            receiver.verify(droppedFrame),
         ]
         #expect(results.map { $0?.payload } == [nil, nil, Bytes("beat"), nil, nil])
     }
 
     @Test func theProofCoversBothCertificates() throws {
-        func opens(diallerSees: String, acceptorSees: String, newest: UInt16 = 3) throws -> Bool {
-            var pair = try sides(.data, newest: newest)
+        func handshakeSucceeds(diallerSees: String, acceptorSees: String, newest: UInt16 = 3) throws -> Bool {
+            var pair = try handshakeSides(.data, newest: newest)
             pair.dialler.handshake.certificates = .init(own: Bytes("one"), peer: Bytes(diallerSees))
             pair.acceptor.handshake.certificates = .init(own: Bytes("two"), peer: Bytes(acceptorSees))
-            pair = try established(pair)
+            pair = try completeHandshake(pair)
             return pair.dialler.established != nil || pair.acceptor.established != nil
         }
-        #expect(try opens(diallerSees: "two", acceptorSees: "one"))
-        #expect(try !opens(diallerSees: "proxy", acceptorSees: "one"))
-        #expect(try !opens(diallerSees: "two", acceptorSees: "proxy"))
-        #expect(try opens(diallerSees: "proxy", acceptorSees: "proxy", newest: 2))
+        #expect(try handshakeSucceeds(diallerSees: "two", acceptorSees: "one"))
+        #expect(try !handshakeSucceeds(diallerSees: "proxy", acceptorSees: "one"))
+        #expect(try !handshakeSucceeds(diallerSees: "two", acceptorSees: "proxy"))
+        #expect(try handshakeSucceeds(diallerSees: "proxy", acceptorSees: "proxy", newest: 2))
     }
 
     @Test func protocolTwoWireFormatIsUnchanged() throws {
@@ -114,7 +120,7 @@ import Testing
         accepting.protocols = 1...2
         var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), dialling), bootstrap: "x")
         dialler.handshake.certificates = .init(own: Bytes("one"), peer: Bytes("two"))
-        dialler = try established((dialler, HandshakeSide(PeerHandshake(accepting: accepting)))).dialler
+        dialler = try completeHandshake((dialler, HandshakeSide(PeerHandshake(accepting: accepting)))).dialler
         let sent = try frames(Bytes(dialler.sent.flatMap { $0.toArray() })).map { hexString($0.payload) }
         #expect(Array(sent.dropFirst()) == ["498a6de40f51451b11cf852486bdce5249993a83de144a8e3b27fb4d03aeb511", "78"])
         var authenticator = dialler.handshake.authenticator
@@ -125,20 +131,20 @@ import Testing
     @Test(arguments: [2, 3] as [UInt16])
     func unsignedHeartbeatIsAcceptedOnlyFromOlderPeer(newest: UInt16) async throws {
         try await withGroup { group in
-            let node = try await startLoneNode(group)
+            let node = try await startNodeForFakePeer(group)
             var parameters = try fakeParameters(incarnation: 1)
             parameters.kind = .heartbeat
             parameters.protocols = 1...newest
-            let store = parameters.identity.store
+            let directoryID = parameters.identity.directoryID
             var connection = try await FakePeer.open(parameters, port: node.port, on: group.next())
             let genuine = connection.heartbeat(frame: 5)
             connection.opening.authenticator = FrameAuthenticator()
             let unsigned = connection.heartbeat(frame: 99)
             await connection.send(genuine, unsigned)
-            while connection.channel.isActive, try await node.run({ $0.frames(of: store).last?.frame }) != 99 {
+            while connection.channel.isActive, try await node.run({ $0.frames(of: directoryID).last?.frame }) != 99 {
                 await Task.yield()
             }
-            #expect(try await node.run { $0.frames(of: store).last?.frame } == (newest == 2 ? 99 : 5))
+            #expect(try await node.run { $0.frames(of: directoryID).last?.frame } == (newest == 2 ? 99 : 5))
             try await node.stop()
         }
     }

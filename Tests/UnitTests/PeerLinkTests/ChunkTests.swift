@@ -9,25 +9,26 @@ import Testing
     }
 
     /// Drains the backlog into frames.
-    private func frames(_ backlog: inout PeerBacklog, announcesTotal: Bool) -> [PeerFrame] {
+    private func frames(_ backlog: inout PeerBacklog, announcesMessageLength: Bool) -> [PeerFrame] {
         var frames: [PeerFrame] = []
-        while let piece = backlog.next(announcesTotal: announcesTotal) {
+        while let piece = backlog.next(announcesMessageLength: announcesMessageLength) {
             var writer = ByteWriter()
             if let total = piece.total { writer.write(UInt32(total)) }
             for part in piece.parts { writer.write(part) }
             let payload = writer.take()
-            #expect(payload.count == piece.count + (piece.total == nil ? 0 : PeerMessageAssembler.totalSize))
+            #expect(payload.count == piece.count + (piece.total == nil ? 0 : PeerMessageAssembler.messageLengthSize))
             frames.append(
                 PeerFrame(
-                    kind: .message, isContinued: piece.isContinued, hasTotal: piece.total != nil, payload: payload))
+                    kind: .message, isContinued: piece.isContinued, hasMessageLength: piece.total != nil,
+                    payload: payload))
         }
         return frames
     }
 
-    @Test("what is cut is put together again, in order, whatever the parts", arguments: [true, false])
-    func roundTrip(announcesTotal: Bool) throws {
+    @Test(arguments: [true, false])
+    func chunkedMessagesAreReassembledInOrder(announcesMessageLength: Bool) throws {
         let chunk = PeerFrame.chunkSize
-        let whole = PeerFrame.wholeMessage
+        let whole = PeerFrame.unchunkedMessageLimit
         let messages: [[Bytes]] = [
             [pattern(whole + 1)], [Bytes("small")], [Bytes()], [pattern(whole), Bytes()],
             [pattern(5), Bytes(), pattern(chunk - 5, seed: 1), pattern(whole, seed: 2), Bytes()],
@@ -39,10 +40,10 @@ import Testing
         }
         let total = messages.joined().reduce(0) { $0 + $1.count }
         #expect(backlog.byteCount == total)
-        let frames = frames(&backlog, announcesTotal: announcesTotal)
+        let frames = frames(&backlog, announcesMessageLength: announcesMessageLength)
         #expect(backlog.isEmpty && backlog.byteCount == 0)
         #expect(frames.allSatisfy { $0.payload.count <= whole && (!$0.isContinued || $0.payload.count <= chunk + 4) })
-        #expect(frames.count { $0.hasTotal } == (announcesTotal ? 4 : 0))
+        #expect(frames.count { $0.hasMessageLength } == (announcesMessageLength ? 4 : 0))
 
         var reader = PeerFrameReader(limit: PeerFrame.maximumPayload)
         var assembler = PeerMessageAssembler(limit: 8 << 20)
@@ -63,11 +64,10 @@ import Testing
         if let total { writer.write(total) }
         writer.write([UInt8](repeating: 0, count: count))
         return PeerFrame(
-            kind: .message, isContinued: isContinued, hasTotal: total != nil, payload: writer.take())
+            kind: .message, isContinued: isContinued, hasMessageLength: total != nil, payload: writer.take())
     }
 
-    @Test("a length beyond the limit is refused with the first chunk, however large it claims to be")
-    func announcedLengthOverLimitIsRejected() {
+    @Test func announcedLengthOverLimitIsRejected() {
         for total in [11, 1 << 20, UInt32.max] {
             var assembler = PeerMessageAssembler(limit: 10)
             #expect(throws: PeerFrameFailure.messageTooLong(limit: 10)) {
@@ -76,8 +76,7 @@ import Testing
         }
     }
 
-    @Test("chunks that do not add up are refused")
-    func chunksThatDoNotMatchAnnouncedLengthAreRejected() throws {
+    @Test func chunksThatDoNotMatchAnnouncedLengthAreRejected() throws {
         var short = PeerMessageAssembler(limit: 10)
         #expect(try short.add(chunk(8, 3, isContinued: true)) == nil)
         #expect(throws: PeerFrameFailure.chunks) { _ = try short.add(chunk(nil, 4, isContinued: false)) }
@@ -90,26 +89,24 @@ import Testing
         #expect(throws: PeerFrameFailure.chunks) { _ = try first.add(chunk(2, 3, isContinued: true)) }
     }
 
-    @Test("a length is told once, by the first of several chunks")
-    func onlyFirstOfSeveralChunksMayAnnounceLength() throws {
+    @Test func onlyFirstOfSeveralChunksMayAnnounceLength() throws {
         var twice = PeerMessageAssembler(limit: 10)
         #expect(try twice.add(chunk(8, 3, isContinued: true)) == nil)
         #expect(throws: PeerFrameFailure.chunks) { _ = try twice.add(chunk(8, 3, isContinued: true)) }
 
-        var late = PeerMessageAssembler(limit: 10)
-        #expect(try late.add(chunk(nil, 3, isContinued: true)) == nil)
-        #expect(throws: PeerFrameFailure.chunks) { _ = try late.add(chunk(8, 3, isContinued: true)) }
+        var lateLengthAssembler = PeerMessageAssembler(limit: 10)
+        #expect(try lateLengthAssembler.add(chunk(nil, 3, isContinued: true)) == nil)
+        #expect(throws: PeerFrameFailure.chunks) { _ = try lateLengthAssembler.add(chunk(8, 3, isContinued: true)) }
 
         var alone = PeerMessageAssembler(limit: 10)
         #expect(throws: PeerFrameFailure.chunks) { _ = try alone.add(chunk(3, 3, isContinued: false)) }
 
-        var cut = PeerMessageAssembler(limit: 10)
-        let stub = PeerFrame(kind: .message, isContinued: true, hasTotal: true, payload: Bytes([1, 0, 0]))
-        #expect(throws: PeerFrameFailure.chunks) { _ = try cut.add(stub) }
+        var truncatedAssembler = PeerMessageAssembler(limit: 10)
+        let stub = PeerFrame(kind: .message, isContinued: true, hasMessageLength: true, payload: Bytes([1, 0, 0]))
+        #expect(throws: PeerFrameFailure.chunks) { _ = try truncatedAssembler.add(stub) }
     }
 
-    @Test("random sequences of chunks never trap and never make a message beyond the limit")
-    func fuzz() {
+    @Test func randomChunksNeverCrashOrExceedLimit() {
         var random = SeededRandom(seed: 5)
         for _ in 0..<2_000 {
             var assembler = PeerMessageAssembler(limit: 64)

@@ -7,7 +7,7 @@ import Testing
     private func address(_ text: String) throws -> PeerAddress { try #require(PeerAddress(text)) }
 
     /// Fails every dial for one round and returns the addresses that were tried.
-    private func round(_ candidates: inout DialCandidates, _ kind: PeerConnectionKind = .data) -> [String] {
+    private func dialRound(_ candidates: inout DialCandidates, _ kind: PeerConnectionKind = .data) -> [String] {
         var dialled: [String] = []
         while let candidate = candidates.next(for: kind), dialled.count < 20 {
             dialled.append("\(candidate)")
@@ -16,28 +16,26 @@ import Testing
         return dialled
     }
 
-    @Test("what the configuration says comes first, then what the peer says, then where it was seen")
-    func configuredThenAdvertisedThenObservedAddressIsTried() throws {
+    @Test func configuredThenAdvertisedThenObservedAddressIsTried() throws {
         var candidates = DialCandidates(try address("b:1"))
         #expect(candidates.next(for: .data) == nil)
         #expect(candidates.names == ["b"])
         candidates.resolved("b", to: ["10.0.0.2", "fe80::2%eth0"])
-        #expect(round(&candidates) == ["10.0.0.2:1", "[fe80::2%eth0]:1"])
+        #expect(dialRound(&candidates) == ["10.0.0.2:1", "[fe80::2%eth0]:1"])
         candidates.opened(.heartbeat, .accepted(from: "10.9.0.2"), listen: try address("c:2"))
         #expect(candidates.names == ["b", "c"])
         candidates.resolved("c", to: ["10.0.0.2", "10.0.0.3"])
         candidates.resolved("elsewhere", to: ["10.0.0.9"])
         let all = ["10.0.0.2:1", "[fe80::2%eth0]:1", "10.0.0.2:2", "10.0.0.3:2", "10.9.0.2:2"]
         #expect(candidates.all.map(\.description) == all)
-        for _ in 0..<2 { #expect(round(&candidates) == all) }
+        for _ in 0..<2 { #expect(dialRound(&candidates) == all) }
     }
 
-    @Test("numeric addresses need nobody to look them up, and no place is there twice")
-    func numericAddressesNeedNoLookupAndAreDeduplicated() throws {
+    @Test func numericAddressesNeedNoLookupAndAreDeduplicated() throws {
         var candidates = DialCandidates(try address("10.0.0.2:1"))
         candidates.opened(.data, .accepted(from: "10.0.0.2"), listen: try address("10.0.0.2:1"))
         #expect(candidates.names.isEmpty)
-        #expect(round(&candidates) == ["10.0.0.2:1"])
+        #expect(dialRound(&candidates) == ["10.0.0.2:1"])
         // Of a wildcard listen address, only the port is used.
         for everywhere in ["0.0.0.0:7", "[::]:7"] {
             candidates.opened(.data, .dialled, listen: try address(everywhere))
@@ -46,20 +44,19 @@ import Testing
         // An older release advertises no address. A peer that advertises port 0 is treated the same way.
         var older = DialCandidates(try address("10.0.0.2:1"))
         older.opened(.data, .accepted(from: "10.9.0.2"), listen: nil)
-        #expect(round(&older) == ["10.0.0.2:1", "10.9.0.2:1"])
+        #expect(dialRound(&older) == ["10.0.0.2:1", "10.9.0.2:1"])
         older.opened(.data, .accepted(from: nil), listen: try address("10.0.0.2:0"))
-        #expect(round(&older) == ["10.0.0.2:1", "10.9.0.2:1"])
+        #expect(dialRound(&older) == ["10.0.0.2:1", "10.9.0.2:1"])
     }
 
-    @Test("a failure moves on, a success stays, each kind of connection for itself")
-    func successfulAddressIsPreferredPerConnectionKind() throws {
+    @Test func successfulAddressIsPreferredPerConnectionKind() throws {
         var candidates = DialCandidates(try address("b:1"))
         candidates.resolved("b", to: ["10.0.0.2", "10.0.0.3", "10.0.0.4"])
         #expect(candidates.next(for: .data)?.host == "10.0.0.2")
         #expect(candidates.failed(.data, "refused") == nil)
         #expect(candidates.next(for: .data)?.host == "10.0.0.3")
         candidates.opened(.data, .dialled, listen: try address("b:1"))
-        #expect(round(&candidates) == ["10.0.0.3:1", "10.0.0.2:1", "10.0.0.4:1"])
+        #expect(dialRound(&candidates) == ["10.0.0.3:1", "10.0.0.2:1", "10.0.0.4:1"])
         #expect(candidates.next(for: .data)?.host == "10.0.0.3")
         #expect(candidates.next(for: .heartbeat)?.host == "10.0.0.2")
         // The last successful address no longer belongs to the peer.
@@ -67,8 +64,7 @@ import Testing
         #expect(candidates.next(for: .data)?.host == "10.0.0.5")
     }
 
-    @Test("the end of a round tells what came of each place")
-    func lastFailureOfRoundReportsErrorOfEachAddress() throws {
+    @Test func lastFailureOfRoundReportsErrorOfEachAddress() throws {
         var one = DialCandidates(try address("10.0.0.2:1"))
         _ = one.next(for: .data)
         #expect(one.failed(.data, "refused") == "refused")
@@ -80,18 +76,16 @@ import Testing
         #expect(two.failed(.data, "no answer") == "10.0.0.2:1: refused; [::2]:1: no answer")
     }
 
-    @Test("a place whose dial failed while the peer was heard of has another turn, behind the new ones")
-    func failedAddressIsRetriedIfPeerConnectedMeanwhile() throws {
+    @Test func failedAddressIsRetriedIfPeerConnectedMeanwhile() throws {
         var candidates = DialCandidates(try address("10.0.0.2:1"))
         _ = candidates.next(for: .data)
         candidates.opened(.heartbeat, .accepted(from: "10.0.0.2"), listen: try address("10.0.0.2:2"))
         // The dial may have failed only because the peer was still starting.
         #expect(candidates.failed(.data, "refused") == nil)
-        #expect(round(&candidates) == ["10.0.0.2:2", "10.0.0.2:1"])
+        #expect(dialRound(&candidates) == ["10.0.0.2:2", "10.0.0.2:1"])
     }
 
-    @Test("a peer that is heard of again and again keeps no place from its turn, and each has another")
-    func incomingConnectionsDoNotStarveAnyAddress() throws {
+    @Test func incomingConnectionsDoNotStarveAnyAddress() throws {
         var candidates = DialCandidates(try address("b:1"))
         let hosts = ["10.0.0.2", "10.0.0.3", "10.0.0.4"]
         candidates.resolved("b", to: hosts)
@@ -102,11 +96,10 @@ import Testing
             #expect(candidates.failed(.heartbeat, "no answer") == nil)
         }
         #expect(dialled == hosts + hosts)
-        #expect(round(&candidates, .heartbeat) == hosts.map { "\($0):1" })
+        #expect(dialRound(&candidates, .heartbeat) == hosts.map { "\($0):1" })
     }
 
-    @Test("a name keeps its addresses when it cannot be looked up, and has no more than are tried")
-    func resolvedAddressesAreCappedAndSurviveFailedLookup() throws {
+    @Test func resolvedAddressesAreCappedAndSurviveFailedLookup() throws {
         var candidates = DialCandidates(try address("b:1"))
         candidates.resolved("b", to: (1...100).map { "10.0.0.\($0)" })
         #expect(candidates.all.count == DialCandidates.addressLimit)
@@ -116,8 +109,7 @@ import Testing
         #expect(candidates.all.isEmpty && candidates.names == ["c"])
     }
 
-    @Test("a name that looks like an address is a name")
-    func onlyAddressLiteralsAreNumeric() throws {
+    @Test func onlyAddressLiteralsAreNumeric() throws {
         for host in ["10.0.0.1", "::1", "fe80::1%eth0", "127.1"] { #expect(PeerAddress(host: host, port: 1).isNumeric) }
         for host in ["localhost", "10.example", "127.0.0.1.example", "a"] {
             #expect(!PeerAddress(host: host, port: 1).isNumeric)

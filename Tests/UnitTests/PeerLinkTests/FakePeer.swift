@@ -9,7 +9,7 @@ final class FakePeer: ChannelInboundHandler {
     typealias OutboundOut = ByteBuffer
 
     /// The state that a test needs to continue the connection manually.
-    struct Opening: Sendable {
+    struct HandshakeResult: Sendable {
         /// The end of this side's handshake, if it was withheld.
         var welcome = Bytes()
         var authenticator = FrameAuthenticator()
@@ -19,10 +19,10 @@ final class FakePeer: ChannelInboundHandler {
     private var reader = PeerFrameReader(limit: PeerFrame.maximumPayload)
     private let kind: PeerConnectionKind
     private let withholdsWelcome: Bool
-    private var opening = Opening()
-    private let opened: EventLoopPromise<Opening>
+    private var opening = HandshakeResult()
+    private let opened: EventLoopPromise<HandshakeResult>
 
-    init(_ parameters: PeerHandshake.Parameters, withholdsWelcome: Bool, opened: EventLoopPromise<Opening>) {
+    init(_ parameters: PeerHandshake.Parameters, withholdsWelcome: Bool, opened: EventLoopPromise<HandshakeResult>) {
         handshake = PeerHandshake(dialling: NodeID(2), parameters)
         kind = parameters.kind
         self.withholdsWelcome = withholdsWelcome
@@ -40,7 +40,7 @@ final class FakePeer: ChannelInboundHandler {
     static func open(
         _ parameters: PeerHandshake.Parameters, port: UInt16, on loop: any EventLoop, withholdsWelcome: Bool = false
     ) async throws -> FakeConnection {
-        let opened = loop.makePromise(of: Opening.self)
+        let opened = loop.makePromise(of: HandshakeResult.self)
         let channel = try await ClientBootstrap(group: loop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
@@ -90,7 +90,7 @@ final class FakePeer: ChannelInboundHandler {
 struct FakeConnection {
     let channel: any Channel
     let identity: PeerIdentity
-    var opening: FakePeer.Opening
+    var opening: FakePeer.HandshakeResult
 
     /// Returns the encoded heartbeat that reports `frame` as durable. The frame is also its sequence number.
     mutating func heartbeat(frame: UInt64) -> Bytes {

@@ -7,8 +7,7 @@ import Testing
 
 /// Peers whose address has changed, and processes that are stale or refused.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct FindingTests {
-    @Test("a peer that is elsewhere than its configured name says is found where it says itself")
-    func peerIsFoundAtAdvertisedAddress() async throws {
+    @Test func peerIsFoundAtAdvertisedAddress() async throws {
         try await withGroup { group in
             let old = PeerEndpoint(node: NodeID(2), address: PeerAddress(host: "localhost", port: 1))
             let first = try await Node.start(1, peers: [old], on: group)
@@ -24,8 +23,7 @@ import Testing
         }
     }
 
-    @Test("a node with a host name listens on all interfaces, whatever the name stands for on its own machine")
-    func nodeWithHostNameListensOnAllInterfaces() async throws {
+    @Test func nodeWithHostNameListensOnAllInterfaces() async throws {
         try await withGroup { group in
             let nowhere = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
             let node = try await Node.start(2, peers: [nowhere], host: "this-is-no-name.invalid", on: group)
@@ -35,42 +33,40 @@ import Testing
         }
     }
 
-    @Test("a process that comes after a later one of its node is told so")
-    func staleIncarnationIsToldOfNewerOne() async throws {
+    @Test func staleIncarnationIsToldOfNewerOne() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             try await first.stop()
             let third = try await Node.start(1, incarnation: 7, peers: [second.endpoint()], on: group)
             _ = await third.recorder.wait { if case .up = $0 { true } else { false } }
             try await third.stop()
-            let late = try await Node.start(1, incarnation: 3, peers: [second.endpoint()], on: group)
-            _ = await late.recorder.wait { $0 == .staleIncarnation(Incarnation(7)) }
-            try await late.stop()
+            let staleNode = try await Node.start(1, incarnation: 3, peers: [second.endpoint()], on: group)
+            _ = await staleNode.recorder.wait { $0 == .staleIncarnation(Incarnation(7)) }
+            try await staleNode.stop()
             try await second.stop()
         }
     }
 
-    @Test("whom the owner refuses has no heartbeats either, until it changes its mind")
-    func refusedPeerCannotOpenHeartbeatConnection() async throws {
+    @Test func refusedPeerCannotOpenHeartbeatConnection() async throws {
         try await withGroup { group in
-            let node = try await startLoneNode(group)
-            var beating = try fakeParameters(incarnation: 1)
-            beating.kind = .heartbeat
-            let open = try await FakePeer.connect(beating, port: node.port, on: group.next())
-            node.recorder.refusedStores.withLock { $0 = [beating.identity.store] }
+            let node = try await startNodeForFakePeer(group)
+            var heartbeatParameters = try fakeParameters(incarnation: 1)
+            heartbeatParameters.kind = .heartbeat
+            let open = try await FakePeer.connect(heartbeatParameters, port: node.port, on: group.next())
+            node.recorder.refusedStores.withLock { $0 = [heartbeatParameters.identity.directoryID] }
             let refusal = PeerRefusal(.notAdmitted, "another store")
             await #expect(throws: refusal) {
                 _ = try await FakePeer.connect(try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             }
             try await open.closeFuture.get()
-            beating.attempt = 2
+            heartbeatParameters.attempt = 2
             await #expect(throws: refusal) {
-                _ = try await FakePeer.connect(beating, port: node.port, on: group.next())
+                _ = try await FakePeer.connect(heartbeatParameters, port: node.port, on: group.next())
             }
             node.recorder.refusedStores.withLock { $0 = [] }
             // Each refused attempt asks the delegate again, so a later attempt succeeds.
-            while (try? await FakePeer.connect(beating, port: node.port, on: group.next())) == nil {
-                beating.attempt += 1
+            while (try? await FakePeer.connect(heartbeatParameters, port: node.port, on: group.next())) == nil {
+                heartbeatParameters.attempt += 1
             }
             try await node.stop()
         }

@@ -36,7 +36,7 @@ func hexString(_ bytes: Bytes) -> String {
         PeerFrame(kind: .farewell, payload: Bytes([1])),
     ]
 
-    @Test("frames survive any split of the stream", arguments: 1...40)
+    @Test(arguments: 1...40)
     func framesSurviveAnyStreamSplit(step: Int) throws {
         var reader = PeerFrameReader(limit: 1_000)
         let result = try read(encode(FrameTests.frames), step: step, with: &reader)
@@ -47,23 +47,21 @@ func hexString(_ bytes: Bytes) -> String {
         #expect(isAtBoundary)
     }
 
-    @Test("no flipped bit goes unnoticed")
-    func everyFlippedBitIsDetected() {
+    @Test func everyFlippedBitIsDetected() {
         let bytes = encode([PeerFrame(kind: .message, payload: Bytes("a payload of some bytes"))])
         for index in bytes.indices {
             for bit in 0..<8 {
-                var damaged = bytes
-                damaged[index] ^= 1 << UInt8(bit)
+                var damagedBytes = bytes
+                damagedBytes[index] ^= 1 << UInt8(bit)
                 var reader = PeerFrameReader(limit: 1_000)
-                let frames = try? read(damaged, step: bytes.count, with: &reader)
+                let frames = try? read(damagedBytes, step: bytes.count, with: &reader)
                 // If the flip increased the length, the reader waits for more bytes and returns no frame either.
                 #expect((frames ?? []).isEmpty, "byte \(index), bit \(bit)")
             }
         }
     }
 
-    @Test("a length beyond the limit is refused with the header alone")
-    func lengthOverLimitIsRejectedFromHeader() throws {
+    @Test func lengthOverLimitIsRejectedFromHeader() throws {
         let bytes = encode([PeerFrame(kind: .message, payload: Bytes([UInt8](repeating: 1, count: 101)))])
         var reader = PeerFrameReader(limit: 100)
         #expect(throws: PeerFrameFailure.tooLong(length: 101, limit: 100)) {
@@ -75,8 +73,7 @@ func hexString(_ bytes: Bytes) -> String {
         #expect(throws: PeerFrameFailure.self) { _ = try read(huge, step: 5, with: &other) }
     }
 
-    @Test("random bytes never become a frame and never trap")
-    func fuzz() {
+    @Test func randomBytesNeverCrashOrParseAsFrame() {
         var random = SeededRandom(seed: 11)
         for _ in 0..<2_000 {
             let count = Int(random.next(below: 200))
@@ -95,8 +92,7 @@ func hexString(_ bytes: Bytes) -> String {
         }
     }
 
-    @Test("chunks become one message, within the bound")
-    func chunksAreAssembledUpToLimit() throws {
+    @Test func chunksAreAssembledUpToLimit() throws {
         var assembler = PeerMessageAssembler(limit: 10)
         func chunk(_ text: String, _ isContinued: Bool) -> PeerFrame {
             PeerFrame(kind: .message, isContinued: isContinued, payload: Bytes(text))
@@ -110,11 +106,10 @@ func hexString(_ bytes: Bytes) -> String {
         #expect(throws: PeerFrameFailure.messageTooLong(limit: 10)) { _ = try assembler.add(chunk("6789x", false)) }
     }
 
-    @Test("a heartbeat round-trips, ignores what later versions append, and refuses every truncation")
-    func heartbeat() throws {
+    @Test func heartbeatRoundTripsIgnoresExtraBytesAndRejectsTruncation() throws {
         let heartbeat = Heartbeat(
             node: NodeID(3), incarnation: Incarnation(9), sequence: 1 << 40, sentAt: Instant(nanoseconds: 77),
-            diskAge: .milliseconds(5), loopAge: .seconds(2), digest: .max, frame: 1 << 33,
+            pendingSyncTime: .milliseconds(5), loopStallTime: .seconds(2), digest: .max, frame: 1 << 33,
             wall: WallTime(milliseconds: 1 << 41), failureTimeout: Interval(nanoseconds: 7))
         let bytes = encoded(heartbeat).toArray()
         func decode(_ bytes: [UInt8]) throws(DecodingFailure) -> Heartbeat {
@@ -156,8 +151,7 @@ func hexString(_ bytes: Bytes) -> String {
     private static let olderHeartbeat =
         "03000900000000000000000100004d00000000000000404b4c00000000000094357700000000ffffffffffffffff"
 
-    @Test("only the preamble opens a connection")
-    func preamble() {
+    @Test func onlyValidPreambleOpensConnection() {
         func parse(_ bytes: [UInt8]) -> PeerConnectionKind? { bytes.withUnsafeBytes { PeerPreamble.parse($0) } }
         #expect(parse(PeerPreamble.bytes(.data)) == .data)
         #expect(parse(PeerPreamble.bytes(.heartbeat)) == .heartbeat)

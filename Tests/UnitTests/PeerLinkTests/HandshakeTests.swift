@@ -17,19 +17,19 @@ struct HandshakeSide {
         self.bootstrap = Bytes(bootstrap)
     }
 
-    mutating func start() -> Bytes { note(handshake.start()) }
+    mutating func start() -> Bytes { recordStep(handshake.start()) }
 
     mutating func receive(_ bytes: Bytes) throws -> Bytes {
         var reader = PeerFrameReader(limit: PeerFrame.maximumWelcomePayload)
         var output = ByteWriter()
         for frame in try read(bytes.toArray(), step: max(bytes.count, 1), with: &reader) {
             #expect(frame.payload.count <= handshake.frameLimit)
-            output.write(note(handshake.receive(frame)))
+            output.write(recordStep(handshake.receive(frame)))
         }
         return output.take()
     }
 
-    private mutating func note(_ first: HandshakeStep) -> Bytes {
+    private mutating func recordStep(_ first: HandshakeStep) -> Bytes {
         var output = ByteWriter()
         var step = first
         output.write(step.output)
@@ -56,7 +56,7 @@ func parameters(
 ) throws -> PeerHandshake.Parameters {
     PeerHandshake.Parameters(
         identity: PeerIdentity(
-            node: NodeID(node), store: StoreID(high: 1, low: UInt64(node)), incarnation: Incarnation(4)),
+            node: NodeID(node), directoryID: StoreID(high: 1, low: UInt64(node)), incarnation: Incarnation(4)),
         cluster: nil, kind: kind, secrets: try secrets.map(secret),
         listen: PeerAddress(host: "127.0.0.\(node)", port: 25_672), nonce: Bytes([UInt8](repeating: nonce, count: 32)))
 }
@@ -84,14 +84,13 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         return (dialler, acceptor)
     }
 
-    @Test("both sides learn who the other is and what it told")
-    func handshakeExchangesIdentityAndBootstrap() throws {
+    @Test func handshakeExchangesIdentityAndBootstrap() throws {
         let (dialler, acceptor) = try pair { first, second in
             first.features = 0b0110
             second.features = 0b0011
             first.attempt = 12
             first.cluster = ClusterID(high: 5, low: 6)
-            first.found = StartupLogPosition(incarnation: Incarnation(3), frame: 1 << 40)
+            first.positionAtStartup = StartupLogPosition(incarnation: Incarnation(3), frame: 1 << 40)
         }
         #expect(dialler.established?.peer.identity.node == NodeID(2))
         #expect(dialler.established?.bootstrap == Bytes("from 2"))
@@ -102,39 +101,38 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         #expect(acceptor.established?.peer.cluster == ClusterID(high: 5, low: 6))
         #expect(acceptor.established?.peer.version == PeerHandshake.protocols.upperBound)
         #expect(acceptor.established?.peer.listen == PeerAddress(host: "127.0.0.1", port: 25_672))
-        #expect(acceptor.established?.peer.found == StartupLogPosition(incarnation: Incarnation(3), frame: 1 << 40))
-        #expect(dialler.established?.peer.found == nil)
+        #expect(
+            acceptor.established?.peer.positionAtStartup
+                == StartupLogPosition(incarnation: Incarnation(3), frame: 1 << 40))
+        #expect(dialler.established?.peer.positionAtStartup == nil)
     }
 
-    @Test("a hello without what its sender found is that of an older version, byte for byte")
-    func helloWithoutRecoveredPositionMatchesOlderFormat() throws {
+    @Test func helloWithoutRecoveredPositionMatchesOlderFormat() throws {
         // No cluster yet; no features, and the first attempt.
         let zeros = String(repeating: "00", count: 16)
         let older =
             "010100020001000000\(zeros)" + "010001000000000000000100000000000000040000000200\(zeros)"
             + String(repeating: "0a", count: 32) + "4864093132372e302e302e31"
         var reader = PeerFrameReader(limit: 4_096)
-        var own = try parameters(1, nonce: 0xa)
-        own.protocols = 1...2
+        var ownParameters = try parameters(1, nonce: 0xa)
+        ownParameters.protocols = 1...2
         for (frame, tail) in [(nil, ""), (5, "030000000500000000000000")] as [(UInt64?, String)] {
-            own.found = frame.map { StartupLogPosition(incarnation: Incarnation(3), frame: $0) }
-            var handshake = PeerHandshake(dialling: NodeID(2), own)
+            ownParameters.positionAtStartup = frame.map { StartupLogPosition(incarnation: Incarnation(3), frame: $0) }
+            var handshake = PeerHandshake(dialling: NodeID(2), ownParameters)
             let bytes = handshake.start().output
             let hello = try #require(try read(bytes.toArray(), step: bytes.count, with: &reader).first)
             #expect(hexString(hello.payload) == older + tail)
         }
     }
 
-    @Test("another secret is refused, and both sides know why")
-    func wrongSecret() throws {
+    @Test func wrongSecretIsRefusedOnBothSides() throws {
         let (dialler, acceptor) = try pair { first, _ in first.secrets = [try secret("open")] }
         #expect(acceptor.refused?.code == .secret)
         #expect(dialler.refusedByPeer?.code == .secret)
         #expect(dialler.established == nil && acceptor.established == nil)
     }
 
-    @Test("an acceptor that does not know the secret is refused by the dialler")
-    func acceptorWithoutSecretIsRefused() throws {
+    @Test func acceptorWithoutSecretIsRefused() throws {
         // The impostor accepts any dialler but cannot produce a valid proof.
         var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         let impostor = try parameters(2, nonce: 2, secrets: ["guess"])
@@ -150,8 +148,7 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         #expect(dialler.established == nil)
     }
 
-    @Test("a secret can be changed step by step")
-    func secretCanBeRotated() throws {
+    @Test func secretCanBeRotated() throws {
         let (dialler, acceptor) = try pair { first, second in
             first.secrets = [try secret("new"), try secret("old")]
             second.secrets = [try secret("old"), try secret("new")]
@@ -159,23 +156,21 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         #expect(dialler.established != nil && acceptor.established != nil)
     }
 
-    @Test("what was recorded does not open a second connection")
-    func replayedHandshakeIsRefused() throws {
-        let (recorded, _) = try pair()
-        var fresh = HandshakeSide(PeerHandshake(accepting: try parameters(2, nonce: 0xc)))
-        _ = fresh.start()
-        for bytes in recorded.sent where fresh.refused == nil { _ = try fresh.receive(bytes) }
-        #expect(fresh.refused?.code == .secret)
-        #expect(fresh.established == nil)
+    @Test func replayedHandshakeIsRefused() throws {
+        let (recordedDialler, _) = try pair()
+        var newAcceptor = HandshakeSide(PeerHandshake(accepting: try parameters(2, nonce: 0xc)))
+        _ = newAcceptor.start()
+        for bytes in recordedDialler.sent where newAcceptor.refused == nil { _ = try newAcceptor.receive(bytes) }
+        #expect(newAcceptor.refused?.code == .secret)
+        #expect(newAcceptor.established == nil)
     }
 
-    @Test("a proof sent back to its author proves nothing")
-    func reflectedProofIsRefused() throws {
+    @Test func reflectedProofIsRefused() throws {
         // The attacker answers the dialler with the dialler's own frames.
-        var victim = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
-        let hello = victim.start()
-        _ = try victim.receive(hello)
-        #expect(victim.refused?.code == .misdirected)
+        var targetDialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
+        let hello = targetDialler.start()
+        _ = try targetDialler.receive(hello)
+        #expect(targetDialler.refused?.code == .misdirected)
 
         // An attacker that borrows another node's name and the victim's nonce is not believed either.
         var second = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
@@ -193,8 +188,7 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         #expect(echo.refused?.code == .secret)
     }
 
-    @Test("versions without an overlap are refused with both ranges")
-    func disjointProtocolVersionsAreRefused() throws {
+    @Test func disjointProtocolVersionsAreRefused() throws {
         let (dialler, acceptor) = try pair { first, second in
             first.protocols = 1...2
             second.protocols = 3...4
@@ -209,8 +203,7 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         #expect(newer.established?.peer.version == 3)
     }
 
-    @Test("identities that do not fit are refused")
-    func mismatchedIdentitiesAreRefused() throws {
+    @Test func mismatchedIdentitiesAreRefused() throws {
         let (_, cluster) = try pair { first, second in
             first.cluster = ClusterID(high: 0, low: 1)
             second.cluster = ClusterID(high: 0, low: 2)
@@ -224,8 +217,7 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         #expect(kind.refused?.code == .malformed)
     }
 
-    @Test("the caller may refuse an authenticated peer")
-    func callerCanRefuseAuthenticatedPeer() throws {
+    @Test func callerCanRefuseAuthenticatedPeer() throws {
         var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         var acceptor = PeerHandshake(accepting: try parameters(2, nonce: 2))
         _ = acceptor.start()
@@ -246,7 +238,7 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
 
     /// Refuses an authenticated dialler. Returns the refusal that the dialler reports, and the refusal's payload
     /// without its 40-byte signature.
-    private func refusal(_ reason: PeerRefusal) throws -> (heard: PeerRefusal?, payload: Bytes) {
+    private func refusal(_ reason: PeerRefusal) throws -> (receivedRefusal: PeerRefusal?, payload: Bytes) {
         var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         var acceptor = PeerHandshake(accepting: try parameters(2, nonce: 2))
         _ = acceptor.start()
@@ -262,39 +254,40 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         return (dialler.refusedByPeer, payload[0..<payload.count - 40])
     }
 
-    @Test("a refusal tells the later start that is known, behind what older versions read")
-    func refusalAppendsKnownIncarnationToOlderFormat() throws {
+    @Test func refusalAppendsKnownIncarnationToOlderFormat() throws {
         let older = "0703" + hexString(Bytes("old"))
-        let plain = try refusal(PeerRefusal(.stale, "old"))
-        #expect(plain.heard == PeerRefusal(.stale, "old") && hexString(plain.payload) == older)
-        let told = try refusal(PeerRefusal(.stale, "old", known: Incarnation(258)))
-        #expect(told.heard?.known == Incarnation(258) && hexString(told.payload) == older + "02010000")
+        let plainRefusal = try refusal(PeerRefusal(.stale, "old"))
+        #expect(plainRefusal.receivedRefusal == PeerRefusal(.stale, "old") && hexString(plainRefusal.payload) == older)
+        let refusalWithIncarnation = try refusal(PeerRefusal(.stale, "old", known: Incarnation(258)))
+        #expect(
+            refusalWithIncarnation.receivedRefusal?.known == Incarnation(258)
+                && hexString(refusalWithIncarnation.payload) == older + "02010000")
         let copy = try refusal(PeerRefusal(.wentBack, "a copy"))
-        #expect(copy.heard?.code == .wentBack && copy.heard?.isFinal == true)
+        #expect(copy.receivedRefusal?.code == .wentBack && copy.receivedRefusal?.isFinal == true)
     }
 
-    @Test("nobody who has proved nothing ends a node")
-    func refusalFromUnauthenticatedPeerIsNeverFinal() throws {
+    @Test func refusalFromUnauthenticatedPeerIsNeverFinal() throws {
         for code in [PeerRefusalCode.notAdmitted, .retired, .wentBack, .stale] {
             let (_, payload) = try refusal(PeerRefusal(code, "x", known: Incarnation(9)))
             var dialler = PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1))
             _ = dialler.start()
-            guard case .refusedByPeer(let heard) = dialler.receive(PeerFrame(kind: .refusal, payload: payload)).outcome
+            guard
+                case .refusedByPeer(let receivedRefusal) = dialler.receive(PeerFrame(kind: .refusal, payload: payload))
+                    .outcome
             else {
                 Issue.record("not refused")
                 return
             }
-            #expect(!heard.isFinal && heard.known == nil)
+            #expect(!receivedRefusal.isFinal && receivedRefusal.known == nil)
         }
     }
 
-    @Test("frames out of turn, in chunks or cut are refused, whatever they hold")
-    func unexpectedChunkedOrTruncatedFramesAreRefused() throws {
-        var whole = try parameters(1, nonce: 1)
-        whole.found = StartupLogPosition(incarnation: Incarnation(3), frame: 7)
-        var recorded = HandshakeSide(PeerHandshake(dialling: NodeID(2), whole))
+    @Test func unexpectedChunkedOrTruncatedFramesAreRefused() throws {
+        var validParameters = try parameters(1, nonce: 1)
+        validParameters.positionAtStartup = StartupLogPosition(incarnation: Incarnation(3), frame: 7)
+        var recordedDialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), validParameters))
         var reader = PeerFrameReader(limit: 4_096)
-        let bytes = recorded.start()
+        let bytes = recordedDialler.start()
         let hello = try #require(try read(bytes.toArray(), step: bytes.count, with: &reader).first)
         func refusal(of frame: PeerFrame) throws -> PeerRefusal? {
             var acceptor = PeerHandshake(accepting: try parameters(2, nonce: 2))
@@ -310,10 +303,10 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
             try refusal(of: PeerFrame(kind: .hello, isContinued: true, payload: hello.payload))?.code == .malformed)
         // Skip the lengths that are valid hellos of older releases.
         let withoutFound = hello.payload.count - 12
-        let withoutListen = withoutFound - whole.listen.host.utf8.count - 3
+        let withoutListen = withoutFound - validParameters.listen.host.utf8.count - 3
         for count in 0..<hello.payload.count where count != withoutFound && count != withoutListen {
-            let cut = PeerFrame(kind: .hello, payload: hello.payload[0..<count])
-            #expect(try refusal(of: cut)?.code == .malformed)
+            let truncatedFrame = PeerFrame(kind: .hello, payload: hello.payload[0..<count])
+            #expect(try refusal(of: truncatedFrame)?.code == .malformed)
         }
         var random = SeededRandom(seed: 5)
         for _ in 0..<1_000 {
@@ -327,12 +320,11 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         }
     }
 
-    @Test("a secret does not show, and an empty one is none")
-    func secretIsNotPrintedAndMustNotBeEmpty() throws {
+    @Test func secretIsNotPrintedAndMustNotBeEmpty() throws {
         #expect(PeerSecret("") == nil)
         let value = try secret("sesame")
-        var dumped = ""
-        dump(value, to: &dumped)
-        #expect(!"\(value)".contains("sesame") && !dumped.contains("sesame"))
+        var dumpText = ""
+        dump(value, to: &dumpText)
+        #expect(!"\(value)".contains("sesame") && !dumpText.contains("sesame"))
     }
 }

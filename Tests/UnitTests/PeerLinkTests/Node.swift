@@ -25,14 +25,15 @@ struct Node {
         on group: MultiThreadedEventLoopGroup
     ) async throws -> Node {
         let identity = PeerIdentity(
-            node: NodeID(number), store: StoreID(high: 0, low: UInt64(number)), incarnation: Incarnation(incarnation))
+            node: NodeID(number), directoryID: StoreID(high: 0, low: UInt64(number)),
+            incarnation: Incarnation(incarnation))
         let listen = PeerAddress(host: host ?? "127.0.0.\(number)", port: port)
         var configuration = PeerLinkConfiguration(
             identity: identity, cluster: nil, listen: listen, peers: peers, secrets: [try secret(text)])
         configuration.encryption = encryption
         // The default is long, so that a loaded machine does not cause false suspicions.
-        configuration.liveness.minimumSilence = silence
-        configuration.liveness.maximumSilence = silence
+        configuration.liveness.minimumFailureTimeout = silence
+        configuration.liveness.maximumFailureTimeout = silence
         configuration.limits.silentLinkTimeout = silence / 2
         configuration.limits.backedUpBytes = 4 << 20
         configuration.limits.outboundBytes = 24 << 20
@@ -97,9 +98,9 @@ func pair(
 }
 
 /// Starts node 2 for a fake peer to connect to. The node's own dials to that peer always fail.
-func startLoneNode(_ group: MultiThreadedEventLoopGroup) async throws -> Node {
-    let nowhere = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
-    return try await Node.start(2, peers: [nowhere], on: group)
+func startNodeForFakePeer(_ group: MultiThreadedEventLoopGroup) async throws -> Node {
+    let unreachablePeer = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
+    return try await Node.start(2, peers: [unreachablePeer], on: group)
 }
 
 /// Returns the handshake parameters of a fake node 1.

@@ -16,7 +16,11 @@ import Testing
         for age in stalls.flatMap({ Array(stride(from: 0, through: $0, by: 50)) + healthyAges }) {
             now = now + .milliseconds(50)
             var heartbeat = Heartbeat(node: peer, incarnation: Incarnation(1), sequence: now.nanoseconds, sentAt: now)
-            if ofDisk { heartbeat.diskAge = .milliseconds(age) } else { heartbeat.loopAge = .milliseconds(age) }
+            if ofDisk {
+                heartbeat.pendingSyncTime = .milliseconds(age)
+            } else {
+                heartbeat.loopStallTime = .milliseconds(age)
+            }
             liveness.heartbeat(heartbeat, now: now, into: &verdicts)
             #expect(liveness.isResponsive(peer, now: now) == (ofDisk || age < 500))
         }

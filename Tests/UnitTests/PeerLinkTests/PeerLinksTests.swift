@@ -6,8 +6,7 @@ import Synchronization
 import Testing
 
 @Suite(.serialized, .timeLimit(.minutes(2))) struct PeerLinksTests {
-    @Test("two nodes find each other, exchange messages of all sizes in order, and part with a farewell")
-    func nodesExchangeMessagesInOrderAndStopCleanly() async throws {
+    @Test func nodesExchangeMessagesInOrderAndStopCleanly() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             let before = await first.recorder.wait { $0 == .up(second.identity, Bytes("hello from n2")) }
@@ -43,10 +42,9 @@ import Testing
         }
     }
 
-    @Test("what nodes say to each other goes through the encryption, and nobody without it is understood")
-    func encryption() async throws {
+    @Test func encryptedNodesConnectAndUnencryptedPeerIsRefused() async throws {
         try await withGroup { group in
-            let (first, second) = try await pair(group, encryption: Scrambler.encryption)
+            let (first, second) = try await pair(group, encryption: FakeTLSHandler.encryption)
             _ = await first.recorder.wait { $0 == .up(second.identity, Bytes("hello from n2")) }
             try await first.run { links in
                 links.send(Bytes("psst"), to: NodeID(2))
@@ -61,8 +59,8 @@ import Testing
         }
     }
 
-    @Test("heartbeats carry the digest for their receiver, and the last frame of a process is kept")
-    func heartbeatsCarryDigestAndDurableFrame() async throws {
+    /// A heartbeat's `frame` is the number of the last synced write in its sender's log.
+    @Test func heartbeatsCarryDigestAndDurableFrame() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             _ = await first.recorder.wait { $0 == .verdict(.up(NodeID(2), Incarnation(1))) }
@@ -72,39 +70,39 @@ import Testing
                 await Task.yield()
             }
             #expect(heartbeat?.digest == 101)
-            #expect(heartbeat?.diskAge == .zero)
+            #expect(heartbeat?.pendingSyncTime == .zero)
             #expect(heartbeat?.frame == 42)
             try await second.stop()
-            let store = second.identity.store
-            let frames = try await first.run { $0.frames(of: store) }
+            let directoryID = second.identity.directoryID
+            let frames = try await first.run { $0.frames(of: directoryID) }
             #expect(frames.map(\.frame) == [42] && frames.map(\.incarnation) == [second.identity.incarnation])
             #expect(try await first.run { $0.frames(of: StoreID(high: 9, low: 9)) } == [])
             try await first.stop()
         }
     }
 
-    @Test("a process whose frame falls is known for it")
-    func decreasingDurableFrameIsDetectedAsRollback() async throws {
+    @Test func decreasingDurableFrameIsDetectedAsRollback() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
-            let process = second.identity
+            let peerIdentity = second.identity
             second.log.frame.withLock { $0 = 43 }
-            while try await first.run({ $0.frames(of: process.store).last?.frame }) != 43 { await Task.yield() }
-            #expect(try await !first.run { $0.isRolledBack(process) })
+            while try await first.run({ $0.frames(of: peerIdentity.directoryID).last?.frame }) != 43 {
+                await Task.yield()
+            }
+            #expect(try await !first.run { $0.isRolledBack(peerIdentity) })
             second.log.frame.withLock { $0 = 42 }
-            while try await first.run({ $0.lastHeartbeat(of: process.node)?.frame }) != 42 { await Task.yield() }
-            #expect(try await first.run { $0.isRolledBack(process) })
+            while try await first.run({ $0.lastHeartbeat(of: peerIdentity.node)?.frame }) != 42 { await Task.yield() }
+            #expect(try await first.run { $0.isRolledBack(peerIdentity) })
             try await first.stop()
             try await second.stop()
         }
     }
 
-    @Test("a peer that is removed and added again accepts the first heartbeat that follows")
-    func readdedPeer() async throws {
+    @Test func firstHeartbeatAfterPeerIsReaddedIsAccepted() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
-            let (process, endpoint) = (first.identity, second.endpoint())
-            while try await second.run({ $0.lastHeartbeat(of: process.node)?.sequence ?? 0 }) < 40 {
+            let (peerIdentity, endpoint) = (first.identity, second.endpoint())
+            while try await second.run({ $0.lastHeartbeat(of: peerIdentity.node)?.sequence ?? 0 }) < 40 {
                 await Task.yield()
             }
             try await first.run { $0.remove(endpoint.node) }
@@ -112,18 +110,19 @@ import Testing
             while try await second.run({ $0.snapshot()[0].silence }) < .milliseconds(200) { await Task.yield() }
             first.log.frame.withLock { $0 = 43 }
             try await first.run { $0.add(endpoint) }
-            // The frame is recorded even if the failure detector treats the heartbeat as a duplicate.
-            while try await second.run({ $0.frames(of: process.store).last?.frame }) != 43 { await Task.yield() }
-            #expect(try await second.run { $0.lastHeartbeat(of: process.node)?.frame } == 43)
+            // The log position is recorded even if the failure detector treats the heartbeat as a duplicate.
+            while try await second.run({ $0.frames(of: peerIdentity.directoryID).last?.frame }) != 43 {
+                await Task.yield()
+            }
+            #expect(try await second.run { $0.lastHeartbeat(of: peerIdentity.node)?.frame } == 43)
             try await first.stop()
             try await second.stop()
         }
     }
 
-    @Test("a process that dies is noticed by the end of its connection, and its successor by the incarnation")
-    func crashAndRestartOfPeerAreDetected() async throws {
+    @Test func crashAndRestartOfPeerAreDetected() async throws {
         try await withGroup { group in
-            let node = try await startLoneNode(group)
+            let node = try await startNodeForFakePeer(group)
             let channel = try await FakePeer.connect(
                 try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             let up = await node.recorder.wait { if case .up = $0 { true } else { false } }
@@ -153,13 +152,12 @@ import Testing
         }
     }
 
-    @Test("the end of a heartbeat connection is evidence as well")
-    func closedHeartbeatConnectionCausesSuspicion() async throws {
+    @Test func closedHeartbeatConnectionCausesSuspicion() async throws {
         try await withGroup { group in
-            let node = try await startLoneNode(group)
-            var beating = try fakeParameters(incarnation: 1)
-            beating.kind = .heartbeat
-            let channel = try await FakePeer.connect(beating, port: node.port, on: group.next())
+            let node = try await startNodeForFakePeer(group)
+            var heartbeatParameters = try fakeParameters(incarnation: 1)
+            heartbeatParameters.kind = .heartbeat
+            let channel = try await FakePeer.connect(heartbeatParameters, port: node.port, on: group.next())
             _ = await node.recorder.wait { $0 == .verdict(.up(NodeID(1), Incarnation(1))) }
             try await channel.close()
             let down = await node.recorder.wait { $0 == .verdict(.suspected(NodeID(1), .linkReset)) }
@@ -168,8 +166,7 @@ import Testing
         }
     }
 
-    @Test("a process that stands still is suspected for its silence, and its link given up")
-    func silentPeerIsSuspectedAndDisconnected() async throws {
+    @Test func silentPeerIsSuspectedAndDisconnected() async throws {
         try await withGroup { group in
             let nowhere = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
             let node = try await Node.start(2, peers: [nowhere], silence: .milliseconds(200), on: group)
@@ -190,10 +187,9 @@ import Testing
         }
     }
 
-    @Test("a peer that does not read backs its link up, and loses it before memory runs out")
-    func peerThatDoesNotReadIsDisconnectedOnOverflow() async throws {
+    @Test func peerThatDoesNotReadIsDisconnectedOnOverflow() async throws {
         try await withGroup { group in
-            let node = try await startLoneNode(group)
+            let node = try await startNodeForFakePeer(group)
             let channel = try await FakePeer.connect(
                 try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
@@ -229,8 +225,7 @@ import Testing
         }
     }
 
-    @Test("a message over the size limit resets the link, so that no later one hides the gap")
-    func oversizedMessage() async throws {
+    @Test func oversizedMessageResetsLink() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             _ = await first.recorder.wait { if case .up = $0 { true } else { false } }
@@ -247,8 +242,7 @@ import Testing
         }
     }
 
-    @Test("large messages wait by reference behind a slow peer, in order, and say when they have left")
-    func largeMessages() async throws {
+    @Test func largeMessagesToSlowPeerStayInOrderAndReportDrain() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             _ = await first.recorder.wait { if case .up = $0 { true } else { false } }
@@ -277,10 +271,9 @@ import Testing
         }
     }
 
-    @Test("bytes that are no frames close their link, and only that")
-    func malformedBytesCloseOnlyTheirLink() async throws {
+    @Test func malformedBytesCloseOnlyTheirLink() async throws {
         try await withGroup { group in
-            let node = try await startLoneNode(group)
+            let node = try await startNodeForFakePeer(group)
             let channel = try await FakePeer.connect(
                 try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
@@ -307,34 +300,32 @@ import Testing
         }
     }
 
-    @Test("strangers, wrong secrets and refused stores get no link")
-    func refusals() async throws {
+    @Test func wrongProtocolSecretOrDataDirectoryIsRefused() async throws {
         try await withGroup { group in
-            let node = try await startLoneNode(group)
-            let stranger = try await ClientBootstrap(group: group.next())
+            let node = try await startNodeForFakePeer(group)
+            let amqpClient = try await ClientBootstrap(group: group.next())
                 .connect(host: "127.0.0.2", port: Int(node.port)).get()
-            try await stranger.writeAndFlush(ByteBuffer(string: "AMQP\0\0\u{9}\u{1}"))
-            try await stranger.closeFuture.get()
+            try await amqpClient.writeAndFlush(ByteBuffer(string: "AMQP\0\0\u{9}\u{1}"))
+            try await amqpClient.closeFuture.get()
 
-            var wrong = try fakeParameters(incarnation: 1)
-            wrong.secrets = [try secret("guess")]
+            var withWrongSecret = try fakeParameters(incarnation: 1)
+            withWrongSecret.secrets = [try secret("guess")]
             await #expect(throws: PeerRefusal(.secret, "n1 does not share a secret with n2")) {
-                _ = try await FakePeer.connect(wrong, port: node.port, on: group.next())
+                _ = try await FakePeer.connect(withWrongSecret, port: node.port, on: group.next())
             }
-            let store = StoreID(high: 6, low: 6)
-            node.recorder.refusedStores.withLock { $0 = [store] }
-            var lost = try fakeParameters(incarnation: 1)
-            lost.identity.store = store
+            let directoryID = StoreID(high: 6, low: 6)
+            node.recorder.refusedStores.withLock { $0 = [directoryID] }
+            var withRefusedDirectory = try fakeParameters(incarnation: 1)
+            withRefusedDirectory.identity.directoryID = directoryID
             await #expect(throws: PeerRefusal(.notAdmitted, "another store")) {
-                _ = try await FakePeer.connect(lost, port: node.port, on: group.next())
+                _ = try await FakePeer.connect(withRefusedDirectory, port: node.port, on: group.next())
             }
             #expect(try await node.run { !$0.isLinked(NodeID(1)) })
             try await node.stop()
         }
     }
 
-    @Test("a node that starts again is dialled at once, by whichever side")
-    func restartedNodeIsReconnected() async throws {
+    @Test func restartedNodeIsReconnected() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             _ = await first.recorder.wait { if case .up = $0 { true } else { false } }
@@ -342,14 +333,14 @@ import Testing
             let port = second.port
             try await second.stop()
             _ = await first.recorder.wait { $0 == .verdict(.suspected(NodeID(2), .stopping)) }
-            let again = try await Node.start(
+            let restartedNode = try await Node.start(
                 2, incarnation: 2, peers: [first.endpoint()], port: port, on: group)
             let events = await first.recorder.wait {
-                if case .up(let peer, _) = $0 { peer == again.identity } else { false }
+                if case .up(let peer, _) = $0 { peer == restartedNode.identity } else { false }
             }
             #expect(events.contains(.verdict(.up(NodeID(2), Incarnation(2)))))
             try await first.stop()
-            try await again.stop()
+            try await restartedNode.stop()
         }
     }
 }

@@ -23,7 +23,8 @@ final class Recorder: PeerLinksDelegate, Sendable {
     init() { (events, continuation) = AsyncStream.makeStream() }
 
     func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? {
-        refusedStores.withLock { $0.contains(peer.identity.store) } ? PeerRefusal(.notAdmitted, "another store") : nil
+        refusedStores.withLock { $0.contains(peer.identity.directoryID) }
+            ? PeerRefusal(.notAdmitted, "another store") : nil
     }
     func staleIncarnation(by known: Incarnation) { continuation.yield(.staleIncarnation(known)) }
     func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes) { continuation.yield(.up(peer, bootstrap)) }
@@ -34,13 +35,13 @@ final class Recorder: PeerLinksDelegate, Sendable {
         for verdict in verdicts { continuation.yield(.verdict(verdict)) }
     }
 
-    /// Waits for an event that satisfies `wanted`. Returns all events up to and including it.
-    func wait(until wanted: (LinkEvent) -> Bool) async -> [LinkEvent] {
-        var seen: [LinkEvent] = []
+    /// Waits for an event that satisfies `isAwaited`. Returns all events up to and including it.
+    func wait(until isAwaited: (LinkEvent) -> Bool) async -> [LinkEvent] {
+        var seenEvents: [LinkEvent] = []
         for await event in events {
-            seen.append(event)
-            if wanted(event) { break }
+            seenEvents.append(event)
+            if isAwaited(event) { break }
         }
-        return seen
+        return seenEvents
     }
 }

@@ -34,9 +34,9 @@ import Testing
     @Test func takenBytesAreNotOverwritten() {
         var writer = ByteWriter(capacity: 16)
         writer.write([1, 2, 3])
-        let taken = writer.take()
+        let takenBytes = writer.take()
         writer.write([4, 5, 6])
-        #expect(taken.toArray() == [1, 2, 3])
+        #expect(takenBytes.toArray() == [1, 2, 3])
         writer.removeAll()
         writer.write([7])
         #expect(writer.take().toArray() == [7])

@@ -3,7 +3,7 @@ import Testing
 
 @Suite struct ChecksumTests {
     /// The vectors of RFC 3720, appendix B.4, and the usual check value.
-    @Test func vectors() {
+    @Test func checksumsMatchTestVectors() {
         #expect(CRC32C.checksum(Bytes("123456789")) == 0xe306_9283)
         #expect(CRC32C.checksum(Bytes([UInt8](repeating: 0, count: 32))) == 0x8a91_36aa)
         #expect(CRC32C.checksum(Bytes([UInt8](repeating: 0xff, count: 32))) == 0x62a8_ab43)

@@ -53,9 +53,9 @@ import Testing
     @Test func everyFlippedBitBeforeBodiesIsDetected() {
         let all = bytes(EntryTests.golden)
         for bit in 0..<(EntryHeader.size + 4) * 8 {
-            var damaged = all
-            damaged[bit / 8] ^= 1 << (bit % 8)
-            let isNoticed = (try? Entry(Bytes(damaged)))?.isIntact != true
+            var damagedBytes = all
+            damagedBytes[bit / 8] ^= 1 << (bit % 8)
+            let isNoticed = (try? Entry(Bytes(damagedBytes)))?.isIntact != true
             #expect(isNoticed, "bit \(bit)")
         }
         var body = all
@@ -67,17 +67,17 @@ import Testing
         for (index, value, field) in [
             (4, 2, "version"), (5, 0, "kind"), (5, 4, "kind"), (6, 1, "flags"), (7, 1, "flags"),
         ] {
-            var changed = bytes(EntryTests.golden)
-            changed[index] = UInt8(value)
-            #expect(throws: DecodingFailure.invalid("entry \(field)")) { try Entry(Bytes(changed)) }
+            var changedBytes = bytes(EntryTests.golden)
+            changedBytes[index] = UInt8(value)
+            #expect(throws: DecodingFailure.invalid("entry \(field)")) { try Entry(Bytes(changedBytes)) }
         }
     }
 
     @Test func lengthsAreCheckedBeforeTheyAreUsed() {
         for index in 8..<16 {
-            var changed = bytes(EntryTests.golden)
-            changed[index] = 0xff
-            #expect(throws: DecodingFailure.self) { try Entry(Bytes(changed)) }
+            var changedBytes = bytes(EntryTests.golden)
+            changedBytes[index] = 0xff
+            #expect(throws: DecodingFailure.self) { try Entry(Bytes(changedBytes)) }
         }
     }
 

@@ -13,7 +13,7 @@ struct LZ4FrameTests {
         return Array(result[..<count])
     }
 
-    private func noise(_ count: Int, seed: UInt64) -> [UInt8] {
+    private func randomBytes(_ count: Int, seed: UInt64) -> [UInt8] {
         var random = SeededRandom(seed: seed)
         return (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }
     }
@@ -29,7 +29,7 @@ struct LZ4FrameTests {
 
     @Test(arguments: [0, 1, 2, 15, 64, 1_000, 65_535, 65_536, 65_537, 262_144, 262_145, 1_000_000])
     func compressionRoundTrips(count: Int) throws {
-        for content in [text(count, seed: 1), noise(count, seed: 2), [UInt8](repeating: 7, count: count)] {
+        for content in [text(count, seed: 1), randomBytes(count, seed: 2), [UInt8](repeating: 7, count: count)] {
             let frame = LZ4Frame.compress(Bytes(content))
             #expect(try LZ4Frame.decompress(frame, limit: count).toArray() == content)
             // Decompress from a slice of a larger buffer.
@@ -47,7 +47,7 @@ struct LZ4FrameTests {
     /// Each 256 KiB block can refer to the previous one, so noise that repeats within 64 KiB compresses across blocks.
     /// Four independent blocks would take 40,000 bytes each.
     @Test func blocksAreLinked() {
-        let noise = noise(40_000, seed: 4)
+        let noise = randomBytes(40_000, seed: 4)
         let content = (0..<20).flatMap { _ in noise }
         #expect(LZ4Frame.compress(Bytes(content)).count < 2 * 40_000)
     }
@@ -118,7 +118,7 @@ struct LZ4FrameTests {
     }
 
     @Test func theChecksumIsChecked() {
-        var frame = LZ4Frame.compress(Bytes(noise(500, seed: 7))).toArray()
+        var frame = LZ4Frame.compress(Bytes(randomBytes(500, seed: 7))).toArray()
         frame[100] ^= 1
         #expect(failure(frame) == .invalid("ERROR_contentChecksum_invalid"))
         frame[100] ^= 1
@@ -127,10 +127,10 @@ struct LZ4FrameTests {
     }
 
     @Test func damagedFramesNeverTrap() {
-        let contents = [text(3_000, seed: 8), noise(700, seed: 9), [UInt8](repeating: 1, count: 5_000), []]
+        let contents = [text(3_000, seed: 8), randomBytes(700, seed: 9), [UInt8](repeating: 1, count: 5_000), []]
         let frames = contents.map { LZ4Frame.compress(Bytes($0)).toArray() }
         var random = SeededRandom(seed: 10)
-        var accepted = 0
+        var acceptedCount = 0
         for round in 0..<12_000 {
             let content = contents[round % contents.count]
             var frame = frames[round % contents.count]
@@ -146,9 +146,9 @@ struct LZ4FrameTests {
                 }
             }
             guard let result = try? LZ4Frame.decompress(Bytes(frame), limit: 4_999 + round % 2) else { continue }
-            accepted += 1
+            acceptedCount += 1
             #expect(result.toArray() == content)
         }
-        #expect(accepted < 200)
+        #expect(acceptedCount < 200)
     }
 }

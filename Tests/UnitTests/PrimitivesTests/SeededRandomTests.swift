@@ -18,14 +18,14 @@ import Testing
         #expect((0..<8).map { _ in random.next(below: 100) } == [74, 15, 27, 34, 3, 86, 21, 80])
     }
 
-    @Test func boundsHold() {
+    @Test func valuesStayWithinBounds() {
         var random = SeededRandom(seed: 1)
         for bound: UInt64 in [1, 2, 3, 1 << 40, .max] {
             for _ in 0..<200 { #expect(random.next(below: bound) < bound) }
         }
-        var seen = Set<UInt64>()
-        for _ in 0..<200 { seen.insert(random.next(below: 5)) }
-        #expect(seen == [0, 1, 2, 3, 4])
+        var seenValues = Set<UInt64>()
+        for _ in 0..<200 { seenValues.insert(random.next(below: 5)) }
+        #expect(seenValues == [0, 1, 2, 3, 4])
         #expect((0..<1_000).contains { _ in random.oneIn(10) })
     }
 }

@@ -15,7 +15,7 @@ private func encoded(_ message: LeaderMessage) -> Bytes {
     return writer.take()
 }
 
-private func someBatch(_ body: (inout CommandEncoder) -> Void) -> CommandBatch {
+private func makeBatch(_ body: (inout CommandEncoder) -> Void) -> CommandBatch {
     var encoder = CommandEncoder()
     let id = SessionID(gateway: gateway, incarnation: Incarnation(1), number: 5)
     encoder.session(id, firstSequence: 2, lowWater: 1)
@@ -27,7 +27,7 @@ private func someBatch(_ body: (inout CommandEncoder) -> Void) -> CommandBatch {
 private let clientMessages: [ClientMessage] = [
     .commands(
         CommandMessage(
-            gateway: gateway, epoch: 1 << 40, number: 3, batchID: 1 << 33, batch: someBatch { $0.perform(.purge) })),
+            gateway: gateway, epoch: 1 << 40, number: 3, batchID: 1 << 33, batch: makeBatch { $0.perform(.purge) })),
     .resume(
         ResumeRequest(
             gateway: gateway, incarnation: Incarnation(4), epoch: 9,
@@ -106,14 +106,14 @@ private let leaderMessages: [LeaderMessage] = [
             let message = CommandMessage(gateway: gateway, epoch: 1, number: 1, batchID: 1, batch: batch)
             _ = try ClientMessage(decoding: encoded(.commands(message)), from: gateway.node)
         }
-        #expect(throws: Never.self) { try decode(someBatch { _ in }, as: gateway) }
+        #expect(throws: Never.self) { try decode(makeBatch { _ in }, as: gateway) }
         #expect(throws: DecodingFailure.self) {
-            try decode(someBatch { _ in }, as: GatewayID(node: NodeID(2), loop: 0))
+            try decode(makeBatch { _ in }, as: GatewayID(node: NodeID(2), loop: 0))
         }
-        #expect(throws: DecodingFailure.self) { try decode(someBatch { $0.gatewayExpired(NodeID(1)) }, as: gateway) }
-        let honest = someBatch { _ in }
-        let miscounted = CommandBatch(headers: honest.headers, bodies: honest.bodies, commandCount: 2)
-        #expect(throws: DecodingFailure.self) { try decode(miscounted, as: gateway) }
+        #expect(throws: DecodingFailure.self) { try decode(makeBatch { $0.gatewayExpired(NodeID(1)) }, as: gateway) }
+        let validBatch = makeBatch { _ in }
+        let batchWithWrongCount = CommandBatch(headers: validBatch.headers, bodies: validBatch.bodies, commandCount: 2)
+        #expect(throws: DecodingFailure.self) { try decode(batchWithWrongCount, as: gateway) }
     }
 
     @Test func corruptMessagesNeverCrashDecoder() {
@@ -132,7 +132,7 @@ private let leaderMessages: [LeaderMessage] = [
     }
 
     @Test func bodiesAreFoundInAnEntry() {
-        let batch = someBatch {
+        let batch = makeBatch {
             $0.enqueue(length: 0) { _ in }
             $0.enqueue(length: 2) { $0.copyBytes(from: "de".utf8) }
         }

@@ -62,9 +62,9 @@ private final class TestLeader {
         return out.map { describe($0.1) }
     }
 
-    func ownCommands() -> String {
+    func encodeGatewayUpCommands() -> String {
         var encoder = CommandEncoder()
-        port.ownCommands(machine: machine, into: &encoder)
+        port.encodeGatewayUpCommands(machine: machine, into: &encoder)
         guard !encoder.isEmpty else { return "" }
         let batch = encoder.take()
         commit(batch)
@@ -97,9 +97,9 @@ private func describe(_ event: LeaderEvent) -> String {
     case .refused(let session, let reason): "s\(session) refused \(reason)"
     case .outOfSequence(let session, let expected): "s\(session) expects \(expected)"
     case .sessionClosed(let session): "s\(session) closed"
-    case .deliver(let session, let consumer, let first, let history, let bodies):
+    case .deliver(let session, let consumer, let first, let deliveryRecord, let bodies):
         "s\(session) c\(consumer) \(first): " + bodies.map { String(decoding: $0) }.joined(separator: " ")
-            + (history.redelivered ? " again" : "")
+            + (deliveryRecord.redelivered ? " again" : "")
     case .creditStatus(let session, let consumer, let through, let isActive):
         "s\(session) c\(consumer) skipped \(through) active \(isActive)"
     case .consumerGone(let session, let consumer): "s\(session) c\(consumer) gone"
@@ -139,7 +139,7 @@ extension CommandEncoder {
 
 @Suite struct LeaderPortTests {
     /// Returns a caught-up leader on which session 5 is open in epoch 1.
-    private func leading() -> TestLeader {
+    private func servingLeader() -> TestLeader {
         let host = TestLeader()
         host.port.lead(term: Term(1))
         host.port.caughtUp(machine: host.machine)
@@ -165,7 +165,7 @@ extension CommandEncoder {
     }
 
     @Test func aReplacedConsumerIsReportedBeforeItsLateSettlement() {
-        let host = leading()
+        let host = servingLeader()
         var options = ConsumerOptions()
         options.link = 7
         _ = host.receive(commands(1, 2, batch: 2, at: 2) { $0.enqueue("job") })
@@ -179,7 +179,7 @@ extension CommandEncoder {
     }
 
     @Test func batchesAreAcceptedOncePerTermAndInOrder() {
-        let host = leading()
+        let host = servingLeader()
         let second = commands(1, 2, batch: 2, at: 2) { $0.enqueue("a") }
         #expect(host.receive(second) == ["propose s5@2 enqueue×1"])
         #expect(host.receive(second) == [])
@@ -196,10 +196,10 @@ extension CommandEncoder {
     }
 
     @Test func unknownGatewaysAndOlderEpochsHaveNoEffect() {
-        let host = leading()
-        let stranger = GatewayID(node: NodeID(3), loop: 0)
+        let host = servingLeader()
+        let unknownGateway = GatewayID(node: NodeID(3), loop: 0)
         let message = CommandMessage(
-            gateway: stranger, epoch: 9, number: 1, batchID: 1,
+            gateway: unknownGateway, epoch: 9, number: 1, batchID: 1,
             batch: CommandBatch(headers: Bytes(), bodies: Bytes(), commandCount: 0))
         #expect(host.receive(.commands(message)) == ["resumeNeeded 9"])
         #expect(host.receive(resume(1, session(5, 0, 1))) == [])
@@ -210,7 +210,7 @@ extension CommandEncoder {
     }
 
     @Test func resumeReplyWaitsUntilMachineHasCaughtUp() {
-        let host = leading()
+        let host = servingLeader()
         host.port.lead(term: Term(2))
         #expect(host.receive(resume(2, session(5, 1, 2))) == [])
         #expect(host.receive(commands(2, 1, batch: 2, at: 2) { $0.enqueue("a") }) == ["propose s5@2 enqueue×1"])
@@ -220,7 +220,7 @@ extension CommandEncoder {
     }
 
     @Test func resumeReplaysOutcomesAndDeliveriesAndListsOmittedSessions() {
-        let host = leading()
+        let host = servingLeader()
         let batch = commands(1, 2, batch: 2, at: 2) {
             $0.enqueue("a")
             $0.get(autoAck: false)
@@ -240,7 +240,7 @@ extension CommandEncoder {
     }
 
     @Test func appliedNoticeWaitsForDeliveriesOfItsSession() {
-        let host = leading()
+        let host = servingLeader()
         _ = host.receive(commands(1, 2, batch: 2, session: 8, at: 1) { $0.open() })
         _ = host.receive(commands(1, 3, batch: 3, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
         #expect(host.flush() == ["#2 s8 applied 1, s5 applied 2"])
@@ -257,7 +257,7 @@ extension CommandEncoder {
     /// While a delivery waits for the link or the disk, its session is closed, another consumer settles the message,
     /// and a snapshot compacts the entry.
     @Test func deliveryWithCompactedBodyDoesNotBlockLaterOnes() {
-        let host = leading()
+        let host = servingLeader()
         _ = host.receive(commands(1, 2, batch: 2, session: 8, at: 1) { $0.open() })
         _ = host.receive(commands(1, 3, batch: 3, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
         _ = host.flush()
@@ -272,7 +272,7 @@ extension CommandEncoder {
 
     /// One entry attaches a consumer, suspends its node, and attaches another exclusive consumer.
     @Test func consumerReplacedInSameEntryIsReportedGoneAfterItsAttach() {
-        let host = leading()
+        let host = servingLeader()
         var batch = CommandEncoder()
         batch.upgrade(to: 2)
         let session = SessionID(gateway: gateway, incarnation: Incarnation(1), number: 5)
@@ -290,7 +290,7 @@ extension CommandEncoder {
     }
 
     @Test func backedUpLinkDelaysDeliveriesButNotConfirms() {
-        let host = leading()
+        let host = servingLeader()
         _ = host.receive(commands(1, 2, batch: 2, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
         _ = host.receive(commands(1, 3, batch: 3, session: 8, at: 1) { $0.open() })
         _ = host.flush()
@@ -310,7 +310,7 @@ extension CommandEncoder {
             let change = FlowChange(session: 5, consumer: 1, state)
             return .flow(FlowMessage(gateway: gateway, epoch: 1, number: number, changes: [change]))
         }
-        let host = leading()
+        let host = servingLeader()
         _ = host.receive(commands(1, 2, batch: 2, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
         _ = host.receive(commands(1, 3, batch: 3, at: 3) { $0.attach(consumer: 2, options: ConsumerOptions()) })
         _ = host.flush()
@@ -329,7 +329,7 @@ extension CommandEncoder {
     }
 
     @Test func flushStopsAtByteLimitAndPostponesRest() {
-        let host = leading()
+        let host = servingLeader()
         _ = host.receive(commands(1, 2, batch: 2, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
         _ = host.receive(commands(1, 3, batch: 3, session: 8, at: 1) { $0.open() })
         _ = host.flush()
@@ -350,40 +350,40 @@ extension CommandEncoder {
     }
 
     @Test func resumeOfSuspendedNodeProposesGatewayUpOnce() {
-        let host = leading()
+        let host = servingLeader()
         var down = CommandEncoder()
         down.gatewayDown(gateway.node)
         host.port.peerLinkReset(gateway.node)
         host.commit(down.take())
-        #expect(host.ownCommands() == "")
+        #expect(host.encodeGatewayUpCommands() == "")
         _ = host.receive(resume(2, session(5, 1, 1)))
         #expect(host.machine.suspendedNodes == [gateway.node])
-        #expect(host.ownCommands() == "up n1 inc1")
+        #expect(host.encodeGatewayUpCommands() == "up n1 inc1")
         #expect(host.machine.suspendedNodes == [])
         _ = host.receive(resume(3, session(5, 1, 1)))
-        #expect(host.ownCommands() == "")
+        #expect(host.encodeGatewayUpCommands() == "")
         // A new leader finds the suspension in the state machine once it has caught up.
         down.gatewayDown(gateway.node)
         host.commit(down.take())
         host.port.lead(term: Term(2))
         _ = host.receive(resume(4, session(5, 1, 1)))
-        #expect(host.ownCommands() == "")
+        #expect(host.encodeGatewayUpCommands() == "")
         host.port.caughtUp(machine: host.machine)
-        #expect(host.ownCommands() == "up n1 inc1")
+        #expect(host.encodeGatewayUpCommands() == "up n1 inc1")
     }
 
     @Test func resumeProposesGatewayUpWhileGatewayDownIsPending() {
-        let host = leading()
+        let host = servingLeader()
         host.port.peerLinkReset(gateway.node)
         // The gatewayDown is proposed here, and not applied when the gateway resumes: the gatewayUp must follow it.
         _ = host.receive(resume(2, session(5, 1, 1)))
         #expect(host.machine.suspendedNodes == [])
-        #expect(host.ownCommands() == "up n1 inc1")
-        #expect(host.ownCommands() == "")
+        #expect(host.encodeGatewayUpCommands() == "up n1 inc1")
+        #expect(host.encodeGatewayUpCommands() == "")
     }
 
     @Test func steppingDownNotifiesAttachedGateways() {
-        let host = leading()
+        let host = servingLeader()
         var out: [(GatewayID, LeaderMessage)] = []
         host.port.stepDown(term: Term(4), hint: NodeID(3), into: &out)
         #expect(out.map { describe($0.1) } == ["notLeader 1 t4 n3"])
@@ -394,7 +394,7 @@ extension CommandEncoder {
     }
 
     @Test func aNodeThatIsBackIsAskedToResume() {
-        let host = leading()
+        let host = servingLeader()
         var out: [(GatewayID, LeaderMessage)] = []
         host.port.nodeUp(gateway.node, into: &out)
         #expect(out.isEmpty)

@@ -6,7 +6,7 @@ import Testing
 /// The client's side of paused deliveries.
 @Suite struct PauseTests {
     /// Consumer 1 of session 5 has received two messages and is paused.
-    private func paused() -> (ClientHarness, SessionID) {
+    private func pausedClient() -> (ClientHarness, SessionID) {
         let (harness, session) = attached()
         harness.client.attach(session, consumer: 1, options: ConsumerOptions())
         _ = harness.flush()
@@ -17,7 +17,7 @@ import Testing
     }
 
     @Test func pauseIsResentAfterSessionResume() {
-        let (harness, session) = paused()
+        let (harness, session) = pausedClient()
         harness.client.peerLinkReset(firstLeader)
         #expect(harness.flush() == ["\(firstLeader) resume [s5 2/2 c1@2]", "\(firstLeader) #1 s5 c1 paused"])
         harness.client.setPaused(session, consumer: 1, false)
@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test func unreceivedDeliveriesAreReturnedAfterDetach() {
-        let (harness, session) = paused()
+        let (harness, session) = pausedClient()
         harness.client.detach(session, consumer: 1)
         _ = harness.flush()
         harness.receiveEvents(deliver(5, 1, 3, ["c"]), .applied(session: 5, through: 3))
@@ -37,7 +37,7 @@ import Testing
     }
 
     @Test func heldMessagesAreReturnedOnceAndNeverDelivered() {
-        let (harness, session) = paused()
+        let (harness, session) = pausedClient()
         harness.receiveEvents(.held(session: 5, consumer: 1, through: 4))
         for _ in 0..<2 { harness.client.returnHeld(session, consumer: 1) }
         #expect(harness.flush() == ["\(firstLeader) #4 s5 c1 paused", "\(firstLeader) #5 b3 s5@3 return c1 3...4"])
@@ -46,7 +46,7 @@ import Testing
     }
 
     @Test func closingSessionEndsItsPausesAtLeader() {
-        let (harness, session) = paused()
+        let (harness, session) = pausedClient()
         harness.client.closeSession(session)
         _ = harness.flush()
         harness.receiveEvents(.applied(session: 5, through: 3))

@@ -106,7 +106,7 @@ import Testing
     @Test func batchesAcceptedByLeaderAreNotResent() {
         let (harness, session) = attached()
         for number in 0..<8 {
-            let body = String(repeating: "x", count: QueueClient.eagerLimit / 2 + number)
+            let body = String(repeating: "x", count: QueueClient.preHandshakeByteLimit / 2 + number)
             harness.publish(session, body)
             _ = harness.flush()
         }
@@ -137,7 +137,7 @@ import Testing
     @Test func appliedBatchesAreNotResent() {
         let (harness, session) = attached()
         for _ in 0..<3 {
-            harness.publish(session, String(repeating: "x", count: QueueClient.eagerLimit))
+            harness.publish(session, String(repeating: "x", count: QueueClient.preHandshakeByteLimit))
             _ = harness.flush()
         }
         harness.client.leaderChanged(to: NodeID(3), term: Term(2))
@@ -305,8 +305,8 @@ import Testing
         #expect(harness.receive(.groupGone, from: NodeID(3)) == [])
         #expect(harness.isGone && harness.isIdle && !harness.needsTick)
         #expect(harness.publish(session, "b") == 0)
-        let late = harness.client.openSession(number: 6)
-        #expect(harness.publish(late, "b") == 0)
+        let lateSession = harness.client.openSession(number: 6)
+        #expect(harness.publish(lateSession, "b") == 0)
         #expect(harness.flush() == [])
     }
 
@@ -373,7 +373,7 @@ import Testing
 }
 
 @Suite struct QueueClientDeliveryTests {
-    private func consuming() -> (ClientHarness, SessionID) {
+    private func consumingClient() -> (ClientHarness, SessionID) {
         let (harness, session) = attached()
         harness.client.attach(session, consumer: 1, options: ConsumerOptions())
         _ = harness.flush()
@@ -381,14 +381,14 @@ import Testing
     }
 
     @Test func deliveryImpliesThatAttachWasApplied() {
-        let (harness, _) = consuming()
+        let (harness, _) = consumingClient()
         #expect(
             harness.receiveEvents(deliver(5, 1, 1, ["a", "b"]), .applied(session: 5, through: 2))
                 == ["applied s5 2", "delivered s5 c1 1: a b"])
     }
 
     @Test func duplicateDeliveriesAreDroppedAndGapsAccepted() {
-        let (harness, _) = consuming()
+        let (harness, _) = consumingClient()
         harness.receiveEvents(.applied(session: 5, through: 2))
         #expect(harness.receiveEvents(deliver(5, 1, 1, ["a", "b"])) == ["delivered s5 c1 1: a b"])
         #expect(harness.receiveEvents(deliver(5, 1, 1, ["a", "b"])) == [])
@@ -399,7 +399,7 @@ import Testing
     }
 
     @Test func deliveriesContinueUntilDetachIsApplied() {
-        let (harness, session) = consuming()
+        let (harness, session) = consumingClient()
         harness.receiveEvents(.applied(session: 5, through: 2))
         harness.client.detach(session, consumer: 1)
         _ = harness.flush()
@@ -417,7 +417,7 @@ import Testing
     }
 
     @Test func aRefusedConsumerIsForgotten() {
-        let (harness, _) = consuming()
+        let (harness, _) = consumingClient()
         #expect(
             harness.receiveEvents(
                 .outcome(session: 5, sequence: 2, .consumerRefused(.exclusive)), .applied(session: 5, through: 2))
@@ -427,7 +427,7 @@ import Testing
     }
 
     @Test func settlementsOfATickBecomeRanges() {
-        let (harness, session) = consuming()
+        let (harness, session) = consumingClient()
         harness.client.attach(session, consumer: 2, options: ConsumerOptions())
         _ = harness.flush()
         for number in [4, 1, 2, 3, 9] as [UInt64] { harness.client.settle(session, consumer: 1, number...number) }
@@ -443,7 +443,7 @@ import Testing
     }
 
     @Test func closingSessionReceivesNoDeliveries() {
-        let (harness, session) = consuming()
+        let (harness, session) = consumingClient()
         harness.receiveEvents(.applied(session: 5, through: 2))
         harness.client.settle(session, consumer: 1, 1...1)
         harness.client.closeSession(session)

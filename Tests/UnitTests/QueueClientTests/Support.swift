@@ -159,9 +159,9 @@ func describe(_ event: QueueClientEvent) -> String {
     switch event {
     case .applied(let session, let through): "applied s\(session.number) \(through)"
     case .outcome(let session, let sequence, let outcome): "outcome s\(session.number) \(sequence) \(outcome)"
-    case .delivered(let session, let consumer, let first, let history, let bodies):
+    case .delivered(let session, let consumer, let first, let deliveryRecord, let bodies):
         "delivered s\(session.number) c\(consumer) \(first): "
-            + bodies.map { String(decoding: $0) }.joined(separator: " ") + (history.redelivered ? " again" : "")
+            + bodies.map { String(decoding: $0) }.joined(separator: " ") + (deliveryRecord.redelivered ? " again" : "")
     case .sessionLost(let session, let loss): "lost s\(session.number) \(loss)"
     case .status(let requestID, let ready, let unacknowledged, let consumers):
         "status \(requestID): \(ready) \(unacknowledged) \(consumers)"

@@ -20,9 +20,9 @@ final class ToyCluster {
         var term = Term.zero
         var knownLeader: NodeID?
         /// The index of the term's no-op.
-        var noop = LogIndex.zero
+        var noopIndex = LogIndex.zero
         /// Batches that the leader has accepted but not yet appended to the log.
-        var pending: [CommandBatch] = []
+        var pendingBatches: [CommandBatch] = []
         /// The highest index that a deposed leader may still apply.
         var applyLimit = Int.max
 
@@ -33,7 +33,7 @@ final class ToyCluster {
     }
 
     /// Serves message bodies from the log. A random quarter of the requests fail as if the body were only on disk.
-    private struct Source: MessageBodySource {
+    private struct BodySource: MessageBodySource {
         let log: [Entry]
         var random: SeededRandom
 
@@ -50,7 +50,7 @@ final class ToyCluster {
         case leader(Bytes)
     }
 
-    private struct Wire {
+    private struct NetworkLink {
         var packets: [Packet] = []
         var isDown = false
     }
@@ -65,17 +65,17 @@ final class ToyCluster {
     /// Committed entries.
     private var log: [Entry] = []
     /// The leader's uncommitted entries.
-    private var tail: [Entry] = []
-    private var wires: [Wire]
+    private var uncommittedEntries: [Entry] = []
+    private var links: [NetworkLink]
     /// Leader-change notifications that are in flight to a gateway.
-    private var notices: [(node: Int, leader: NodeID, term: Term)] = []
+    private var leaderNotifications: [(node: Int, leader: NodeID, term: Term)] = []
     private(set) var ledger = Ledger()
     private(set) var elections = 0
 
     init(seed: UInt64, network: NetworkModel, behavior: ToyGateway.ClientBehavior) {
         random = SeededRandom(seed: seed)
         self.network = network
-        wires = Array(repeating: Wire(), count: 9)
+        links = Array(repeating: NetworkLink(), count: 9)
         for number in 1...3 as ClosedRange<UInt16> {
             nodes.append(Node(id: NodeID(number), gateway: ToyGateway(node: NodeID(number), behavior: behavior)))
         }
@@ -87,11 +87,11 @@ final class ToyCluster {
     /// Runs one round of random client actions, faults and protocol progress.
     func step() {
         now = now + .milliseconds(5)
-        for node in nodes { node.gateway.act(&random, &ledger) }
+        for node in nodes { node.gateway.performRandomAction(&random, &ledger) }
         if random.oneIn(60) { elect(Int(random.next(below: 3))) }
         if random.oneIn(50) { reset(Int(random.next(below: 3)), Int(random.next(below: 3))) }
         if random.oneIn(20) { restoreLinks() }
-        progress()
+        runProtocolRound()
     }
 
     /// Stops the faults. Returns true if every message is delivered, settled and confirmed within `rounds`.
@@ -103,10 +103,10 @@ final class ToyCluster {
         for _ in 0..<rounds {
             now = now + .milliseconds(5)
             for node in nodes { node.gateway.drain() }
-            progress()
+            runProtocolRound()
             let machine = nodes[leader].machine
-            if machine.messagesReady == 0 && machine.messagesUnacknowledged == 0 && tail.isEmpty
-                && nodes.allSatisfy({ $0.gateway.isQuiet && $0.pending.isEmpty })
+            if machine.messagesReady == 0 && machine.messagesUnacknowledged == 0 && uncommittedEntries.isEmpty
+                && nodes.allSatisfy({ $0.gateway.hasNoPendingWork && $0.pendingBatches.isEmpty })
             {
                 return true
             }
@@ -119,8 +119,8 @@ final class ToyCluster {
         return nodes.map { $0.machine.stateHash() }
     }
 
-    private func progress() {
-        deliverNotices()
+    private func runProtocolRound() {
+        deliverLeaderNotifications()
         for from in 0..<3 { for to in 0..<3 { transmit(from, to) } }
         for node in nodes where node.port != nil && node !== nodes[leader] && (isFaultFree || random.oneIn(15)) {
             stepDown(node)
@@ -141,7 +141,9 @@ final class ToyCluster {
         elections += 1
         term = term.next
         nodes[leader].applyLimit = log.count
-        if !tail.isEmpty { tail.removeLast(Int(random.next(below: UInt64(tail.count + 1)))) }
+        if !uncommittedEntries.isEmpty {
+            uncommittedEntries.removeLast(Int(random.next(below: UInt64(uncommittedEntries.count + 1))))
+        }
         leader = index
         let node = nodes[index]
         if node.port != nil { stepDown(node) }
@@ -151,15 +153,15 @@ final class ToyCluster {
         node.port = LeaderPort()
         node.port?.lead(term: term)
         append(kind: .noop, [])
-        node.noop = LogIndex(UInt64(log.count + tail.count))
-        for index in 0..<3 { notices.append((index, node.id, term)) }
+        node.noopIndex = LogIndex(UInt64(log.count + uncommittedEntries.count))
+        for index in 0..<3 { leaderNotifications.append((index, node.id, term)) }
     }
 
     private func stepDown(_ node: Node) {
         var out: [(GatewayID, LeaderMessage)] = []
         node.port?.stepDown(term: term, hint: random.oneIn(2) ? nodes[leader].id : nil, into: &out)
         node.port = nil
-        node.pending = []
+        node.pendingBatches = []
         node.applyLimit = .max
         send(out, from: node)
     }
@@ -173,28 +175,29 @@ final class ToyCluster {
         }
         let head = headers.take()
         let body = bodies.take()
-        let index = LogIndex(UInt64(log.count + tail.count + 1))
+        let index = LogIndex(UInt64(log.count + uncommittedEntries.count + 1))
         let entry = head.withUnsafeBytes { head in
             body.withUnsafeBytes {
                 Entry(kind: kind, group: group, index: index, term: term, timestamp: .zero, headers: head, bodies: $0)
             }
         }
-        tail.append(entry)
+        uncommittedEntries.append(entry)
     }
 
     private func propose() {
         let node = nodes[leader]
-        while !node.pending.isEmpty {
-            let count = min(node.pending.count, 1 + Int(random.next(below: 3)))
-            append(kind: .commands, node.pending[..<count])
-            node.pending.removeFirst(count)
+        while !node.pendingBatches.isEmpty {
+            let count = min(node.pendingBatches.count, 1 + Int(random.next(below: 3)))
+            append(kind: .commands, node.pendingBatches[..<count])
+            node.pendingBatches.removeFirst(count)
         }
     }
 
     private func commit() {
-        let count = isFaultFree ? tail.count : Int(random.next(below: UInt64(tail.count + 1)))
-        log += tail[..<count]
-        tail.removeFirst(count)
+        let count =
+            isFaultFree ? uncommittedEntries.count : Int(random.next(below: UInt64(uncommittedEntries.count + 1)))
+        log += uncommittedEntries[..<count]
+        uncommittedEntries.removeFirst(count)
     }
 
     private func apply(_ node: Node, upTo end: Int) {
@@ -203,24 +206,24 @@ final class ToyCluster {
             var effects: [QueueEffect] = []
             node.machine.apply(entry, into: &effects)
             node.port?.perform(effects)
-            if node.port != nil && entry.index == node.noop && entry.term == node.term {
+            if node.port != nil && entry.index == node.noopIndex && entry.term == node.term {
                 node.port?.caughtUp(machine: node.machine)
             }
         }
-        ownCommands(node)
+        encodeGatewayUpCommands(node)
     }
 
-    private func ownCommands(_ node: Node) {
+    private func encodeGatewayUpCommands(_ node: Node) {
         var encoder = CommandEncoder()
-        node.port?.ownCommands(machine: node.machine, into: &encoder)
-        if !encoder.isEmpty { node.pending.append(encoder.take()) }
+        node.port?.encodeGatewayUpCommands(machine: node.machine, into: &encoder)
+        if !encoder.isEmpty { node.pendingBatches.append(encoder.take()) }
     }
 
     // MARK: The network
 
-    private func deliverNotices() {
-        for _ in 0..<notices.count where isFaultFree || random.oneIn(6) {
-            let item = notices.remove(at: Int(random.next(below: UInt64(notices.count))))
+    private func deliverLeaderNotifications() {
+        for _ in 0..<leaderNotifications.count where isFaultFree || random.oneIn(6) {
+            let item = leaderNotifications.remove(at: Int(random.next(below: UInt64(leaderNotifications.count))))
             let node = nodes[item.node]
             if item.term > node.term || node.port == nil { node.knownLeader = item.leader }
             node.gateway.client.leaderChanged(to: item.leader, term: item.term)
@@ -232,22 +235,22 @@ final class ToyCluster {
         guard first != second else { return }
         let isDown = !isFaultFree && random.oneIn(2)
         for (from, to) in [(first, second), (second, first)] {
-            wires[from * 3 + to] = Wire(isDown: isDown)
+            links[from * 3 + to] = NetworkLink(isDown: isDown)
             nodes[from].gateway.client.peerLinkReset(nodes[to].id)
             guard nodes[from].port != nil else { continue }
             nodes[from].port?.peerLinkReset(nodes[to].id)
             if random.oneIn(2) {
                 var encoder = CommandEncoder()
                 encoder.gatewayDown(nodes[to].id)
-                nodes[from].pending.append(encoder.take())
+                nodes[from].pendingBatches.append(encoder.take())
             }
         }
     }
 
     private func restoreLinks() {
         for from in 0..<3 {
-            for to in 0..<3 where wires[from * 3 + to].isDown {
-                wires[from * 3 + to].isDown = false
+            for to in 0..<3 where links[from * 3 + to].isDown {
+                links[from * 3 + to].isDown = false
                 nodes[from].gateway.client.nodeUp(nodes[to].id)
                 var out: [(GatewayID, LeaderMessage)] = []
                 nodes[from].port?.nodeUp(nodes[to].id, into: &out)
@@ -256,32 +259,32 @@ final class ToyCluster {
         }
     }
 
-    private func put(_ packet: Packet, from: Int, to: Int) {
-        if !wires[from * 3 + to].isDown { wires[from * 3 + to].packets.append(packet) }
+    private func enqueuePacket(_ packet: Packet, from: Int, to: Int) {
+        if !links[from * 3 + to].isDown { links[from * 3 + to].packets.append(packet) }
     }
 
     private func send(_ out: [(GatewayID, LeaderMessage)], from node: Node) {
         for (gateway, message) in out {
             var writer = ByteWriter()
             message.encode(into: &writer)
-            put(.leader(writer.take()), from: Int(node.id.rawValue) - 1, to: Int(gateway.node.rawValue) - 1)
+            enqueuePacket(.leader(writer.take()), from: Int(node.id.rawValue) - 1, to: Int(gateway.node.rawValue) - 1)
         }
     }
 
     private func transmit(_ from: Int, _ to: Int) {
         let isLossy = network == .storms && !isFaultFree && from != to
-        for _ in 0..<wires[from * 3 + to].packets.count where isFaultFree || !random.oneIn(3) {
-            let count = wires[from * 3 + to].packets.count
+        for _ in 0..<links[from * 3 + to].packets.count where isFaultFree || !random.oneIn(3) {
+            let count = links[from * 3 + to].packets.count
             guard count > 0 else { return }
             let index = isLossy && random.oneIn(8) ? Int(random.next(below: UInt64(count))) : 0
-            let packet = wires[from * 3 + to].packets.remove(at: index)
+            let packet = links[from * 3 + to].packets.remove(at: index)
             if isLossy && random.oneIn(25) { continue }
-            if isLossy && random.oneIn(12) { wires[from * 3 + to].packets.append(packet) }
-            arrive(packet, from: from, at: to)
+            if isLossy && random.oneIn(12) { links[from * 3 + to].packets.append(packet) }
+            receivePacket(packet, from: from, at: to)
         }
     }
 
-    private func arrive(_ packet: Packet, from: Int, at to: Int) {
+    private func receivePacket(_ packet: Packet, from: Int, at to: Int) {
         do {
             switch packet {
             case .client(let bytes):
@@ -293,7 +296,7 @@ final class ToyCluster {
                 for event in events { nodes[to].gateway.handle(event, &ledger) }
             }
         } catch {
-            ledger.faults.append("decoding: \(error)")
+            ledger.violations.append("decoding: \(error)")
         }
     }
 
@@ -302,16 +305,16 @@ final class ToyCluster {
         if node.port == nil {
             LeaderPort.replyNotLeader(message, term: node.term, hint: node.knownLeader, into: &out)
         } else if case .propose(let batch) = node.port?.receive(message, machine: node.machine, into: &out) {
-            node.pending.append(batch)
+            node.pendingBatches.append(batch)
         }
-        ownCommands(node)
+        encodeGatewayUpCommands(node)
         send(out, from: node)
     }
 
     private func flushPort(_ index: Int) {
         guard nodes[index].port?.needsFlush == true else { return }
         var out: [(GatewayID, LeaderMessage)] = []
-        var source = Source(log: log, random: SeededRandom(seed: random.next()))
+        var source = BodySource(log: log, random: SeededRandom(seed: random.next()))
         let isFull = !isFaultFree && random.oneIn(5)
         nodes[index].port?.flush(from: &source, isBackedUp: { _ in isFull }, into: &out)
         send(out, from: nodes[index])
@@ -324,7 +327,7 @@ final class ToyCluster {
         for (node, message) in out {
             var writer = ByteWriter()
             message.encode(into: &writer)
-            put(.client(writer.take()), from: index, to: Int(node.rawValue) - 1)
+            enqueuePacket(.client(writer.take()), from: index, to: Int(node.rawValue) - 1)
         }
     }
 }

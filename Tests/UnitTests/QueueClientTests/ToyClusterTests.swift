@@ -22,15 +22,16 @@ import Testing
         let cluster = ToyCluster(seed: run.seed, network: run.network, behavior: run.behavior)
         for _ in 0..<400 { cluster.step() }
         #expect(cluster.quiesce(rounds: 2_000))
-        #expect(cluster.ledger.faults.prefix(5) == [])
+        #expect(cluster.ledger.violations.prefix(5) == [])
         #expect(Set(cluster.stateHashes).count == 1)
         #expect(cluster.elections > 1)
         #expect(cluster.ledger.records.count > 300)
-        let bad = cluster.ledger.records.sorted { $0.key < $1.key }.filter { _, record in
+        let violatingRecords = cluster.ledger.records.sorted { $0.key < $1.key }.filter { _, record in
             let isDelivered =
-                run.behavior == .orderly ? record.first == 1 && record.again == 0 : record.first + record.again >= 1
+                run.behavior == .orderly
+                ? record.first == 1 && record.redeliveries == 0 : record.first + record.redeliveries >= 1
             return !((record.isConfirmed || record.isAbandoned) && isDelivered)
         }
-        #expect(bad.prefix(5).map { "\($0.key): \($0.value)" } == [])
+        #expect(violatingRecords.prefix(5).map { "\($0.key): \($0.value)" } == [])
     }
 }

@@ -4,34 +4,34 @@ import QuorumQueue
 
 /// The record of the messages that all gateways published and received.
 struct Ledger {
-    /// The history of one message. `first` counts deliveries without the redelivered flag, and `again` those with it.
+    /// The history of one message. `first` counts deliveries without the redelivered flag, and `redeliveries` those with it.
     struct MessageHistory {
         var isConfirmed = false
         /// Whether the session closed before the message was confirmed, so that no confirm is expected.
         var isAbandoned = false
         var first = 0
-        var again = 0
+        var redeliveries = 0
     }
 
     var records: [String: MessageHistory] = [:]
     /// The violations that were observed.
-    var faults: [String] = []
+    var violations: [String] = []
 
     mutating func published(_ body: String) {
-        if records.updateValue(MessageHistory(), forKey: body) != nil { faults.append("\(body) published twice") }
+        if records.updateValue(MessageHistory(), forKey: body) != nil { violations.append("\(body) published twice") }
     }
 
     mutating func confirmed(_ body: String) {
-        if records[body]?.isConfirmed ?? true { faults.append("\(body) confirmed twice") }
+        if records[body]?.isConfirmed ?? true { violations.append("\(body) confirmed twice") }
         records[body]?.isConfirmed = true
     }
 
     mutating func abandoned(_ body: String) { records[body]?.isAbandoned = true }
 
     mutating func delivered(_ body: String, redelivered: Bool) {
-        if redelivered { records[body]?.again += 1 } else { records[body, default: MessageHistory()].first += 1 }
+        if redelivered { records[body]?.redeliveries += 1 } else { records[body, default: MessageHistory()].first += 1 }
         if let record = records[body], record.first > 1 {
-            faults.append("\(body) delivered \(record.first) times unflagged")
+            violations.append("\(body) delivered \(record.first) times unflagged")
         }
     }
 }
@@ -52,7 +52,7 @@ final class ToyGateway {
         var isDetaching = false
         var attach: UInt64 = 0
         /// For each publisher, the number of the last message delivered without the redelivered flag.
-        var last: [String: Int] = [:]
+        var lastNumberByPublisher: [String: Int] = [:]
     }
 
     private final class Session {
@@ -61,7 +61,7 @@ final class ToyGateway {
         var published: [(sequence: UInt64, body: String)] = []
         var consumers: [UInt32: Consumer] = [0: Consumer()]
         var nextConsumer: UInt32 = 1
-        var gets: [UInt64] = []
+        var pendingGets: [UInt64] = []
         var counter = 0
         init(id: SessionID) { self.id = id }
     }
@@ -69,7 +69,7 @@ final class ToyGateway {
     let id: GatewayID
     var client: QueueClient
     private var sessions: [Session] = []
-    private var closed: Set<SessionID> = []
+    private var closedSessions: Set<SessionID> = []
     private var nextSession: UInt64 = 1
     private let behavior: ClientBehavior
 
@@ -82,13 +82,13 @@ final class ToyGateway {
     // MARK: Load
 
     /// Performs one random client action.
-    func act(_ random: inout SeededRandom, _ ledger: inout Ledger) {
+    func performRandomAction(_ random: inout SeededRandom, _ ledger: inout Ledger) {
         if sessions.isEmpty || (sessions.count < 4 && random.oneIn(40)) { open() }
         let session = sessions[Int(random.next(below: UInt64(sessions.count)))]
         switch random.next(below: 20) {
         case 0..<8: publish(session, count: 1 + Int(random.next(below: 6)), &ledger)
         case 8..<10 where session.consumers.count < 4: attach(session, prefetch: UInt32(1 + random.next(below: 30)))
-        case 10: session.gets.append(client.get(session.id, autoAck: false))
+        case 10: session.pendingGets.append(client.get(session.id, autoAck: false))
         case 11 where behavior == .restless: detach(session, &random)
         case 12 where behavior == .restless && random.oneIn(6): close(session, &ledger)
         default: settle(session, &random)
@@ -146,22 +146,22 @@ final class ToyGateway {
         for (_, body) in session.published { ledger.abandoned(body) }
         client.closeSession(session.id)
         sessions.removeAll { $0 === session }
-        closed.insert(session.id)
+        closedSessions.insert(session.id)
     }
 
     private func settle(_ session: Session, _ random: inout SeededRandom) {
         for number in session.consumers.keys.sorted() {
-            var kept: [UInt64] = []
+            var stillUnsettled: [UInt64] = []
             for delivery in session.consumers[number]?.unsettled ?? [] {
                 switch random.next(below: 10) {
-                case 0..<2: kept.append(delivery)
+                case 0..<2: stillUnsettled.append(delivery)
                 case 2 where behavior == .restless:
                     client.return(
                         session.id, consumer: number, delivery...delivery, random.oneIn(2) ? .failed : .unused)
                 default: client.settle(session.id, consumer: number, delivery...delivery)
                 }
             }
-            session.consumers[number]?.unsettled = kept
+            session.consumers[number]?.unsettled = stillUnsettled
         }
     }
 
@@ -171,35 +171,37 @@ final class ToyGateway {
         switch event {
         case .applied(let id, let through): applied(id, through, &ledger)
         case .outcome(let id, let sequence, let outcome): self.outcome(id, sequence, outcome, &ledger)
-        case .delivered(let id, let consumer, let first, let history, let bodies):
-            delivered(id, consumer, first, history.redelivered, bodies, &ledger)
-        case .sessionLost(let id, let loss): ledger.faults.append("\(id) lost: \(loss)")
+        case .delivered(let id, let consumer, let first, let deliveryRecord, let bodies):
+            delivered(id, consumer, first, deliveryRecord.redelivered, bodies, &ledger)
+        case .sessionLost(let id, let loss): ledger.violations.append("\(id) lost: \(loss)")
         case .status, .queueGone, .consumerGone, .positions, .creditStatus, .recalled:
-            ledger.faults.append("unexpected \(event)")
+            ledger.violations.append("unexpected \(event)")
         }
     }
 
     private func session(_ id: SessionID) -> Session? { sessions.first { $0.id == id } }
 
     private func applied(_ id: SessionID, _ through: UInt64, _ ledger: inout Ledger) {
-        if closed.contains(id) { return }
+        if closedSessions.contains(id) { return }
         guard let session = session(id), through > session.applied else {
-            ledger.faults.append("\(id) applied \(through) again")
+            ledger.violations.append("\(id) applied \(through) again")
             return
         }
         session.applied = through
         let confirmed = session.published.prefix { $0.sequence <= through }
         for (_, body) in confirmed { ledger.confirmed(body) }
         session.published.removeFirst(confirmed.count)
-        if let get = session.gets.first, get <= through { ledger.faults.append("\(id) get \(get) without an outcome") }
+        if let get = session.pendingGets.first, get <= through {
+            ledger.violations.append("\(id) get \(get) without an outcome")
+        }
     }
 
     private func outcome(_ id: SessionID, _ sequence: UInt64, _ outcome: Outcome, _ ledger: inout Ledger) {
-        guard let session = session(id), session.gets.first == sequence else {
-            ledger.faults.append("\(id) outcome \(outcome) of \(sequence)")
+        guard let session = session(id), session.pendingGets.first == sequence else {
+            ledger.violations.append("\(id) outcome \(outcome) of \(sequence)")
             return
         }
-        session.gets.removeFirst()
+        session.pendingGets.removeFirst()
     }
 
     private func delivered(
@@ -209,32 +211,34 @@ final class ToyGateway {
         guard let session = session(id), var consumer = session.consumers[number],
             consumer.next == first, session.applied >= consumer.attach
         else {
-            ledger.faults.append("\(id) c\(number) delivery \(first) out of turn")
+            ledger.violations.append("\(id) c\(number) delivery \(first) out of turn")
             return
         }
         for body in bodies {
             let text = String(decoding: body)
             ledger.delivered(text, redelivered: redelivered)
-            if !redelivered { note(text, in: &consumer, &ledger) }
+            if !redelivered { checkPublishOrder(text, in: &consumer, &ledger) }
             consumer.unsettled.append(consumer.next)
             consumer.next += 1
         }
         session.consumers[number] = consumer
     }
 
-    private func note(_ body: String, in consumer: inout Consumer, _ ledger: inout Ledger) {
+    private func checkPublishOrder(_ body: String, in consumer: inout Consumer, _ ledger: inout Ledger) {
         let parts = body.split(separator: ":")
         guard parts.count == 2, let counter = Int(parts[1]) else {
-            ledger.faults.append("body \(body)")
+            ledger.violations.append("body \(body)")
             return
         }
         let publisher = String(parts[0])
-        if counter <= consumer.last[publisher] ?? 0 { ledger.faults.append("\(body) out of order") }
-        consumer.last[publisher] = counter
+        if counter <= consumer.lastNumberByPublisher[publisher] ?? 0 {
+            ledger.violations.append("\(body) out of order")
+        }
+        consumer.lastNumberByPublisher[publisher] = counter
     }
 
     /// Whether all commands are answered and all deliveries are settled.
-    var isQuiet: Bool {
+    var hasNoPendingWork: Bool {
         client.unansweredCommands == 0
             && sessions.allSatisfy { $0.consumers.values.allSatisfy { $0.unsettled.isEmpty } }
     }

@@ -6,7 +6,7 @@ import QuorumQueue
 struct CommandStream {
     private var random: SeededRandom
     /// The commands that each session has sent, from sequence number 1. A retry resends the same command.
-    private var sent: [SessionID: [Command]] = [:]
+    private var sentCommands: [SessionID: [Command]] = [:]
     /// Sessions in creation order. Some are closed or expired.
     private var sessions: [SessionID] = []
     private var incarnations: [UInt32] = [1, 1, 1]
@@ -41,8 +41,8 @@ struct CommandStream {
         time += 1
         var commands: [Command] = []
         if hasGroups && time % 25 == 1 {
-            var rules = rules()
-            rules.limits = limits()
+            var rules = randomRules()
+            rules.limits = randomLimits()
             commands.append(.configure(rules, asOf: LogIndex(10 + time)))
         }
         for _ in 0..<1 + random.next(below: 4) {
@@ -53,22 +53,22 @@ struct CommandStream {
 
     private mutating func sessionCommands() -> [Command] {
         let id = pickSession()
-        let known = UInt64(sent[id]?.count ?? 0)
-        var first = known + 1
+        let sentCount = UInt64(sentCommands[id]?.count ?? 0)
+        var first = sentCount + 1
         if random.oneIn(5) { first = max(1, first - min(first, random.next(below: 5))) }
         if random.oneIn(20) { first += 1 + random.next(below: 2) }
-        let lowWater = random.oneIn(3) ? random.next(below: known + 2) : 0
+        let lowWater = random.oneIn(3) ? random.next(below: sentCount + 2) : 0
         var commands: [Command] = [.session(id, firstSequence: first, lowWater: lowWater)]
         var sequence = first
         for _ in 0..<1 + random.next(below: 6) {
             let index = Int(sequence) - 1
-            if let old = sent[id], index < old.count {
+            if let old = sentCommands[id], index < old.count {
                 commands.append(old[index])
             } else {
                 let command = sequence == 1 ? .open : sessionCommand(id)
                 // Commands after a gap are refused, so they are not recorded.
-                if index == sent[id]?.count ?? 0 {
-                    sent[id, default: []] += Array(repeating: single(command), count: command.count)
+                if index == sentCommands[id]?.count ?? 0 {
+                    sentCommands[id, default: []] += Array(repeating: singleEnqueue(command), count: command.count)
                 }
                 commands.append(command)
                 sequence += UInt64(command.count) - 1
@@ -79,7 +79,7 @@ struct CommandStream {
     }
 
     /// Reduces a run of enqueues to a single one.
-    private func single(_ command: Command) -> Command {
+    private func singleEnqueue(_ command: Command) -> Command {
         guard case .enqueue(var run) = command else { return command }
         run.count = 1
         return .enqueue(run)
@@ -91,14 +91,14 @@ struct CommandStream {
             numbers[node] += 1 + random.next(below: 2)
             if random.oneIn(15) { incarnations[node] += 1 }
             // Occasionally reuse an earlier session number.
-            let late = random.oneIn(15) ? min(numbers[node] - 1, 1) : 0
+            let numberOffset = random.oneIn(15) ? min(numbers[node] - 1, 1) : 0
             let id = session(
-                numbers[node] - late, node: UInt16(node + 1), incarnation: incarnations[node])
+                numbers[node] - numberOffset, node: UInt16(node + 1), incarnation: incarnations[node])
             sessions.append(id)
             return id
         }
-        let recent = UInt64(min(sessions.count, 6))
-        return sessions[sessions.count - 1 - Int(random.next(below: recent))]
+        let recentCount = UInt64(min(sessions.count, 6))
+        return sessions[sessions.count - 1 - Int(random.next(below: recentCount))]
     }
 
     private mutating func numberRange() -> ClosedRange<UInt64> {
@@ -107,7 +107,9 @@ struct CommandStream {
         return first...first + random.next(below: random.oneIn(3) ? 60 : 3)
     }
 
-    private mutating func reason() -> ReturnReason { [.unused, .failed, .refused][Int(random.next(below: 3))] }
+    private mutating func randomReturnReason() -> ReturnReason {
+        [.unused, .failed, .refused][Int(random.next(below: 3))]
+    }
 
     private mutating func sessionCommand(_ id: SessionID) -> Command {
         let consumer = UInt32(1 + random.next(below: UInt64(consumers[id, default: 0] + 1)))
@@ -116,7 +118,7 @@ struct CommandStream {
         if version >= 6 && random.oneIn(5) { return retryCommand(consumer) }
         switch random.next(below: 30) {
         case 0..<9:
-            let options = options()
+            let options = randomPublishOptions()
             let count = random.oneIn(3) && options.publishingID == nil ? 1 + random.next(below: hasGroups ? 6 : 40) : 1
             return .enqueue(Int(count), length: Int(random.next(below: 2)), options)
         case 9..<12:
@@ -130,7 +132,7 @@ struct CommandStream {
         case 13: return .setPrefetch(consumer: consumer, UInt32(random.next(below: 30)))
         case 14..<20: return .settle(consumer: random.oneIn(6) ? 0 : consumer, numberRange())
         case 20..<24:
-            return .return(consumer: random.oneIn(6) ? 0 : consumer, numberRange(), reason())
+            return .return(consumer: random.oneIn(6) ? 0 : consumer, numberRange(), randomReturnReason())
         case 24: return .discard(consumer: random.oneIn(6) ? 0 : consumer, numberRange())
         case 25..<28: return .get(autoAck: random.oneIn(2))
         case 28:
@@ -150,7 +152,7 @@ struct CommandStream {
         }
     }
 
-    private mutating func group() -> UInt32 {
+    private mutating func randomGroup() -> UInt32 {
         random.oneIn(20) ? 0 : random.oneIn(10) ? MessageGroup.keyless : UInt32(1 + random.next(below: 9))
     }
 
@@ -166,12 +168,12 @@ struct CommandStream {
         default:
             // Adjacent messages that differ only in their group share a command.
             var options = PublishOptions()
-            options.group = group()
+            options.group = randomGroup()
             return .enqueue(1, length: 1, options)
         }
     }
 
-    private mutating func limits() -> DeliveryLimits {
+    private mutating func randomLimits() -> DeliveryLimits {
         var limits = DeliveryLimits()
         limits.interval = 70
         if random.oneIn(3) { limits.rate = UInt32(1 + random.next(below: 60)) }
@@ -202,21 +204,21 @@ struct CommandStream {
         case 0:
             // Three large values exceed the limit of a message.
             let annotations = (0..<4).filter { _ in random.oneIn(3) }.suffix(2).map { key in
-                Annotation(key: Bytes("k\(key)"), value: value())
+                Annotation(key: Bytes("k\(key)"), value: randomAnnotationValue())
             }
             return .annotate(consumer: consumer, numbers, annotations + [Annotation(key: Bytes("k"), value: Bytes())])
         case 1:
             let due = WallTime(milliseconds: max(5, time + random.next(below: 20)) - 5)
-            return .postpone(consumer: consumer, numbers, reason(), until: due)
+            return .postpone(consumer: consumer, numbers, randomReturnReason(), until: due)
         default: return .credit(consumer: consumer, limit: random.next(below: 40), drains: random.oneIn(3))
         }
     }
 
-    private mutating func value() -> Bytes {
+    private mutating func randomAnnotationValue() -> Bytes {
         Bytes(String(repeating: "v", count: random.oneIn(8) ? 3_000 : Int(random.next(below: 9))))
     }
 
-    private mutating func options() -> PublishOptions {
+    private mutating func randomPublishOptions() -> PublishOptions {
         guard hasRules else { return PublishOptions() }
         var options = PublishOptions(
             priority: random.oneIn(2) ? UInt8(random.next(below: 40)) : nil,
@@ -226,11 +228,11 @@ struct CommandStream {
                 ? PublishingID(publisher: random.next(below: 3), number: random.next(below: 200)) : nil,
             isKept: version >= 4 && random.oneIn(3))
         options.isDeadLetter = version >= 5 && random.oneIn(3)
-        if hasGroups { options.group = group() }
+        if hasGroups { options.group = randomGroup() }
         return options
     }
 
-    private mutating func rules() -> QueueRules {
+    private mutating func randomRules() -> QueueRules {
         var rules = QueueRules()
         if random.oneIn(3) { rules.messageTTL = random.next(below: 60) }
         if random.oneIn(3) { rules.maxLength = random.next(below: 60) }
@@ -238,7 +240,7 @@ struct CommandStream {
         rules.overflow = [.dropHead, .rejectPublish, .rejectPublishDeadLetter][Int(random.next(below: 3))]
         rules.deliveryLimit = random.oneIn(4) ? nil : UInt32(random.next(below: 3))
         rules.hasDeadLetterExchange = random.oneIn(2)
-        rules.dropsFailed = random.oneIn(2)
+        rules.dropsAtDeliveryLimit = random.oneIn(2)
         rules.singleActiveConsumer = random.oneIn(3)
         rules.delayedRetry = [.disabled, .refused, .all, .failed, .returned][Int(random.next(below: 5))]
         if rules.delayedRetry != .disabled { rules.delayedRetryMin = random.next(below: 10) }
@@ -250,7 +252,7 @@ struct CommandStream {
 
     private mutating func leaderCommand() -> Command {
         if hasRules && random.oneIn(3) {
-            return .configure(rules(), asOf: LogIndex(random.next(below: 10)))
+            return .configure(randomRules(), asOf: LogIndex(random.next(below: 10)))
         }
         if version >= 3, random.oneIn(200) { return .sealUnused }
         let node = Int(random.next(below: 3))

@@ -11,7 +11,7 @@ struct CommandTests {
         rules.overflow = .rejectPublishDeadLetter
         rules.deliveryLimit = nil
         rules.hasDeadLetterExchange = true
-        rules.dropsFailed = true
+        rules.dropsAtDeliveryLimit = true
         rules.singleActiveConsumer = true
         rules.delayedRetry = .failed
         rules.delayedRetryMin = 9
@@ -139,18 +139,18 @@ struct CommandTests {
         func refuses(_ batch: CommandBatch) -> Bool {
             (try? CommandReader.validate(batch, origin: node, checksums: true)) == nil
         }
-        let good = Self.batch([header, .enqueue(2)])
-        var bad = good
-        bad.commandCount += 1
-        #expect(refuses(bad))
-        bad = good
-        bad.bodies = Bytes(good.bodies.toArray() + [0])
-        #expect(refuses(bad))
-        bad.bodies = good.bodies[0..<good.bodies.count - 1]
-        #expect(refuses(bad))
-        bad.bodies = Bytes([9] + good.bodies.toArray().dropFirst())
-        #expect(refuses(bad))
-        #expect((try? CommandReader.validate(bad, origin: node, checksums: false)) != nil)
+        let validBatch = Self.batch([header, .enqueue(2)])
+        var invalidBatch = validBatch
+        invalidBatch.commandCount += 1
+        #expect(refuses(invalidBatch))
+        invalidBatch = validBatch
+        invalidBatch.bodies = Bytes(validBatch.bodies.toArray() + [0])
+        #expect(refuses(invalidBatch))
+        invalidBatch.bodies = validBatch.bodies[0..<validBatch.bodies.count - 1]
+        #expect(refuses(invalidBatch))
+        invalidBatch.bodies = Bytes([9] + validBatch.bodies.toArray().dropFirst())
+        #expect(refuses(invalidBatch))
+        #expect((try? CommandReader.validate(invalidBatch, origin: node, checksums: false)) != nil)
         // A leader command ends the preceding session header, so later session commands need a new one.
         let batches = [Self.batch([header]), Self.batch([.tick]), Self.batch([header, .purge])]
         let headers = Bytes(

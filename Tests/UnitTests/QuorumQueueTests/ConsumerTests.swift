@@ -71,8 +71,8 @@ struct ConsumerTests {
                     QueueHarness.delivery(consumer(1), 7, index: 1, 4...4),
                 ])
         // A new leader can resend the outstanding deliveries with their original delivery counts.
-        #expect(queue.machine.deliveries(to: consumer(1), after: 5).map(\.history.deliveryCount) == [1, 0])
-        #expect(queue.machine.deliveries(to: consumer(1), after: 5).map(\.history.redelivered) == [true, false])
+        #expect(queue.machine.deliveries(to: consumer(1), after: 5).map(\.deliveryRecord.deliveryCount) == [1, 0])
+        #expect(queue.machine.deliveries(to: consumer(1), after: 5).map(\.deliveryRecord.redelivered) == [true, false])
         #expect(queue.machine.deliveries(to: consumer(1), after: 7).isEmpty)
     }
 
@@ -94,15 +94,15 @@ struct ConsumerTests {
         _ = queue.apply(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions()))
         _ = queue.apply(.session(b, 1), .open)
         let exclusive = Command.attach(consumer: 2, ConsumerOptions(exclusive: true))
-        func refused(_ session: SessionID, _ sequence: UInt64, _ reason: ConsumerRefusal) -> [QueueEffect] {
+        func refusalEffects(_ session: SessionID, _ sequence: UInt64, _ reason: ConsumerRefusal) -> [QueueEffect] {
             [.outcome(session, sequence: sequence, .consumerRefused(reason)), .applied(session, through: sequence)]
         }
-        #expect(queue.apply(.session(b, 2), exclusive) == refused(b, 2, .exclusive))
+        #expect(queue.apply(.session(b, 2), exclusive) == refusalEffects(b, 2, .exclusive))
         _ = queue.apply(.session(a, 3), .detach(consumer: 1))
         #expect(queue.apply(.session(b, 3), exclusive) == [.applied(b, through: 3)])
-        #expect(queue.apply(.session(b, 4), exclusive) == refused(b, 4, .duplicate))
+        #expect(queue.apply(.session(b, 4), exclusive) == refusalEffects(b, 4, .duplicate))
         #expect(
-            queue.apply(.session(a, 4), .attach(consumer: 3, ConsumerOptions())) == refused(a, 4, .exclusive))
+            queue.apply(.session(a, 4), .attach(consumer: 3, ConsumerOptions())) == refusalEffects(a, 4, .exclusive))
         _ = queue.apply(.session(b, 5), .close)
         #expect(queue.apply(.session(a, 5), .attach(consumer: 4, ConsumerOptions())) == [.applied(a, through: 5)])
     }
@@ -174,9 +174,9 @@ struct ConsumerTests {
         _ = queue.apply(.configure(rules, asOf: .zero))
         _ = queue.apply(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 9)), .enqueue(1))
         _ = queue.apply(.session(a, 4), .discard(consumer: 1, 1...1))
-        let history = queue.apply(.session(a, 5), .reviveDeadLetters).compactMap { effect in
-            if case .deliver(let delivery) = effect { delivery.history } else { nil }
+        let deliveryRecord = queue.apply(.session(a, 5), .reviveDeadLetters).compactMap { effect in
+            if case .deliver(let delivery) = effect { delivery.deliveryRecord } else { nil }
         }
-        #expect(history == [DeliveryRecord(redelivered: true)])
+        #expect(deliveryRecord == [DeliveryRecord(redelivered: true)])
     }
 }

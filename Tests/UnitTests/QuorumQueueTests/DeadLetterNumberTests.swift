@@ -106,10 +106,10 @@ import Testing
         try survivor.send(forward)
         try survivor.publish("a", "b")
         let all = numbers(survivor)
-        var lost = survivor
-        try lost.send(.settle(consumer: 2, 1...1))
-        let stale = try floor(of: &lost)
-        _ = try target.apply([deadLetter(all[1])], floor: stale)
+        var lostReplica = survivor
+        try lostReplica.send(.settle(consumer: 2, 1...1))
+        let staleFloor = try floor(of: &lostReplica)
+        _ = try target.apply([deadLetter(all[1])], floor: staleFloor)
         survivor.begin(term: 1_000_000_001)
         _ = try target.apply([deadLetter(all[0]), deadLetter(all[1])], floor: try floor(of: &survivor))
         #expect(target.machine.messagesReady == 2)

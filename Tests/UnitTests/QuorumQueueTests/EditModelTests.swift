@@ -57,7 +57,7 @@ private struct EditedQueue {
         all.isEmpty ? nil : all[Int(random.next(below: UInt64(all.count)))]
     }
 
-    private mutating func someOptions() -> PublishOptions {
+    private mutating func randomOptions() -> PublishOptions {
         var options = PublishOptions(priority: random.oneIn(4) ? 9 : 4, delay: random.oneIn(5) ? 1 << 30 : nil)
         if groups > 0 { options.group = UInt32(1 + random.next(below: groups)) }
         return options
@@ -70,7 +70,7 @@ private struct EditedQueue {
     }
 
     private mutating func publishBatches() throws {
-        let options = someOptions()
+        let options = randomOptions()
         let kinds = 1 + Int(random.next(below: 2))
         let lengths = (0...Int(random.next(below: random.oneIn(6) ? 200 : 4))).map { 1 + $0 % kinds }
         for _ in 0...random.next(below: 4) {
@@ -81,7 +81,7 @@ private struct EditedQueue {
 
     private mutating func publishJob() throws {
         let header = job(pick(from: [.drop, .replace, .replace, .cancel])!, random.next(below: 4))
-        let options = someOptions()
+        let options = randomOptions()
         _ = try queue.apply([.enqueue(1, options)], job: header)
         var new = message(options)
         new.key = header.key

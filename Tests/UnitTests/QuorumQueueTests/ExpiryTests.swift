@@ -33,8 +33,8 @@ import Testing
 
     @Test func delayedMessageIsDeliveredInPublishOrderOnceDue() {
         var queue = QueueHarness(settings: QueueSettings(version: 3))
-        let late = Command.enqueue(1, PublishOptions(delay: 3))
-        _ = queue.apply(.session(a, 1), .open, .enqueue(2), late)
+        let delayedEnqueue = Command.enqueue(1, PublishOptions(delay: 3))
+        _ = queue.apply(.session(a, 1), .open, .enqueue(2), delayedEnqueue)
         for _ in 0..<4 { _ = queue.apply(.tick) }
         _ = queue.apply(.session(a, 5), .enqueue(1))
         #expect(queue.machine.messagesDelayed == 0)

@@ -41,17 +41,17 @@ private struct Run {
         queue = CombinedQueue(rules)
     }
 
-    private mutating func draws(_ feature: QueueFeature, oneIn count: UInt64) -> Bool {
+    private mutating func randomlyUses(_ feature: QueueFeature, oneIn count: UInt64) -> Bool {
         features.contains(feature) && random.next(below: count) == 0
     }
 
     private mutating func message() -> CombinedQueue.Message {
         published += 1
         var message = CombinedQueue.Message(name: published, options: PublishOptions())
-        if draws(.delays, oneIn: 3) { message.options.delay = 20 * random.next(below: 10) + 10 }
-        if draws(.priorities, oneIn: 2) { message.options.priority = UInt8(random.next(below: 3)) }
+        if randomlyUses(.delays, oneIn: 3) { message.options.delay = 20 * random.next(below: 10) + 10 }
+        if randomlyUses(.priorities, oneIn: 2) { message.options.priority = UInt8(random.next(below: 3)) }
         if features.contains(.groups) { message.options.group = UInt32(10 + random.next(below: 2)) }
-        if draws(.jobKeys, oneIn: 2) {
+        if randomlyUses(.jobKeys, oneIn: 2) {
             let cancels = random.next(below: 6) == 0
             let action: JobHeader.Action =
                 replaces ? (cancels ? .cancel : .replace) : (cancels ? .dropWithoutTaking : .drop)
@@ -66,7 +66,7 @@ private struct Run {
         queue.send(.tick)
         if random.next(below: 10) == 0 { try queue.restart() }
         let (count, before) = (queue.live.count, queue.machine.traffic)
-        if draws(.operators, oneIn: 4) {
+        if randomlyUses(.operators, oneIn: 4) {
             applyOperatorEdit()
             #expect(queue.machine.traffic.removals.dropped == before.removals.dropped, name)
         } else if random.next(below: 4) == 0 {
@@ -75,12 +75,12 @@ private struct Run {
             publish()
         }
         let after = queue.machine.traffic
-        let left = after.ended - before.ended + after.acknowledged - before.acknowledged
-        #expect(queue.live.count == count + Int(after.stored - before.stored) - Int(left), name)
+        let departedCount = after.ended - before.ended + after.acknowledged - before.acknowledged
+        #expect(queue.live.count == count + Int(after.stored - before.stored) - Int(departedCount), name)
     }
 
     private mutating func publish() {
-        let isTransaction = draws(.transactions, oneIn: 2)
+        let isTransaction = randomlyUses(.transactions, oneIn: 2)
         let batch = (0...(isTransaction ? random.next(below: 4) : 0)).map { _ in message() }
         let (before, rules) = (queue, queue.machine.rules)
         let confirms = queue.publish(batch, asTransaction: isTransaction)
@@ -103,7 +103,7 @@ private struct Run {
     }
 
     private mutating func applyOperatorEdit() {
-        let status: MessageStatus = draws(.delays, oneIn: 2) ? .delayed : .ready
+        let status: MessageStatus = randomlyUses(.delays, oneIn: 2) ? .delayed : .ready
         let ids = queue.list(status)
         guard !ids.isEmpty else { return }
         let id = ids[Int(random.next(below: UInt64(ids.count)))]
@@ -122,13 +122,13 @@ private struct Run {
             queue.send(.edit(MessageEdit(.endMove(number: number, isStored: isStored), in: status, ids: [id])))
             #expect(queue.live == before.subtracting(isStored ? [id] : []), name)
         default:
-            let arriving = Run.moved(message())
-            let answers = [queue.publish([arriving]), queue.publish([arriving])]
+            let arrivingMessage = Run.movedMessage(message())
+            let answers = [queue.publish([arrivingMessage]), queue.publish([arrivingMessage])]
             #expect(answers[0] == answers[1] && queue.live.count == before.count + (answers[0][0] ? 1 : 0), name)
         }
     }
 
-    private static func moved(_ original: CombinedQueue.Message) -> CombinedQueue.Message {
+    private static func movedMessage(_ original: CombinedQueue.Message) -> CombinedQueue.Message {
         var message = original
         message.options.publishingID = PublishingID(publisher: 1, number: UInt64(message.name))
         (message.options.isKept, message.options.isDeadLetter, message.options.mustFit) = (true, true, true)
@@ -152,7 +152,7 @@ private struct Run {
         #expect(listed == saved, name)
         var copy = CombinedQueue(queue.machine.rules)
         for id in listed {
-            var message = Run.moved(try #require(queue.messages[id]))
+            var message = Run.movedMessage(try #require(queue.messages[id]))
             message.options.delay = nil
             copy.publish([message])
         }

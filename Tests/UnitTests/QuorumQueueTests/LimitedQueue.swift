@@ -44,11 +44,11 @@ struct LimitedQueue {
     /// Returns the mask of the changed messages.
     @discardableResult
     mutating func edit(
-        _ action: MessageEdit.Action, _ status: MessageStatus, _ chosen: String..., mustFit: Bool = false
+        _ action: MessageEdit.Action, _ status: MessageStatus, _ messageNames: String..., mustFit: Bool = false
     )
         throws -> UInt64?
     {
-        let ids = names.filter { chosen.contains($0.value) }.keys.sorted()
+        let ids = names.filter { messageNames.contains($0.value) }.keys.sorted()
         try send(.edit(MessageEdit(action, in: status, ids: ids, mustFit: mustFit)))
         return if case .edited(let mask)? = outcomes.first { mask } else { nil }
     }
@@ -100,7 +100,7 @@ struct LimitedQueue {
     {
         var writer = ByteWriter()
         machine.encodeSnapshot(into: &writer)
-        var twin = try QueueMachine(snapshot: writer.take(), settings: QueueSettings())
+        var restoredCopy = try QueueMachine(snapshot: writer.take(), settings: QueueSettings())
         index += 1
         var encoder = CommandEncoder()
         for command in [.session(session(1), sequence)] + commands {
@@ -113,12 +113,12 @@ struct LimitedQueue {
         let next = entry(index, encoder.take())
         sequence += UInt64(commands.filter { !$0.isLeaderOnly }.reduce(0) { $0 + $1.count })
         var effects: [QueueEffect] = []
-        var twinEffects: [QueueEffect] = []
+        var restoredEffects: [QueueEffect] = []
         machine.apply(next, into: &effects)
-        twin.apply(next, into: &twinEffects)
-        #expect(effects == twinEffects && machine.stateHash() == twin.stateHash())
-        let kept = machine.liveIndices.flatMap { $0.lowerBound.rawValue...$0.upperBound.rawValue }
-        #expect(Set(kept) == Set(machine.liveMessages().map(\.index.rawValue)))
+        restoredCopy.apply(next, into: &restoredEffects)
+        #expect(effects == restoredEffects && machine.stateHash() == restoredCopy.stateHash())
+        let liveIndexValues = machine.liveIndices.flatMap { $0.lowerBound.rawValue...$0.upperBound.rawValue }
+        #expect(Set(liveIndexValues) == Set(machine.liveMessages().map(\.index.rawValue)))
         outcomes = effects.compactMap { if case .outcome(_, _, let outcome) = $0 { outcome } else { nil } }
         deliveries = effects.compactMap { if case .deliver(let delivery) = $0 { delivery } else { nil } }
         var delivered: [String] = []

@@ -152,6 +152,9 @@ import Testing
         #expect(effects.contains(.consumerGone(ConsumerID(session: session(1), number: 1))))
         let deliveries = effects.compactMap { if case .deliver(let delivery) = $0 { delivery } else { nil } }
         #expect(deliveries.map(\.ordinals) == [0..<2])
-        #expect(deliveries.allSatisfy { $0.isForLink && $0.history.redelivered && $0.history.deliveryCount == 0 })
+        #expect(
+            deliveries.allSatisfy {
+                $0.isForShovelOrFederation && $0.deliveryRecord.redelivered && $0.deliveryRecord.deliveryCount == 0
+            })
     }
 }

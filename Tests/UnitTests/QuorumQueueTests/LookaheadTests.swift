@@ -77,8 +77,8 @@ private struct SendingLeader {
         for (number, ordinal) in zip(delivery.firstNumber..., delivery.ordinals) {
             let position = Position(index: delivery.index, ordinal: ordinal).rawValue
             if isAhead { ahead.insert(number) } else { ahead.remove(number) }
-            if let known = received.updateValue(position, forKey: number) {
-                #expect(known == position)
+            if let previousPosition = received.updateValue(position, forKey: number) {
+                #expect(previousPosition == position)
             } else {
                 held.append(number)
             }
@@ -112,8 +112,8 @@ struct LookaheadTests {
         leader.commit()
         #expect(
             leader.machine.messagesReservedAhead == 5 && leader.machine.messagesReady == 5 && !leader.machine.isSealed)
-        let listed = leader.machine.messages(.ready, after: MessageID(index: .zero, ordinal: 0), limit: 99)
-        #expect(listed.map(\.ordinals) == [15..<20] && listed[0].isReserved)
+        let readyMessages = leader.machine.messages(.ready, after: MessageID(index: .zero, ordinal: 0), limit: 99)
+        #expect(readyMessages.map(\.ordinals) == [15..<20] && readyMessages[0].isReserved)
     }
 
     @Test func moveSkipsReservedMessageWithoutReportingItGone() throws {
@@ -135,7 +135,7 @@ struct LookaheadTests {
         leader.commit()
         let deliveries = leader.machine.deliveries(to: ConsumerID(session: session(1, node: 2), number: 1), after: 1)
         #expect(deliveries.map(\.count) == [6])
-        #expect(deliveries.allSatisfy { $0.history == DeliveryRecord(redelivered: true) })
+        #expect(deliveries.allSatisfy { $0.deliveryRecord == DeliveryRecord(redelivered: true) })
     }
 
     @Test func logMatchesSpeculativeDeliveriesAcrossLeaderChanges() throws {

@@ -3,7 +3,7 @@ import QuorumQueue
 import Testing
 
 @Suite struct MessageGroupTests {
-    private func grouped(_ change: (inout QueueRules) -> Void = { _ in }) throws -> LimitedQueue {
+    private func groupedQueue(_ change: (inout QueueRules) -> Void = { _ in }) throws -> LimitedQueue {
         try LimitedQueue {
             $0.limits.grouping = 1
             change(&$0)
@@ -11,7 +11,7 @@ import Testing
     }
 
     @Test func eachKeyHasOneMessageInProgress() throws {
-        var queue = try grouped()
+        var queue = try groupedQueue()
         try queue.publish("a1", "a2", "b1", "-1", "a3", "-2")
         #expect(try queue.consume() == ["a1", "b1", "-1", "-2"])
         #expect(queue.machine.deliveryStatus.blockedMessages == 2)
@@ -32,7 +32,7 @@ import Testing
     }
 
     @Test func aDelayedRetryDoesNotWaitForAllOtherKeys() throws {
-        var queue = try grouped { ($0.delayedRetry, $0.delayedRetryMin) = (.all, 50) }
+        var queue = try groupedQueue { ($0.delayedRetry, $0.delayedRetryMin) = (.all, 50) }
         try queue.publish("a1", "b1", "c1", "d1", "e1")
         try queue.consume(prefetch: 1)
         for other in ["b1", "c1"] {
@@ -42,7 +42,7 @@ import Testing
     }
 
     @Test func aNewKeyOvertakesALongBacklog() throws {
-        var queue = try grouped()
+        var queue = try groupedQueue()
         try queue.publish("a1", "a2", "a3")
         try queue.consume(prefetch: 1)
         try queue.publish("b1", "b2")
@@ -53,21 +53,21 @@ import Testing
     }
 
     @Test func theGroupWithTheFewestMessagesInProgressIsNext() throws {
-        var queue = try grouped { $0.limits.groupConcurrency = 0 }
+        var queue = try groupedQueue { $0.limits.groupConcurrency = 0 }
         try queue.publish("a1", "a2", "b1", "b2", "b3")
         #expect(try queue.consume(prefetch: 2) == ["a1", "b1"])
         #expect(try queue.ack("b1") + queue.ack("b2") == ["b2", "b3"])
     }
 
     @Test func prioritiesOrderGroupsButNotMessagesWithinGroup() throws {
-        var queue = try grouped()
+        var queue = try groupedQueue()
         try queue.publish("a1")
         try queue.publish("a2", "b1", options: PublishOptions(priority: 9))
         #expect(try queue.consume() == ["b1", "a1"])
     }
 
     @Test func delayedRetryBlocksItsGroupButPublishDelayDoesNot() throws {
-        var queue = try grouped {
+        var queue = try groupedQueue {
             $0.delayedRetry = .all
             $0.delayedRetryMin = 100
         }
@@ -81,7 +81,7 @@ import Testing
 
     @Test(arguments: [(Command.reviveDeadLetters, "a1"), (.purgeDeadLetters, "a2")])
     func parkedMessageBlocksItsGroup(until command: Command, next: String) throws {
-        var queue = try grouped { $0.deliveryLimit = 0 }
+        var queue = try groupedQueue { $0.deliveryLimit = 0 }
         try queue.publish("a1", "a2")
         #expect(try queue.consume() + queue.nack("a1") == ["a1"])
         #expect(queue.machine.notableGroups(limit: 3).parked.map(\.waiting) == [1])
@@ -90,14 +90,14 @@ import Testing
     }
 
     @Test func aFullGroupRefusesOnlyItsOwnMessages() throws {
-        var queue = try grouped { $0.limits.groupMaxLength = 2 }
+        var queue = try groupedQueue { $0.limits.groupMaxLength = 2 }
         try queue.publish("a1", "a2", "a3", "b1", "a4")
         #expect(queue.machine.outcomes(of: session(1), after: 0).map(\.sequence) == [4, 6])
         #expect(queue.machine.messagesReady == 3)
     }
 
     @Test func aFullGroupTakesDeadLetters() throws {
-        var queue = try grouped { $0.limits.groupMaxLength = 1 }
+        var queue = try groupedQueue { $0.limits.groupMaxLength = 1 }
         var deadLetter = PublishOptions()
         deadLetter.isDeadLetter = true
         try queue.publish("a1", "a2", options: deadLetter)
@@ -105,7 +105,7 @@ import Testing
     }
 
     @Test func limitsAndExpiryRemoveMessagesOfBlockedGroups() throws {
-        var queue = try grouped { $0.maxLength = 2 }
+        var queue = try groupedQueue { $0.maxLength = 2 }
         try queue.consume()
         try queue.publish("a1", "b1", "b2")
         try queue.publish("a2", options: PublishOptions(expiration: 50))
@@ -125,7 +125,7 @@ import Testing
     }
 
     @Test func aShovelGetsItsOwnMessagesAgainBeforeOthers() throws {
-        var queue = try grouped()
+        var queue = try groupedQueue()
         var options = ConsumerOptions(prefetch: 1)
         options.link = 9
         try queue.publish("a1", "b1")
@@ -133,7 +133,7 @@ import Testing
     }
 
     @Test func thousandsOfGroupsExpireWhileBlockedGroupRemains() throws {
-        var queue = try grouped()
+        var queue = try groupedQueue()
         try queue.publish("a1", "a2")
         try queue.consume(prefetch: 1)
         for first in stride(from: UInt32(1_000), to: 21_000, by: 4_000) {
@@ -150,7 +150,7 @@ import Testing
     }
 
     @Test func peekAndTakeReachBlockedMessages() throws {
-        var queue = try grouped()
+        var queue = try groupedQueue()
         try queue.publish("a1", "a2")
         try queue.consume()
         #expect(try queue.send(.get(autoAck: false)) == [] && queue.outcomes == [.getEmpty])
@@ -159,7 +159,7 @@ import Testing
     }
 
     @Test func anEmptyGroupRemembersItsRate() throws {
-        var queue = try grouped { $0.limits.groupRate = 1 }
+        var queue = try groupedQueue { $0.limits.groupRate = 1 }
         try queue.consume()
         #expect(try queue.publish("a1") + queue.ack("a1") == ["a1"])
         #expect(queue.machine.nextTimeout == nil)

@@ -65,7 +65,7 @@ struct ModelTests {
             }
             // First deliveries are in log order across all consumers. Later versions are exempt because of peeks.
             for case .deliver(let delivery) in effects
-            where !hasRules && version == 1 && !delivery.history.redelivered {
+            where !hasRules && version == 1 && !delivery.deliveryRecord.redelivered {
                 let first = MessageID(index: delivery.index, ordinal: delivery.firstOrdinal)
                 if let newest { try #require(newest < first) }
                 newest = MessageID(index: delivery.index, ordinal: UInt16(delivery.ordinals.upperBound - 1))
@@ -76,15 +76,15 @@ struct ModelTests {
 
     private func compareGroups(_ machine: QueueMachine, _ model: ReferenceModel) throws {
         let status = machine.deliveryStatus
-        let blocked = model.heads.keys.filter { !model.isEligible(group: $0) }
+        let blocked = model.groupHeads.keys.filter { !model.isEligible(group: $0) }
         let blockedMessages = model.messages.count { $0.isReady && blocked.contains($0.group) }
-        let parked = Set(model.messages.filter(\.holdsGroup).map(\.group))
+        let parked = Set(model.messages.filter(\.blocksGroup).map(\.group))
         let entries = machine.liveIndices.flatMap { $0.lowerBound.rawValue...$0.upperBound.rawValue }
-        try #require(status.groups == model.heads.count)
-        try #require(status.eligibleGroups == model.heads.count - blocked.count)
+        try #require(status.groups == model.groupHeads.count)
+        try #require(status.eligibleGroups == model.groupHeads.count - blocked.count)
         try #require(status.blockedMessages == blockedMessages)
         try #require(status.parkedGroups == parked.count)
-        try #require((status.pausedUntil != nil) == (model.work.pausedUntil > model.now))
+        try #require((status.pausedUntil != nil) == (model.groupingState.pausedUntil > model.now))
         try #require(entries == Set(model.messages.map(\.id.index.rawValue)).sorted())
     }
 
@@ -92,7 +92,7 @@ struct ModelTests {
         try #require(machine.liveMessages() == model.messages.map(\.id))
         try #require(machine.messagesReady == model.messages.filter(\.isReady).count)
         try #require(machine.messagesDelayed == model.messages.filter { $0.due != nil }.count)
-        try #require(machine.messagesDead == model.dead.count)
+        try #require(machine.messagesDead == model.waitingDeadLetters.count)
         try #require(machine.messagesUnacknowledged == model.messages.filter { $0.holder != nil }.count)
         try #require(machine.consumerCount == model.attached.count)
         try #require(machine.sessionCount == model.sessions.count)
@@ -118,9 +118,9 @@ struct ModelTests {
                 }
                 try #require(numbers == held.map(\.number).sorted())
             }
-            let known = session.consumers.keys.sorted().map { ConsumerID(session: id, number: $0) }
+            let consumerIDs = session.consumers.keys.sorted().map { ConsumerID(session: id, number: $0) }
             try #require(
-                machine.consumers(of: id) == known.filter { $0.number != 0 || model.held($0) > 0 })
+                machine.consumers(of: id) == consumerIDs.filter { $0.number != 0 || model.held($0) > 0 })
         }
     }
 
@@ -154,8 +154,8 @@ struct ModelTests {
         var random = SeededRandom(seed: seed ^ 0xdada)
         var machines = [QueueMachine(), QueueMachine()]
         for step in 1...UInt64(60) {
-            let good = entry(step, stream.next())
-            var headers = good.headers.toArray()
+            let validEntry = entry(step, stream.next())
+            var headers = validEntry.headers.toArray()
             if random.oneIn(2) {
                 for _ in 0..<1 + random.next(below: 4) {
                     headers[Int(random.next(below: UInt64(headers.count)))] = UInt8(
@@ -164,15 +164,15 @@ struct ModelTests {
                 if random.oneIn(3) { headers.removeLast(Int(random.next(below: UInt64(headers.count)))) }
             }
             let index = random.oneIn(20) ? step / 2 : step
-            let damaged = entry(
-                index, CommandBatch(headers: Bytes(headers), bodies: good.bodies, commandCount: 0))
-            let table = MessageTable(damaged)
+            let damagedEntry = entry(
+                index, CommandBatch(headers: Bytes(headers), bodies: validEntry.bodies, commandCount: 0))
+            let table = MessageTable(damagedEntry)
             var effects: [[QueueEffect]] = [[], []]
-            for replica in 0..<2 { machines[replica].apply(damaged, into: &effects[replica]) }
+            for replica in 0..<2 { machines[replica].apply(damagedEntry, into: &effects[replica]) }
             try #require(effects[0] == effects[1])
             try #require(machines[0].stateHash() == machines[1].stateHash())
             // The entry's message table must contain every message that the machine took from the entry.
-            for message in machines[0].liveMessages() where index == step && message.index == damaged.index {
+            for message in machines[0].liveMessages() where index == step && message.index == damagedEntry.index {
                 try #require(table[Int(message.ordinal)] != nil)
             }
             let live = machines[0].liveMessages()

@@ -11,7 +11,7 @@ import Testing
     }
 
     /// A queue that refuses what it has no room for.
-    private func refusing(beyond length: UInt64) -> QueueHarness {
+    private func queueRejectingPublishes(beyond length: UInt64) -> QueueHarness {
         var queue = QueueHarness()
         var rules = QueueRules()
         rules.maxLength = length
@@ -54,7 +54,7 @@ import Testing
     }
 
     @Test func refusedNumberIsAcceptedOnRetry() {
-        var queue = refusing(beyond: 1)
+        var queue = queueRejectingPublishes(beyond: 1)
         _ = queue.apply(.session(a, 1), .open, message(1))
         #expect(
             queue.apply(.session(a, 3), message(2)) == [
@@ -70,7 +70,7 @@ import Testing
 
     /// The queue refuses more numbers than it can remember. None of them may be mistaken for a stored message.
     @Test func refusedNumbersAreNeverTreatedAsDuplicates() {
-        var queue = refusing(beyond: 0)
+        var queue = queueRejectingPublishes(beyond: 0)
         _ = queue.apply(.session(a, 1), .open)
         for number in 1...300 as ClosedRange<UInt64> { _ = queue.apply(.session(a, 1 + number), message(number)) }
         _ = queue.apply(.configure(QueueRules(), asOf: .zero))

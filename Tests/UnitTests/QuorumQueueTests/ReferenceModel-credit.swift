@@ -8,7 +8,7 @@ extension ReferenceModel {
     mutating func setCredit(_ limit: UInt64, drains: Bool, of id: ConsumerID, _ sequence: UInt64) {
         guard usesCredit(id) else { return }
         sessions[id.session]?.consumers[id.number]?.creditLimit = limit
-        enlist(id)
+        addToRoundRobin(id)
         guard drains else { return }
         serve()
         let last = (sessions[id.session]?.consumers[id.number]?.next ?? 1) - 1
@@ -30,7 +30,7 @@ extension ReferenceModel {
 
     /// A consumer with credit is told whether it is active, so the choice does not wait for a message.
     mutating func activateWithoutMessage() {
-        let eligible = turn.filter(isEligible)
+        let eligible = roundRobinOrder.filter(isEligible)
         let next = eligible.first { priority($0) == eligible.map(priority).max() }
         if activeWithCredit != nil || next.map(usesCredit) == true { activate() }
     }

@@ -9,35 +9,35 @@ extension ReferenceModel {
     mutating func attach(_ id: ConsumerID, _ options: ConsumerOptions) -> ConsumerRefusal? {
         if sessions[id.session]?.consumers[id.number] != nil { return .duplicate }
         if options.takesDeadLetters {
-            if let old = deadConsumer {
+            if let old = deadLetterConsumer {
                 guard sessions[old.session]?.suspended == true else { return .exclusive }
-                takeBack(.unused) { $0.holder == old }
+                releaseAndRequeue(.unused) { $0.holder == old }
                 detach(old)
             }
-            deadConsumer = id
+            deadLetterConsumer = id
         } else if attached.contains(where: \.exclusive) || options.exclusive && !attached.isEmpty {
-            guard version >= 2, replaceSuspended() else { return .exclusive }
+            guard version >= 2, detachSuspendedConsumers() else { return .exclusive }
         }
         sessions[id.session]?.consumers[id.number] = Consumer(
             prefetch: options.prefetch == 0 ? 2_000 : Int(options.prefetch), priority: options.priority,
             exclusive: options.exclusive, attached: true, takesDeadLetters: options.takesDeadLetters,
             autoAck: options.autoAck, creditLimit: options.usesCredit ? 0 : nil)
-        enlist(id)
+        addToRoundRobin(id)
         return nil
     }
 
     /// Detaches all consumers if all of them are suspended. Returns whether it did.
-    mutating func replaceSuspended() -> Bool {
-        var found: [ConsumerID] = []
+    mutating func detachSuspendedConsumers() -> Bool {
+        var suspendedConsumers: [ConsumerID] = []
         for (id, session) in sessions.sorted(by: { $0.key < $1.key }) {
             for (number, consumer) in session.consumers.sorted(by: { $0.key < $1.key })
             where consumer.attached && !consumer.takesDeadLetters {
                 guard session.suspended else { return false }
-                found.append(ConsumerID(session: id, number: number))
+                suspendedConsumers.append(ConsumerID(session: id, number: number))
             }
         }
-        requeueFromLostConsumers { found.contains($0) }
-        for id in found {
+        requeueFromLostConsumers { suspendedConsumers.contains($0) }
+        for id in suspendedConsumers {
             effects.append(.consumerGone(id))
             detach(id)
         }
@@ -46,20 +46,20 @@ extension ReferenceModel {
 
     mutating func detach(_ id: ConsumerID) {
         sessions[id.session]?.consumers[id.number]?.attached = false
-        turn.removeAll { $0 == id }
+        roundRobinOrder.removeAll { $0 == id }
         if active == id { active = nil }
-        if deadConsumer == id { deadConsumer = nil }
+        if deadLetterConsumer == id { deadLetterConsumer = nil }
         released(id)
     }
 
     mutating func released(_ id: ConsumerID) {
-        enlist(id)
+        addToRoundRobin(id)
         if id.number != 0 && sessions[id.session]?.consumers[id.number]?.attached == false && held(id) == 0 {
             sessions[id.session]?.consumers[id.number] = nil
         }
     }
 
-    func held(_ id: ConsumerID) -> Int { holds[id] ?? 0 }
+    func held(_ id: ConsumerID) -> Int { unackedCounts[id] ?? 0 }
 
     func isEligible(_ id: ConsumerID) -> Bool {
         guard let session = sessions[id.session], let consumer = session.consumers[id.number] else { return false }
@@ -72,8 +72,10 @@ extension ReferenceModel {
             && consumer.next <= consumer.creditLimit ?? .max
     }
 
-    mutating func enlist(_ id: ConsumerID) {
-        if isEligible(id) && !turn.contains(id) && id != active && id != deadConsumer { turn.append(id) }
+    mutating func addToRoundRobin(_ id: ConsumerID) {
+        if isEligible(id) && !roundRobinOrder.contains(id) && id != active && id != deadLetterConsumer {
+            roundRobinOrder.append(id)
+        }
     }
 
     mutating func get(_ id: SessionID, _ sequence: UInt64, isOperator: Bool) {
@@ -102,7 +104,7 @@ extension ReferenceModel {
         let shown = order.dropFirst(skipped)
         let remaining = max(0, total - skipped) - shown.count
         record(.shown(count: UInt64(shown.count), remaining: UInt64(remaining)), id, sequence)
-        for at in order where !work.hasGroups { messages[at].isReturned = true }
+        for at in order where !groupingState.hasGroups { messages[at].isReturned = true }
         guard !shown.isEmpty else { return }
         if sessions[id]?.consumers[0] == nil {
             sessions[id]?.consumers[0] = Consumer(prefetch: 0, priority: 0, exclusive: false, attached: false)
@@ -115,25 +117,26 @@ extension ReferenceModel {
                     Delivery(
                         consumer: ConsumerID(session: id, number: 0), firstNumber: number,
                         index: messages[at].id.index, firstOrdinal: messages[at].id.ordinal, count: 1,
-                        history: messages[at].history)))
+                        deliveryRecord: messages[at].deliveryRecord)))
         }
     }
 
     func priority(_ id: ConsumerID) -> Int32 { sessions[id.session]?.consumers[id.number]?.priority ?? 0 }
 
     mutating func serve() {
-        if rules.singleActiveConsumer { return serveActive() }
-        while hasMessage(), mayDeliver, let id = takeTurn() {
+        if rules.singleActiveConsumer { return deliverToActiveConsumer() }
+        while hasMessage(), mayDeliver, let id = popNextConsumer() {
             guard isEligible(id) else { continue }
             deliver(to: id)
-            enlist(id)
+            addToRoundRobin(id)
         }
     }
 
-    mutating func takeTurn() -> ConsumerID? {
-        guard let highest = turn.map(priority).max(), let at = turn.firstIndex(where: { priority($0) == highest })
+    mutating func popNextConsumer() -> ConsumerID? {
+        guard let highest = roundRobinOrder.map(priority).max(),
+            let at = roundRobinOrder.firstIndex(where: { priority($0) == highest })
         else { return nil }
-        return turn.remove(at: at)
+        return roundRobinOrder.remove(at: at)
     }
 
     /// The next message without a group, or the next of those that `matches` picks.
@@ -148,44 +151,44 @@ extension ReferenceModel {
     /// Expires overdue messages, and returns whether any message can be delivered.
     mutating func hasMessage() -> Bool {
         expire(before: now)
-        return messages.contains { $0.isReady && $0.group == 0 } || heads.keys.contains { isEligible(group: $0) }
+        return messages.contains { $0.isReady && $0.group == 0 } || groupHeads.keys.contains { isEligible(group: $0) }
     }
 
-    func isOutranked(_ id: ConsumerID) -> Bool {
-        !rules.isClassic && turn.contains { priority($0) > priority(id) && isEligible($0) }
+    func hasHigherPriorityConsumer(_ id: ConsumerID) -> Bool {
+        !rules.isClassic && roundRobinOrder.contains { priority($0) > priority(id) && isEligible($0) }
     }
 
-    mutating func serveActive() {
+    mutating func deliverToActiveConsumer() {
         if let id = active, sessions[id.session]?.suspended == true {
-            guard turn.contains(where: isEligible) else { return }
+            guard roundRobinOrder.contains(where: isEligible) else { return }
             active = nil
             requeueFromLostConsumers { $0 == id }
         }
         while hasMessage() {
             activate()
-            guard let id = active, isEligible(id), !isOutranked(id), mayDeliver else { break }
+            guard let id = active, isEligible(id), !hasHigherPriorityConsumer(id), mayDeliver else { break }
             deliver(to: id)
         }
         activateWithoutMessage()
     }
 
     mutating func activate() {
-        if let id = active, held(id) == 0 && isOutranked(id) {
+        if let id = active, held(id) == 0 && hasHigherPriorityConsumer(id) {
             active = nil
-            enlist(id)
+            addToRoundRobin(id)
         }
-        while active == nil, let id = takeTurn() { if isEligible(id) { active = id } }
+        while active == nil, let id = popNextConsumer() { if isEligible(id) { active = id } }
     }
 
     /// - Returns: whether a parked message has freed its group.
-    mutating func serveDead() -> Bool {
+    mutating func deliverDeadLetters() -> Bool {
         var hasFreed = false
-        while let id = deadConsumer, isEligible(id), let first = dead.first,
+        while let id = deadLetterConsumer, isEligible(id), let first = waitingDeadLetters.first,
             let at = messages.firstIndex(where: { $0.id == first })
         {
-            dead.removeFirst()
-            if messages[at].holdsGroup { hasFreed = true }
-            messages[at].holdsGroup = false
+            waitingDeadLetters.removeFirst()
+            if messages[at].blocksGroup { hasFreed = true }
+            messages[at].blocksGroup = false
             deliver(at, to: id)
         }
         return hasFreed
@@ -201,17 +204,17 @@ extension ReferenceModel {
     mutating func deliver(_ at: Int, to id: ConsumerID) {
         guard let number = sessions[id.session]?.consumers[id.number]?.next else { return }
         sessions[id.session]?.consumers[id.number]?.next += 1
-        if id != deadConsumer && isPoisonCandidate(messages[at]) {
+        if id != deadLetterConsumer && isPoisonCandidate(messages[at]) {
             sessions[id.session]?.consumers[id.number]?.poisonCandidate = number
         }
         messages[at].holder = id
         messages[at].number = number
-        holds[id, default: 0] += 1
+        unackedCounts[id, default: 0] += 1
         effects.append(
             .deliver(
                 Delivery(
                     consumer: id, firstNumber: number, index: messages[at].id.index,
-                    firstOrdinal: messages[at].id.ordinal, count: 1, history: messages[at].history)))
+                    firstOrdinal: messages[at].id.ordinal, count: 1, deliveryRecord: messages[at].deliveryRecord)))
     }
 
     mutating func seal(_ conditions: SealConditions) -> Outcome {
@@ -223,10 +226,10 @@ extension ReferenceModel {
             })
         let needed = messages.count { message in
             guard let holder = message.holder else { return true }
-            if conditions.contains(.ignoringHeld) { return message.history.death != nil }
+            if conditions.contains(.ignoringHeld) { return message.deliveryRecord.death != nil }
             return version >= 4 || !autoAckConsumers.contains(holder)
         }
-        let deadLetters = rules.hasDeadLetterExchange ? messages.count { $0.history.death != nil } : 0
+        let deadLetters = rules.hasDeadLetterExchange ? messages.count { $0.deliveryRecord.death != nil } : 0
         let (ready, others) =
             conditions.contains(.ifEmpty)
             ? (readyCount, needed - readyCount) : (0, conditions.contains(.ifDeadLettersForwarded) ? deadLetters : 0)

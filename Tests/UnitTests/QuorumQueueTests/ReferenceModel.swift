@@ -9,7 +9,7 @@ struct ReferenceModel {
         var length = 0
         /// All times are in milliseconds.
         var expiry: UInt64?
-        var history = DeliveryRecord()
+        var deliveryRecord = DeliveryRecord()
         /// Whether the message is served before those that never left the queue.
         var isReturned = false
         /// The time until which the message is delayed.
@@ -19,11 +19,11 @@ struct ReferenceModel {
         var annotations: [Annotation] = []
         var group: UInt32 = 0
         /// Whether the message is parked and still counts towards its group's concurrency limit.
-        var holdsGroup = false
+        var blocksGroup = false
 
-        var isInProgress: Bool { holder != nil && history.death == nil }
-        var usesSlot: Bool { isInProgress || holdsGroup || due != nil && history.redelivered }
-        var isReady: Bool { holder == nil && due == nil && history.death == nil }
+        var isInProgress: Bool { holder != nil && deliveryRecord.death == nil }
+        var countsTowardsConcurrency: Bool { isInProgress || blocksGroup || due != nil && deliveryRecord.redelivered }
+        var isReady: Bool { holder == nil && due == nil && deliveryRecord.death == nil }
     }
     struct Consumer {
         var prefetch: Int
@@ -52,26 +52,26 @@ struct ReferenceModel {
     var rules = QueueRules()
     var rulesIndex = LogIndex.zero
     /// The first and the highest number of each publisher.
-    var published: [UInt64: ClosedRange<UInt64>] = [:]
+    var publishedRanges: [UInt64: ClosedRange<UInt64>] = [:]
     var refused: Set<PublishingID> = []
     var now: UInt64 = 0
     /// The waiting dead letters, in the order in which they were dead-lettered.
-    var dead: [MessageID] = []
-    var deadConsumer: ConsumerID?
+    var waitingDeadLetters: [MessageID] = []
+    var deadLetterConsumer: ConsumerID?
     var active: ConsumerID?
     /// All messages of the queue in log order, wherever they are.
     var messages: [Message] = []
     var sessions: [SessionID: Session] = [:]
-    var opened: [GatewayID: (UInt32, UInt64)] = [:]
+    var newestSessions: [GatewayID: (UInt32, UInt64)] = [:]
     var incarnations: [NodeID: Incarnation] = [:]
     /// The consumers in round-robin order.
-    var turn: [ConsumerID] = []
+    var roundRobinOrder: [ConsumerID] = []
     var effects: [QueueEffect] = []
     /// The number of messages that each consumer holds. Recounting would be too slow for long streams.
-    var holds: [ConsumerID: Int] = [:]
+    var unackedCounts: [ConsumerID: Int] = [:]
     /// The mean body length of the current entry, if its bodies have similar lengths.
     var meanLength: Int?
-    var work = Work()
+    var groupingState = GroupingState()
 
     mutating func apply(index: LogIndex, _ commands: [Command]) -> [QueueEffect] {
         effects = []
@@ -83,9 +83,9 @@ struct ReferenceModel {
         }
         let areSimilar = lengths.max() ?? 0 <= 2 * (lengths.min() ?? 0)
         meanLength = areSimilar ? lengths.reduce(lengths.count / 2, +) / max(1, lengths.count) : nil
-        wake()
+        endDueDelays()
         expire()
-        var touched: [SessionID] = []
+        var touchedSessions: [SessionID] = []
         var through: [SessionID: UInt64] = [:]
         var current: (id: SessionID, next: UInt64, refused: Bool)?
         var ordinal: UInt16 = 0
@@ -100,7 +100,7 @@ struct ReferenceModel {
             }
             if command.isLeaderOnly {
                 current = nil
-                leader(command)
+                applyLeaderCommand(command)
                 continue
             }
             for _ in 0..<command.count {
@@ -135,25 +135,25 @@ struct ReferenceModel {
                     through[id] = sequence
                     perform(command, id, sequence, MessageID(index: index, ordinal: ordinal &- 1))
                 }
-                if !touched.contains(id) { touched.append(id) }
+                if !touchedSessions.contains(id) { touchedSessions.append(id) }
                 if let last = sessions[id]?.last { through[id] = last }
             }
         }
-        for id in touched { effects.append(.applied(id, through: through[id] ?? 0)) }
-        repeat { prepare(for: .serve) } while serveDead()
+        for id in touchedSessions { effects.append(.applied(id, through: through[id] ?? 0)) }
+        repeat { prepare(for: .serve) } while deliverDeadLetters()
         reportActivity(formerly: formerlyActive)
         return effects
     }
 
     mutating func open(_ id: SessionID) -> Bool {
-        guard raise(id.gateway.node, id.incarnation) else { return false }
-        if let highest = opened[id.gateway], (id.incarnation.rawValue, id.number) <= highest { return false }
-        opened[id.gateway] = (id.incarnation.rawValue, id.number)
+        guard acceptIncarnation(id.gateway.node, id.incarnation) else { return false }
+        if let highest = newestSessions[id.gateway], (id.incarnation.rawValue, id.number) <= highest { return false }
+        newestSessions[id.gateway] = (id.incarnation.rawValue, id.number)
         sessions[id] = Session()
         return true
     }
 
-    mutating func raise(_ node: NodeID, _ incarnation: Incarnation) -> Bool {
+    mutating func acceptIncarnation(_ node: NodeID, _ incarnation: Incarnation) -> Bool {
         if let known = incarnations[node], known > incarnation { return false }
         incarnations[node] = incarnation
         expire(sessions.keys.sorted().filter { $0.gateway.node == node && $0.incarnation < incarnation })
@@ -168,21 +168,21 @@ struct ReferenceModel {
     mutating func close(_ ids: [SessionID]) {
         func isClosed(_ consumer: ConsumerID?) -> Bool { consumer.map { ids.contains($0.session) } ?? false }
         requeueFromLostConsumers { isClosed($0) }
-        turn.removeAll(where: isClosed)
+        roundRobinOrder.removeAll(where: isClosed)
         if isClosed(active) { active = nil }
-        if isClosed(deadConsumer) { deadConsumer = nil }
+        if isClosed(deadLetterConsumer) { deadLetterConsumer = nil }
         for id in ids { sessions[id] = nil }
     }
 
     mutating func deadLetter(_ at: Int, _ reason: DeathReason) {
-        guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
+        guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsAtDeliveryLimit else {
             messages.remove(at: at)
             return
         }
-        messages[at].history.death = reason
+        messages[at].deliveryRecord.death = reason
         messages[at].expiry = nil
-        messages[at].holdsGroup = !rules.hasDeadLetterExchange && concurrency(of: messages[at].group) == 1
-        dead.append(messages[at].id)
+        messages[at].blocksGroup = !rules.hasDeadLetterExchange && concurrency(of: messages[at].group) == 1
+        waitingDeadLetters.append(messages[at].id)
     }
 
     mutating func expire() { expire(before: now + 1) }
@@ -195,7 +195,7 @@ struct ReferenceModel {
             for priority in Set(messages.map(\.priority)).sorted(by: >) where priority != 4 {
                 fronts.append(front { !$0.isReturned && $0.priority == priority })
             }
-            let grouped: [(UInt64, Int)] = heads.values.map { (messages[$0].expiry ?? .max, $0) }
+            let grouped: [(UInt64, Int)] = groupHeads.values.map { (messages[$0].expiry ?? .max, $0) }
             fronts.append(grouped.min(by: <)?.1)
             guard let at = fronts.compactMap({ $0 }).first(where: isExpired) else { return }
             deadLetter(at, .expired)
@@ -205,7 +205,7 @@ struct ReferenceModel {
     var readyBytes: Int { messages.reduce(0) { $1.isReady ? $0 + $1.length : $0 } }
     var readyCount: Int { messages.reduce(0) { $1.isReady ? $0 + 1 : $0 } }
 
-    mutating func trim() {
+    mutating func dropOverflow() {
         guard rules.overflow == .dropHead else { return }
         while let limit = rules.maxLength, readyCount > limit, let at = nextDropped { deadLetter(at, .maxlen) }
         while let limit = rules.maxLengthBytes, readyBytes > limit, let at = nextDropped { deadLetter(at, .maxlen) }
@@ -215,10 +215,12 @@ struct ReferenceModel {
         if isFull(options.group) && !options.isDeadLetter { return false }
         if rules.overflow == .dropHead { return true }
         let countsDeadLetters = version < 3 || rules.hasDeadLetterExchange && !(version >= 5 && options.isDeadLetter)
-        let leaving = countsDeadLetters ? dead : []
+        let countedDeadLetters = countsDeadLetters ? waitingDeadLetters : []
         let excess = countsDeadLetters ? excessDeadLetters : (count: 0, bytes: 0)
-        if let limit = rules.maxLength, readyCount + excess.count + leaving.count + 1 > limit { return false }
-        let deadBytes = messages.reduce(excess.bytes) { leaving.contains($1.id) ? $0 + $1.length : $0 }
+        if let limit = rules.maxLength, readyCount + excess.count + countedDeadLetters.count + 1 > limit {
+            return false
+        }
+        let deadBytes = messages.reduce(excess.bytes) { countedDeadLetters.contains($1.id) ? $0 + $1.length : $0 }
         if let limit = rules.maxLengthBytes, length > 0, readyBytes + deadBytes + length > limit { return false }
         return true
     }
@@ -263,27 +265,27 @@ struct ReferenceModel {
             }
         }
         if isDelayed { message.due = now + (run.options.delay ?? 0) }
-        if message.isReady && heads[message.group] == nil { moveToEndOfRotation(message.group) }
+        if message.isReady && groupHeads[message.group] == nil { moveToEndOfRotation(message.group) }
         messages.append(message)
         return true
     }
 
-    mutating func leader(_ command: Command) {
+    mutating func applyLeaderCommand(_ command: Command) {
         switch command {
         case .gatewayDown(let node):
             for id in sessions.keys where id.gateway.node == node { sessions[id]?.suspended = true }
         case .gatewayUp(let node, let incarnation):
-            guard raise(node, incarnation) else { return }
+            guard acceptIncarnation(node, incarnation) else { return }
             for id in sessions.keys.sorted() where id.gateway.node == node {
                 sessions[id]?.suspended = false
                 for number in (sessions[id]?.consumers.keys).map({ $0.sorted() }) ?? [] {
-                    enlist(ConsumerID(session: id, number: number))
+                    addToRoundRobin(ConsumerID(session: id, number: number))
                 }
             }
         case .gatewayExpired(let node):
             expire(sessions.keys.sorted().filter { $0.gateway.node == node && sessions[$0]?.suspended == true })
         case .detachUnknown(let id):
-            takeBack(.unused) { $0.holder == id }
+            releaseAndRequeue(.unused) { $0.holder == id }
             detach(id)
         case .configure(let new, let index):
             guard index >= rulesIndex else { return }
@@ -292,7 +294,7 @@ struct ReferenceModel {
             rules = new
             if !rules.singleActiveConsumer, let id = active {
                 active = nil
-                enlist(id)
+                addToRoundRobin(id)
             }
         case .upgrade(let next): if next <= 4 { version = max(version, next) }
         case .sealUnused: if attached.isEmpty { isSealed = true } else { effects.append(.stays) }
@@ -306,7 +308,7 @@ struct ReferenceModel {
         case .get, .take, .peek, .purge, .seal, .serve:
             serve()
             expire()
-            trim()
+            dropOverflow()
         default: break
         }
     }
@@ -315,31 +317,31 @@ struct ReferenceModel {
         if version >= 2 { prepare(for: command) }
         switch command {
         case .enqueue(let run):
-            let numbered = run.options.publishingID
-            if let numbered, let known = published[numbered.publisher], known.contains(numbered.number),
-                !refused.contains(numbered)
+            let numberedID = run.options.publishingID
+            if let numberedID, let known = publishedRanges[numberedID.publisher], known.contains(numberedID.number),
+                !refused.contains(numberedID)
             {
                 return
             }
-            let isTaken = enqueue(run, message, id, sequence)
-            guard let numbered else { return }
-            let known = published[numbered.publisher] ?? numbered.number...numbered.number
-            if version >= 3, numbered.number > known.upperBound {
-                for skipped in known.upperBound + 1..<numbered.number {
-                    refused.insert(PublishingID(publisher: numbered.publisher, number: skipped))
+            let isAccepted = enqueue(run, message, id, sequence)
+            guard let numberedID else { return }
+            let known = publishedRanges[numberedID.publisher] ?? numberedID.number...numberedID.number
+            if version >= 3, numberedID.number > known.upperBound {
+                for skipped in known.upperBound + 1..<numberedID.number {
+                    refused.insert(PublishingID(publisher: numberedID.publisher, number: skipped))
                 }
             }
-            if version >= 4, numbered.number < known.lowerBound {
-                for skipped in numbered.number + 1..<known.lowerBound {
-                    refused.insert(PublishingID(publisher: numbered.publisher, number: skipped))
+            if version >= 4, numberedID.number < known.lowerBound {
+                for skipped in numberedID.number + 1..<known.lowerBound {
+                    refused.insert(PublishingID(publisher: numberedID.publisher, number: skipped))
                 }
             }
-            let first = version >= 4 ? min(known.lowerBound, numbered.number) : known.lowerBound
-            published[numbered.publisher] = first...max(known.upperBound, numbered.number)
+            let first = version >= 4 ? min(known.lowerBound, numberedID.number) : known.lowerBound
+            publishedRanges[numberedID.publisher] = first...max(known.upperBound, numberedID.number)
             // A dead letter that this queue dead-letters again is not lost, so its retry is a duplicate.
             let isPassedOn =
                 version >= 7 && run.options.isDeadLetter && sessions[id]?.outcomes[sequence] == .rejected(.deadLettered)
-            if isTaken || isPassedOn { refused.remove(numbered) } else { refused.insert(numbered) }
+            if isAccepted || isPassedOn { refused.remove(numberedID) } else { refused.insert(numberedID) }
         case .close: close([id])
         case .attach(let number, let options):
             if let refusal = attach(ConsumerID(session: id, number: number), options) {
@@ -350,7 +352,7 @@ struct ReferenceModel {
         case .peek(let skipped, let count): peek(skipped: Int(skipped), count: Int(count), id, sequence)
         case .setPrefetch(let number, let prefetch):
             sessions[id]?.consumers[number]?.prefetch = prefetch == 0 ? 2_000 : Int(prefetch)
-            enlist(ConsumerID(session: id, number: number))
+            addToRoundRobin(ConsumerID(session: id, number: number))
         case .discard(let number, let numbers):
             let consumer = ConsumerID(session: id, number: number)
             release { numbers.contains($0.number) && $0.holder == consumer }
@@ -358,9 +360,13 @@ struct ReferenceModel {
                 .sorted { $0.number < $1.number }.map(\.id)
             for id in ids {
                 guard let at = messages.firstIndex(where: { $0.id == id }) else { continue }
-                holds[consumer, default: 0] -= 1
+                unackedCounts[consumer, default: 0] -= 1
                 messages[at].holder = nil
-                if messages[at].history.death == nil { deadLetter(at, .rejected) } else { messages.remove(at: at) }
+                if messages[at].deliveryRecord.death == nil {
+                    deadLetter(at, .rejected)
+                } else {
+                    messages.remove(at: at)
+                }
             }
             released(consumer)
         case .settle(let number, let numbers):
@@ -368,45 +374,45 @@ struct ReferenceModel {
             release { numbers.contains($0.number) && $0.holder == consumer }
             let before = messages.count
             messages.removeAll { numbers.contains($0.number) && $0.holder == consumer }
-            holds[consumer, default: 0] -= before - messages.count
+            unackedCounts[consumer, default: 0] -= before - messages.count
             released(consumer)
         case .return(let number, let numbers, .lost):
             let consumer = ConsumerID(session: id, number: number)
             requeueFromLostConsumers(numbers) { $0 == consumer }
             released(consumer)
         case .blocked(let number, let deadLetters):
-            if deadConsumer == ConsumerID(session: id, number: number) {
+            if deadLetterConsumer == ConsumerID(session: id, number: number) {
                 sessions[id]?.consumers[number]?.blocked = deadLetters
             }
         case .reread(let number, let numbers, let first):
             reread(numbers, of: ConsumerID(session: id, number: number), numberedFrom: first)
         case .return(let number, let numbers, let reason):
             let consumer = ConsumerID(session: id, number: number)
-            takeBack(reason) { numbers.contains($0.number) && $0.holder == consumer }
+            releaseAndRequeue(reason) { numbers.contains($0.number) && $0.holder == consumer }
             released(consumer)
         case .postpone(let number, let numbers, let reason, let due):
             let consumer = ConsumerID(session: id, number: number)
-            takeBack(reason, until: due.milliseconds) { numbers.contains($0.number) && $0.holder == consumer }
+            releaseAndRequeue(reason, until: due.milliseconds) { numbers.contains($0.number) && $0.holder == consumer }
             released(consumer)
         case .annotate(let number, let numbers, let annotations):
             annotate(numbers, of: ConsumerID(session: id, number: number), with: annotations)
         case .credit(let number, let limit, let drains):
             setCredit(limit, drains: drains, of: ConsumerID(session: id, number: number), sequence)
         case .get, .take: get(id, sequence, isOperator: command == .take)
-        case .pause(let end): work.pausedUntil = end.milliseconds
+        case .pause(let end): groupingState.pausedUntil = end.milliseconds
         case .purge:
             let before = messages.count
             messages.removeAll { $0.isReady || $0.due != nil }
             record(.purged(UInt64(before - messages.count)), id, sequence)
         case .reviveDeadLetters:
             recallBlockedDeadLetters()
-            record(.purged(UInt64(dead.count)), id, sequence)
-            revive()
+            record(.purged(UInt64(waitingDeadLetters.count)), id, sequence)
+            requeueDeadLetters()
         case .purgeDeadLetters:
             recallBlockedDeadLetters()
-            record(.purged(UInt64(dead.count)), id, sequence)
-            messages.removeAll { dead.contains($0.id) }
-            dead = []
+            record(.purged(UInt64(waitingDeadLetters.count)), id, sequence)
+            messages.removeAll { waitingDeadLetters.contains($0.id) }
+            waitingDeadLetters = []
         default: break
         }
     }

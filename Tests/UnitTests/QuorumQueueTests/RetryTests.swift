@@ -97,7 +97,7 @@ struct RetryTests {
 
     @Test(arguments: [(7, false), (8, false), (8, true)] as [(UInt32, Bool)])
     func aFailingJobStopsASoleWorkerForLessThanAMinute(version: UInt32, hasChosenLimit: Bool) throws {
-        var queue = try RetryQueue(messages: 2, version: version) { $0.hasChosenDefaultLimit = hasChosenLimit }
+        var queue = try RetryQueue(messages: 2, version: version) { $0.hasExplicitDefaultLimit = hasChosenLimit }
         try queue.apply(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
         var passed: UInt64?
         while queue.machine.messagesDead == 0 {
@@ -106,9 +106,9 @@ struct RetryTests {
             if message == 1 { passed = queue.machine.time.milliseconds }
             try queue.apply(message == 1 ? .settle(consumer: 1, numbers) : .return(consumer: 1, numbers, .refused))
         }
-        let parked = queue.machine.time.milliseconds
-        #expect(passed ?? parked < 36_000)
-        #expect((version == 7 || hasChosenLimit ? 0..<36_000 : 900_000..<1_200_000).contains(parked))
+        let parkedAt = queue.machine.time.milliseconds
+        #expect(passed ?? parkedAt < 36_000)
+        #expect((version == 7 || hasChosenLimit ? 0..<36_000 : 900_000..<1_200_000).contains(parkedAt))
     }
 
     @Test(arguments: [nil, 500] as [UInt64?]) func aDelayGrowsByItsMultiplier(cap: UInt64?) throws {

@@ -8,7 +8,7 @@ struct ReturnTests {
     private let id = session(1)
 
     /// A queue whose detached consumer holds `count` messages. Unless they are alike, each is a run of its own.
-    private func holding(_ count: Int, areAlike: Bool) -> (queue: QueueHarness, sequence: UInt64) {
+    private func queueWithUnackedMessages(_ count: Int, areAlike: Bool) -> (queue: QueueHarness, sequence: UInt64) {
         var queue = QueueHarness()
         _ = queue.apply(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: UInt32(count))))
         for first in stride(from: 0, to: count, by: 1_000) {
@@ -28,7 +28,7 @@ struct ReturnTests {
     }
 
     private func costOfReturning(_ count: Int) -> Double {
-        var (queue, sequence) = holding(count, areAlike: false)
+        var (queue, sequence) = queueWithUnackedMessages(count, areAlike: false)
         let start = processorSeconds()
         for first in stride(from: 1, through: UInt64(count), by: 20) {
             _ = queue.apply(.session(id, sequence), .return(consumer: 1, first...first + 19, .unused))
@@ -51,7 +51,7 @@ struct ReturnTests {
         let ascending = Array(1...UInt64(count))
         let shuffled = ascending.map { (random.next(), $0) }.sorted { $0 < $1 }.map(\.1)
         let results = [ascending, shuffled].map { numbers in
-            var (queue, sequence) = holding(count, areAlike: areAlike)
+            var (queue, sequence) = queueWithUnackedMessages(count, areAlike: areAlike)
             for first in stride(from: 0, to: count, by: 1_000) {
                 let returns = numbers[first..<first + 1_000].map { Command.return(consumer: 1, $0...$0, .unused) }
                 _ = queue.apply([.session(id, sequence)] + returns)

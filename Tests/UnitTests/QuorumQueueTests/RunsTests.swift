@@ -12,9 +12,9 @@ struct RunsTests {
         let effects = queue.apply(.session(id, 3), .enqueue(1_000, length: 10))
         #expect(effects == [.applied(id, through: 1_002), QueueHarness.delivery(consumer, 1, index: 2, 0...999)])
         // Messages of unequal length also form one run.
-        let mixed = (0..<500).flatMap { _ in [Command.enqueue(1, length: 1), .enqueue(1, length: 2)] }
+        let mixedCommands = (0..<500).flatMap { _ in [Command.enqueue(1, length: 1), .enqueue(1, length: 2)] }
         #expect(
-            queue.apply([.session(id, 1_003)] + mixed)
+            queue.apply([.session(id, 1_003)] + mixedCommands)
                 == [.applied(id, through: 2_002), QueueHarness.delivery(consumer, 1_001, index: 3, 0...999)])
         #expect(queue.machine.deliveries(to: consumer, after: 0).count == 2)
         #expect(queue.machine.deliveries(to: consumer, after: 1_990).map(\.count) == [10])
@@ -48,16 +48,16 @@ struct RunsTests {
         }
         #expect(queue.machine.messagesReady == expected.count)
         #expect(queue.machine.liveMessages() == expected)
-        var taken: [MessageID] = []
+        var takenMessages: [MessageID] = []
         _ = queue.apply(.session(id, sequence), .attach(consumer: 1, ConsumerOptions(prefetch: 7)))
-        taken += queue.held(ConsumerID(session: id, number: 1), after: 0)
+        takenMessages += queue.unackedMessages(ConsumerID(session: id, number: 1), after: 0)
         while queue.machine.messagesReady > 0 {
             sequence += 1
-            let last = UInt64(taken.count)
+            let last = UInt64(takenMessages.count)
             _ = queue.apply(.session(id, sequence), .settle(consumer: 1, 1...last - 1))
-            taken += queue.held(ConsumerID(session: id, number: 1), after: last)
+            takenMessages += queue.unackedMessages(ConsumerID(session: id, number: 1), after: last)
         }
-        #expect(taken == expected)
+        #expect(takenMessages == expected)
     }
 
     /// Settling every other message, from the end, fragments the runs as much as possible.
@@ -67,7 +67,7 @@ struct RunsTests {
         let consumer = ConsumerID(session: id, number: 1)
         _ = queue.apply(
             .session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 4_000)), .enqueue(1_000))
-        var left = Set(UInt64(1)...1_000)
+        var remainingNumbers = Set(UInt64(1)...1_000)
         var sequence: UInt64 = 1_003
         var random = SeededRandom(seed: 6)
         for round in 0..<900 {
@@ -75,14 +75,14 @@ struct RunsTests {
             let last = round < 300 || random.oneIn(2) ? first : min(1_000, first + random.next(below: 4))
             _ = queue.apply(.session(id, sequence), .settle(consumer: 1, first...last))
             sequence += 1
-            left.subtract(first...last)
+            remainingNumbers.subtract(first...last)
             if round % 50 == 0 {
                 let held = queue.machine.deliveries(to: consumer, after: 0).flatMap { $0.firstNumber...$0.lastNumber }
-                #expect(held == left.sorted())
+                #expect(held == remainingNumbers.sorted())
             }
         }
-        #expect(queue.machine.messagesUnacknowledged == left.count)
-        #expect(!left.isEmpty)
+        #expect(queue.machine.messagesUnacknowledged == remainingNumbers.count)
+        #expect(!remainingNumbers.isEmpty)
         _ = queue.apply(.session(id, sequence), .settle(consumer: 1, 1...CommandLimits.number))
         #expect(queue.machine.messagesUnacknowledged == 0)
         #expect(queue.machine.liveMessages().isEmpty)
@@ -102,7 +102,7 @@ struct RunsTests {
         #expect(queue.machine.messagesReady == 200)
         let reader = session(5)
         _ = queue.apply(.session(reader, 1), .open, .attach(consumer: 9, ConsumerOptions(prefetch: 200)))
-        #expect(queue.held(ConsumerID(session: reader, number: 9), after: 0) == expected)
+        #expect(queue.unackedMessages(ConsumerID(session: reader, number: 9), after: 0) == expected)
     }
 }
 
@@ -114,7 +114,7 @@ extension QueueHarness {
         return effects
     }
 
-    func held(_ consumer: ConsumerID, after number: UInt64) -> [MessageID] {
+    func unackedMessages(_ consumer: ConsumerID, after number: UInt64) -> [MessageID] {
         machine.deliveries(to: consumer, after: number).flatMap { run in
             run.ordinals.map { MessageID(index: run.index, ordinal: UInt16($0)) }
         }

@@ -73,19 +73,20 @@ struct SessionTests {
         let consumer = ConsumerID(session: a, number: 1)
         _ = queue.apply(
             .session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 1)), .enqueue(2))
-        let restarted = session(1, incarnation: 2)
-        let effects = queue.apply(.session(restarted, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 1)))
-        let again = ConsumerID(session: restarted, number: 1)
+        let restartedSession = session(1, incarnation: 2)
+        let effects = queue.apply(
+            .session(restartedSession, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+        let consumerAfterRestart = ConsumerID(session: restartedSession, number: 1)
         #expect(
             effects == [
-                .sessionClosed(a), .applied(restarted, through: 2),
-                QueueHarness.delivery(again, 1, index: 1, 0...0, acquired: 1, failed: 1),
+                .sessionClosed(a), .applied(restartedSession, through: 2),
+                QueueHarness.delivery(consumerAfterRestart, 1, index: 1, 0...0, acquired: 1, failed: 1),
             ])
         #expect(queue.machine.deliveries(to: consumer, after: 0).isEmpty)
         #expect(queue.apply(.session(session(9), 1), .open) == [.refused(session(9), .stale)])
         // A `gatewayUp` of an older incarnation is ignored.
         #expect(queue.apply(.gatewayUp(NodeID(1), Incarnation(1))) == [])
-        #expect(queue.apply(.gatewayUp(NodeID(1), Incarnation(3))) == [.sessionClosed(restarted)])
+        #expect(queue.apply(.gatewayUp(NodeID(1), Incarnation(3))) == [.sessionClosed(restartedSession)])
         #expect(queue.machine.messagesReady == 2)
         #expect(queue.machine.sessionCount == 0)
     }
@@ -93,21 +94,23 @@ struct SessionTests {
     @Test func unreachableNodeIsSuspendedUntilItReturnsOrExpires() {
         var queue = QueueHarness()
         let b = session(1, node: 2)
-        let held = ConsumerID(session: a, number: 1)
+        let holdingConsumer = ConsumerID(session: a, number: 1)
         _ = queue.apply(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 2)), .enqueue(1))
         #expect(queue.apply(.gatewayDown(NodeID(1))) == [])
         #expect(queue.machine.suspendedNodes == [NodeID(1)])
         #expect(queue.machine.consumerStatus.map(\.isActive) == [false])
         #expect(queue.apply(.session(b, 1), .open, .enqueue(1)) == [.applied(b, through: 2)])
-        #expect(queue.machine.deliveries(to: held, after: 0).count == 1)
+        #expect(queue.machine.deliveries(to: holdingConsumer, after: 0).count == 1)
         #expect(
-            queue.apply(.gatewayUp(NodeID(1), Incarnation(1))) == [QueueHarness.delivery(held, 2, index: 3, 0...0)])
+            queue.apply(.gatewayUp(NodeID(1), Incarnation(1))) == [
+                QueueHarness.delivery(holdingConsumer, 2, index: 3, 0...0)
+            ])
         // The node goes down permanently. Only its suspended sessions expire.
         _ = queue.apply(.gatewayDown(NodeID(1)))
-        let late = session(2)
-        _ = queue.apply(.session(late, 1), .open)
+        let lateSession = session(2)
+        _ = queue.apply(.session(lateSession, 1), .open)
         #expect(queue.apply(.gatewayExpired(NodeID(1))) == [.sessionClosed(a)])
-        #expect(queue.machine.sessions(of: NodeID(1)) == [late])
+        #expect(queue.machine.sessions(of: NodeID(1)) == [lateSession])
         #expect(queue.machine.messagesReady == 2)
         #expect(queue.apply(.session(a, 5), .enqueue(1)) == [.refused(a, .unknown)])
         #expect(queue.machine.gatewayNodes.map(\.node) == [NodeID(1), NodeID(2)])

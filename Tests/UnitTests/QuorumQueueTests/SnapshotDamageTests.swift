@@ -13,16 +13,16 @@ struct SnapshotDamageTests {
         return machine
     }
 
-    private func restored(_ bytes: [UInt8]) -> QueueMachine? {
+    private func restoredMachine(_ bytes: [UInt8]) -> QueueMachine? {
         try? QueueMachine(snapshot: Bytes(bytes), settings: QueueSettings())
     }
 
     @Test func everyTruncatedSnapshotIsRejected() {
         for seed in 0..<UInt64(5) {
             let intact = machine(seed: seed).snapshot.toArray()
-            for length in intact.indices { #expect(restored(Array(intact[..<length])) == nil) }
-            #expect(restored(intact) != nil)
-            #expect(restored(intact + [0]) == nil)
+            for length in intact.indices { #expect(restoredMachine(Array(intact[..<length])) == nil) }
+            #expect(restoredMachine(intact) != nil)
+            #expect(restoredMachine(intact + [0]) == nil)
         }
     }
 
@@ -31,12 +31,12 @@ struct SnapshotDamageTests {
         #expect(bytes[..<2] == [2, 1])
         for format in [1, 3] as [UInt8] {
             bytes[0] = format
-            #expect(restored(bytes) == nil)
+            #expect(restoredMachine(bytes) == nil)
         }
         bytes[0] = 2
         for version in [0, UInt8(QueueMachine.versions.upperBound) + 1] {
             bytes[1] = version
-            #expect(restored(bytes) == nil)
+            #expect(restoredMachine(bytes) == nil)
             #expect(throws: DecodingFailure.invalid("machine version")) {
                 try QueueSnapshotSummary(snapshot: Bytes(bytes))
             }
@@ -47,7 +47,7 @@ struct SnapshotDamageTests {
     func damagedSnapshotsNeverTrap(seed: UInt64) throws {
         let intact = machine(seed: seed, entries: 40 + seed * 12).snapshot.toArray()
         var random = SeededRandom(seed: seed ^ 0xdead)
-        var accepted = 0
+        var acceptedCount = 0
         for _ in 0..<1_000 {
             var bytes = intact
             for _ in 0..<1 + random.next(below: 3) {
@@ -62,18 +62,18 @@ struct SnapshotDamageTests {
                 }
             }
             _ = try? QueueSnapshotSummary(snapshot: Bytes(bytes))
-            guard var machine = restored(bytes) else { continue }
-            accepted += 1
+            guard var machine = restoredMachine(bytes) else { continue }
+            acceptedCount += 1
             // An accepted snapshot must be a valid state.
-            let again = try QueueMachine(snapshot: machine.snapshot, settings: QueueSettings())
-            try #require(again.snapshot == machine.snapshot)
+            let restoredAgain = try QueueMachine(snapshot: machine.snapshot, settings: QueueSettings())
+            try #require(restoredAgain.snapshot == machine.snapshot)
             let live = machine.liveIndices
             try #require(zip(live, live.dropFirst()).allSatisfy { $0.upperBound.next < $1.lowerBound })
             try exercise(&machine, seed: random.next())
         }
         // Most damage is detected without a checksum. Times, tags and delivery counts can have any value.
-        #expect(accepted < 500)
-        #expect(accepted > 0)
+        #expect(acceptedCount < 500)
+        #expect(acceptedCount > 0)
     }
 
     /// Applies more commands, then expires every session that the damaged snapshot contained.
@@ -107,18 +107,18 @@ struct SnapshotDamageTests {
             (2, 0), (4, 4), (5, 3), (6, 0), (6, 2), (7, 0), (7, 2), (10, 8), (11, 9), (13, 0), (13, 5), (16, 0),
             (16, 2),
         ] {
-            var changed = bytes
-            changed[at] = UInt8(value)
-            #expect(restored(changed) == nil, "byte \(at)")
+            var changedBytes = bytes
+            changedBytes[at] = UInt8(value)
+            #expect(restoredMachine(changedBytes) == nil, "byte \(at)")
         }
         // Tail: no waiting consumer, nothing requeued, one priority (4), one run (entry 1, ordinal 2, 5 messages, 1
         // entry), no states, nothing delayed, no dead letters, no publishers.
         #expect(bytes.suffix(13) == [0, 0, 1, 4, 1, 1, 2, 5, 1, 0, 0, 0, 0])
         for (index, value) in [(5, 0), (5, 2), (6, 0), (6, 4), (6, 6), (7, 0), (7, 1), (8, 0), (8, 2), (9, 2), (11, 2)]
         {
-            var changed = bytes
-            changed[bytes.count - index] = UInt8(value)
-            #expect(restored(changed) == nil, "byte \(index) from the end")
+            var changedBytes = bytes
+            changedBytes[bytes.count - index] = UInt8(value)
+            #expect(restoredMachine(changedBytes) == nil, "byte \(index) from the end")
         }
     }
 }

@@ -59,7 +59,7 @@ struct SnapshotTests {
                 try #require(restored.suspendedNodes == source.suspendedNodes)
             }
             var next = entry(step, stream.next())
-            if seed % 4 == 3 && random.oneIn(20) { next = Self.damaged(next, &random) }
+            if seed % 4 == 3 && random.oneIn(20) { next = Self.damagedEntry(next, &random) }
             var effects: [[QueueEffect]] = [[], []]
             original.apply(next, into: &effects[0])
             restored.apply(next, into: &effects[1])
@@ -75,7 +75,7 @@ struct SnapshotTests {
     }
 
     /// The entry with a byte of its headers changed.
-    private static func damaged(_ good: Entry, _ random: inout SeededRandom) -> Entry {
+    private static func damagedEntry(_ good: Entry, _ random: inout SeededRandom) -> Entry {
         var headers = good.headers.toArray()
         headers[Int(random.next(below: UInt64(headers.count)))] = UInt8(truncatingIfNeeded: random.next())
         return entry(
@@ -97,7 +97,7 @@ struct SnapshotTests {
 
     /// Checks that the random streams reach every state that a snapshot could get wrong.
     @Test func randomStreamsCoverAllSnapshotFields() throws {
-        var seen: [String: Int] = [:]
+        var seenCounts: [String: Int] = [:]
         for seed in 1_000..<UInt64(1_040) {
             var stream = CommandStream(seed: seed)
             var machine = QueueMachine()
@@ -105,38 +105,40 @@ struct SnapshotTests {
             for step in 1...UInt64(300) {
                 machine.apply(entry(step, stream.next()), into: &effects)
                 let status = machine.consumerStatus
-                if status.contains(where: \.options.exclusive) { seen["exclusive", default: 0] += 1 }
-                if status.contains(where: { !$0.isActive }) { seen["suspended", default: 0] += 1 }
-                if machine.messagesReady == 0 && status.count > 2 { seen["waiting in turn", default: 0] += 1 }
+                if status.contains(where: \.options.exclusive) { seenCounts["exclusive", default: 0] += 1 }
+                if status.contains(where: { !$0.isActive }) { seenCounts["suspended", default: 0] += 1 }
+                if machine.messagesReady == 0 && status.count > 2 { seenCounts["waiting in turn", default: 0] += 1 }
                 let sessions = (1...UInt16(3)).flatMap { machine.sessions(of: NodeID($0)) }
                 if sessions.contains(where: { !machine.outcomes(of: $0, after: 0).isEmpty }) {
-                    seen["outcomes", default: 0] += 1
+                    seenCounts["outcomes", default: 0] += 1
                 }
-                let known = sessions.flatMap { machine.consumers(of: $0) }
-                if known.contains(where: { $0.number == 0 }) { seen["got", default: 0] += 1 }
+                let allConsumers = sessions.flatMap { machine.consumers(of: $0) }
+                if allConsumers.contains(where: { $0.number == 0 }) { seenCounts["got", default: 0] += 1 }
                 let attached = Set(status.map(\.id))
-                if known.contains(where: { $0.number != 0 && !attached.contains($0) }) {
-                    seen["detached", default: 0] += 1
+                if allConsumers.contains(where: { $0.number != 0 && !attached.contains($0) }) {
+                    seenCounts["detached", default: 0] += 1
                 }
-                let held = known.flatMap { machine.deliveries(to: $0, after: 0) }
-                if held.contains(where: { $0.history.deliveryCount > 0 }) { seen["returned", default: 0] += 1 }
+                let held = allConsumers.flatMap { machine.deliveries(to: $0, after: 0) }
+                if held.contains(where: { $0.deliveryRecord.deliveryCount > 0 }) {
+                    seenCounts["returned", default: 0] += 1
+                }
             }
         }
         let states = ["exclusive", "suspended", "waiting in turn", "outcomes", "got", "detached", "returned"]
-        for state in states { #expect(seen[state, default: 0] > 100, "\(state)") }
+        for state in states { #expect(seenCounts[state, default: 0] > 100, "\(state)") }
     }
 
     /// The highest session number and the newest incarnation must be remembered after their sessions have closed.
     @Test func closedSessionsStayClosedAfterRestore() throws {
         var queue = QueueHarness()
-        let gone = session(5)
-        _ = queue.apply(.session(gone, 1), .open, .enqueue(1), .close)
+        let closedSession = session(5)
+        _ = queue.apply(.session(closedSession, 1), .open, .enqueue(1), .close)
         _ = queue.apply(.session(session(1, node: 2), 1), .open, .close)
         _ = queue.apply(.gatewayUp(NodeID(2), Incarnation(2)), .gatewayUp(NodeID(3), Incarnation(4)))
         queue.machine = try QueueMachine(snapshot: queue.machine.snapshot, settings: QueueSettings())
         #expect(queue.machine.sessionCount == 0)
-        #expect(queue.apply(.session(gone, 1), .open, .enqueue(1)) == [.refused(gone, .stale)])
-        #expect(queue.apply(.session(gone, 2), .enqueue(1)) == [.refused(gone, .unknown)])
+        #expect(queue.apply(.session(closedSession, 1), .open, .enqueue(1)) == [.refused(closedSession, .stale)])
+        #expect(queue.apply(.session(closedSession, 2), .enqueue(1)) == [.refused(closedSession, .unknown)])
         for old in [session(9, node: 2), session(1, node: 3, incarnation: 3)] {
             #expect(queue.apply(.session(old, 1), .open) == [.refused(old, .stale)])
         }

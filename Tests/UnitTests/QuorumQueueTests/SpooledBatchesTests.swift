@@ -14,7 +14,7 @@ import Testing
         Bytes(SpooledBatches.encode(batches, chunkLimit: 50).flatMap { $0.toArray() })
     }
 
-    private func replayed(_ spool: Bytes) -> QueueMachine {
+    private func replayedMachine(_ spool: Bytes) -> QueueMachine {
         var machine = QueueMachine()
         var effects: [QueueEffect] = []
         for (index, batch) in SpooledBatches.replay(spool, in: session(1, node: 2)).enumerated() {
@@ -26,12 +26,12 @@ import Testing
 
     @Test func onlyTheMessagesOfCompleteBatchesAreReplayed() {
         let first = batch(.session(session(4), 9), .enqueue(2), .purge, .session(session(5), 1), .open, .enqueue(1))
-        let whole = encoded(
+        let completeSpool = encoded(
             first, batch(.session(session(4), 12), .close), batch(.session(session(5), 3), .enqueue(4, length: 300)))
-        #expect(replayed(whole).messagesReady == 7)
-        for length in 0..<whole.count {
+        #expect(replayedMachine(completeSpool).messagesReady == 7)
+        for length in 0..<completeSpool.count {
             #expect(
-                replayed(whole[0..<length]).messagesReady == (length < encoded(first).count ? 0 : 3))
+                replayedMachine(completeSpool[0..<length]).messagesReady == (length < encoded(first).count ? 0 : 3))
         }
     }
 

@@ -34,7 +34,7 @@ extension QueueHarness {
         #expect(stream.appended == ["13..<14 of 2"])
         _ = stream.apply(.session(b, 1), .open, .client(.create(initialOffset: 0)))
         #expect(stream.appended.isEmpty && stream.machine.liveIndices.isEmpty)
-        #expect(stream.machine.listedMessages == 4 && stream.machine.messagesReady == 0)
+        #expect(stream.machine.reportedReadyCount == 4 && stream.machine.messagesReady == 0)
     }
 
     @Test func archiveKeepsMessagesInAcknowledgementOrder() {

@@ -110,7 +110,7 @@ struct QueueHarness {
             Delivery(
                 consumer: consumer, firstNumber: number, index: LogIndex(index), firstOrdinal: ordinals.lowerBound,
                 count: UInt16(ordinals.count),
-                history: DeliveryRecord(
+                deliveryRecord: DeliveryRecord(
                     deliveryCount: failed, acquiredCount: acquired, redelivered: acquired > 0, death: death)))
     }
 }

@@ -21,12 +21,14 @@ import Testing
         core.durable(hardState: HardState(term: Term(1), vote: NodeID(1)), into: &ready)
         core.receive(.voteReply(VoteReply(term: Term(1), isGranted: true)), from: NodeID(2), into: &ready)
         core.durable(term: Term(1), through: LogIndex(1), into: &ready)
-        for node in peers { core.receive(accepted(1), from: node, into: &ready) }
+        for node in peers { core.receive(acceptedReply(1), from: node, into: &ready) }
         ready.removeAll()
         return (core, ready)
     }
 
-    private func accepted(_ index: UInt64, matches: UInt64? = nil, read: UInt64 = 0, term: UInt64 = 1) -> RaftMessage {
+    private func acceptedReply(_ index: UInt64, matches: UInt64? = nil, read: UInt64 = 0, term: UInt64 = 1)
+        -> RaftMessage
+    {
         .appendReply(
             AppendReply(
                 term: Term(term), isAccepted: true, index: LogIndex(index), hintIndex: LogIndex(matches ?? index),
@@ -156,14 +158,14 @@ import Testing
         #expect(ready.appends.map(\.append.count) == [2, 2, 1, 1])
         // One completion may cover several writes.
         core.durable(term: Term(1), through: LogIndex(4), into: &ready)
-        core.receive(accepted(4), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(4), from: NodeID(3), into: &ready)
         #expect(ready.commit == LogIndex(4))
     }
 
     @Test func leaderCountsItselfOnlyOnceEntryIsDurable() {
         var (core, ready) = makeLeader()
         _ = core.propose(count: 1, into: &ready)
-        core.receive(accepted(2), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(2), from: NodeID(2), into: &ready)
         #expect(core.commit == LogIndex(1))
         core.durable(term: Term(1), through: LogIndex(2), into: &ready)
         #expect(core.commit == LogIndex(2))
@@ -191,7 +193,7 @@ import Testing
         #expect(core.progress(of: NodeID(2))?.inflight == RaftLimits.inflightAppends)
         #expect(core.awaitsReply(from: NodeID(2)))
         // One acknowledgement of two appends makes room for two, of at most 64 entries each.
-        core.receive(accepted(3, matches: 65), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(3, matches: 65), from: NodeID(2), into: &ready)
         #expect(ready.appends.map(\.to) == [NodeID(2), NodeID(2)])
         #expect(ready.appends.map(\.append.count) == [64, 64])
         #expect(ready.appends.first?.append.prevIndex == LogIndex(65))
@@ -200,7 +202,7 @@ import Testing
     @Test func staleAppendRepliesDoNotChangeProgress() {
         var (core, ready) = makeLeader()
         _ = core.propose(count: 5, into: &ready)
-        core.receive(accepted(6), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(6), from: NodeID(2), into: &ready)
         ready.removeAll()
         let before = core.progress(of: NodeID(2))
         // Replies that are older than the acknowledgement of index 6, from another term, or from a non-voter.
@@ -208,13 +210,13 @@ import Testing
             .appendReply(
                 AppendReply(term: Term(1), isAccepted: false, index: LogIndex(4), hintIndex: .zero)),
             from: NodeID(2), into: &ready)
-        core.receive(accepted(3), from: NodeID(2), into: &ready)
-        core.receive(accepted(6, term: 0), from: NodeID(3), into: &ready)
-        core.receive(accepted(6), from: NodeID(9), into: &ready)
+        core.receive(acceptedReply(3), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(6, term: 0), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(6), from: NodeID(9), into: &ready)
         #expect(core.progress(of: NodeID(2)) == before)
         #expect(core.progress(of: NodeID(3))?.match == LogIndex(1))
         #expect(ready.isEmpty)
-        core.receive(accepted(7), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(7), from: NodeID(3), into: &ready)
         #expect(ready.violations == [.acknowledgedBeyondLog(node: NodeID(3), index: LogIndex(7))])
         #expect(core.commit == LogIndex(1))
     }
@@ -238,7 +240,7 @@ import Testing
         _ = core.propose(count: 1, into: &ready)
         #expect(ready.appends.map(\.to) == [NodeID(3)])
         ready.removeAll()
-        core.receive(accepted(1, matches: 3), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(1, matches: 3), from: NodeID(2), into: &ready)
         #expect(ready.appends.map(\.append.entries) == [LogIndex(4)...LogIndex(4)])
     }
 
@@ -271,12 +273,12 @@ import Testing
     @Test func replyFromOtherTermOrReadRoundConfirmsNoRead() {
         var (core, ready) = makeLeader()
         core.readIndex(context: 40, into: &ready)
-        core.receive(accepted(1, read: 0), from: NodeID(2), into: &ready)
-        core.receive(accepted(1, read: 99), from: NodeID(2), into: &ready)
-        core.receive(accepted(1, read: 1, term: 0), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(1, read: 0), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(1, read: 99), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(1, read: 1, term: 0), from: NodeID(3), into: &ready)
         #expect(ready.readable.isEmpty)
         #expect(core.hasPendingReads)
-        core.receive(accepted(1, read: 1), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(1, read: 1), from: NodeID(2), into: &ready)
         #expect(ready.readable == [ReadableIndex(context: 40, index: LogIndex(1))])
         #expect(!core.hasPendingReads)
     }
@@ -304,7 +306,7 @@ import Testing
         var (core, ready) = makeLeader()
         _ = core.propose(count: 1, into: &ready)
         #expect(ready.appends.map(\.append.rank) == [0, 1])
-        core.receive(accepted(2), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(2), from: NodeID(3), into: &ready)
         ready.removeAll()
         core.broadcastCommit(isForced: true, into: &ready)
         #expect(ready.appends.map(\.append.rank) == [1, 0])

@@ -75,11 +75,11 @@ import Testing
                 AppendReply(
                     term: Term(2), isAccepted: false, index: LogIndex(9), hintIndex: LogIndex(8), hintTerm: Term(1))))
         #expect(reply.withUnsafeBytes { Array($0) } == [6, 2, 0, 9, 8, 1, 0])
-        let uncounted = encode(
+        let nonVotingReply = encode(
             .appendReply(
                 AppendReply(
                     term: Term(2), isAccepted: true, index: LogIndex(9), hintIndex: LogIndex(9), mayVote: false)))
-        #expect(uncounted.withUnsafeBytes { Array($0) } == [6, 2, 3, 9, 9, 0, 0])
+        #expect(nonVotingReply.withUnsafeBytes { Array($0) } == [6, 2, 3, 9, 9, 0, 0])
         let preVote = encode(
             .preVote(PreVote(term: Term(3), lastIndex: LogIndex(7), lastTerm: Term(2), rank: 1)))
         #expect(preVote.withUnsafeBytes { Array($0) } == [1, 3, 7, 2, 1])
@@ -87,7 +87,7 @@ import Testing
 
     @Test func inconsistentFieldsAreRejected() {
         let huge = Term(RaftLimits.highestNumber + 1)
-        let forged: [RaftMessage] = [
+        let invalidMessages: [RaftMessage] = [
             .timeoutNow(huge),
             .vote(Vote(term: Term(3), lastIndex: LogIndex(1), lastTerm: Term(3), isTransfer: false)),
             .preVote(PreVote(term: Term(3), lastIndex: LogIndex(UInt64.max), lastTerm: Term(1), rank: 0)),
@@ -106,9 +106,9 @@ import Testing
             .append(
                 Append(
                     term: Term(3), prevIndex: .zero, prevTerm: .zero, commit: .zero,
-                    count: RaftLimits.decodedEntries + 1, entriesTerm: Term(1))),
+                    count: RaftLimits.maxDecodedEntries + 1, entriesTerm: Term(1))),
         ]
-        for message in forged {
+        for message in invalidMessages {
             let bytes = encode(message)
             #expect(throws: DecodingFailure.self, "\(message)") { try self.decode(bytes) }
         }
@@ -160,10 +160,10 @@ import Testing
     }
 
     @Test func anAppendIsSplitByEntries() {
-        let whole = Append(
+        let completeAppend = Append(
             term: Term(5), prevIndex: LogIndex(10), prevTerm: Term(3), commit: LogIndex(9), count: 5,
             entriesTerm: Term(4), rank: 1, readContext: 2)
-        let (first, rest) = whole.split(after: 2)
+        let (first, rest) = completeAppend.split(after: 2)
         #expect(first.entries == LogIndex(11)...LogIndex(12))
         #expect(rest.entries == LogIndex(13)...LogIndex(15))
         #expect(rest.prevTerm == Term(4))

@@ -3,10 +3,10 @@ import Raft
 
 // Random membership changes. A node that is not a member may lose its disk.
 extension ModelRun {
-    mutating func changeStep() {
-        let leader = leaderOrAny()
+    mutating func changeMembershipRandomly() {
+        let leader = leaderOrRandomNode()
         let current = cluster.core(leader).configuration
-        let node = anyNode()
+        let node = randomNode()
         switch random.next(below: 8) {
         case 0, 1:
             guard current.voters.count > 1, current.voters.contains(node) else { return }
@@ -15,13 +15,13 @@ extension ModelRun {
             let learners = current.learners + (random.oneIn(4) ? [node] : [])
             cluster.change(leader, to: RaftConfiguration(voters: voters, learners: learners))
         case 2: cluster.change(leader, to: current.without(node, voters: false))
-        case 3..<7: step(leader, for: node)
+        case 3..<7: advanceTowardsVoter(leader, for: node)
         default: replaceDisk(of: node)
         }
     }
 
     /// Takes the next step towards making `node` a voter: adds it as a learner, or promotes it once it has caught up.
-    private mutating func step(_ leader: NodeID, for node: NodeID) {
+    private mutating func advanceTowardsVoter(_ leader: NodeID, for node: NodeID) {
         let core = cluster.core(leader)
         let current = core.configuration
         if current.voters.contains(node) { return }
@@ -30,8 +30,8 @@ extension ModelRun {
                 leader, to: RaftConfiguration(voters: current.voters, learners: current.learners + [node]))
             return
         }
-        guard let progress = core.progress(of: node), progress.counted.rawValue + 3 >= core.lastIndex.rawValue,
-            progress.counted >= core.configurationIndex
+        guard let progress = core.progress(of: node), progress.commitMatch.rawValue + 3 >= core.lastIndex.rawValue,
+            progress.commitMatch >= core.configurationIndex
         else {
             return
         }
@@ -43,7 +43,7 @@ extension ModelRun {
 
     /// Takes one step towards making every node a voter.
     mutating func promoteAllNodes(_ leader: NodeID) {
-        for node in cluster.nodes { step(leader, for: node) }
+        for node in cluster.nodes { advanceTowardsVoter(leader, for: node) }
     }
 
     /// Restarts a node on an empty disk if no other node's configuration lists it. The node must not vote under its

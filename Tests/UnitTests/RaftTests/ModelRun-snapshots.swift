@@ -4,17 +4,17 @@ import Raft
 // Snapshots at random points, and disks that lose records.
 extension ModelRun {
     mutating func snapshotStep() {
-        let node = anyNode()
+        let node = randomNode()
         switch random.next(below: 30) {
-        case 0..<12: deliverAnySnapshot()
+        case 0..<12: deliverRandomSnapshot()
         case 12..<25:
             let core = cluster.core(node)
             let span = core.commit.rawValue - core.baseIndex.rawValue
             guard span > 0 else { return }
             cluster.compact(node, through: core.baseIndex + 1 + random.next(below: span))
         case 25, 26:
-            let other = anyNode()
-            cluster.input(leaderOrAny()) { core, ready in core.retransmit(other, into: &ready) }
+            let other = randomNode()
+            cluster.input(leaderOrRandomNode()) { core, ready in core.retransmit(other, into: &ready) }
         case 27:
             // An isolated node falls behind the other nodes' logs.
             isolate(node)
@@ -31,13 +31,13 @@ extension ModelRun {
     private mutating func isolate(_ node: NodeID) {
         let count = cluster.nodes.count
         let isolated = cluster.position(of: node)
-        for position in cuts.indices {
-            cuts[position] = (position / count == isolated) != (position % count == isolated)
+        for position in cutLinks.indices {
+            cutLinks[position] = (position / count == isolated) != (position % count == isolated)
         }
     }
 
     /// Picks a random snapshot in flight, however old, and delivers, drops or duplicates it.
-    private mutating func deliverAnySnapshot() {
+    private mutating func deliverRandomSnapshot() {
         guard !cluster.snapshots.isEmpty else { return }
         let index = Int(random.next(below: UInt64(cluster.snapshots.count)))
         let envelope = cluster.snapshots[index]
@@ -81,7 +81,7 @@ extension ModelRun {
     /// Crashes a node and removes records from its disk: the term and vote, the end of the log, a truncation and the
     /// entries after it, or the whole log.
     mutating func loseRecords() {
-        let node = anyNode()
+        let node = randomNode()
         let position = cluster.position(of: node)
         guard !cluster.nodesWithLostRecords.contains(node) else { return }
         losses -= 1
@@ -95,7 +95,7 @@ extension ModelRun {
         }
         for index in disk.log.indices.dropFirst(base) where random.oneIn(3) {
             // Losing a truncation record can bring back an old entry that another node still has.
-            let other = cluster.replicas[cluster.position(of: anyNode())].disk.log
+            let other = cluster.replicas[cluster.position(of: randomNode())].disk.log
             let minTerm = index == 0 ? .zero : disk.log[index - 1].term
             let maxTerm = index + 1 < disk.log.count ? disk.log[index + 1].term : disk.hardState.term
             if index < other.count, other[index].term >= minTerm, other[index].term <= maxTerm {

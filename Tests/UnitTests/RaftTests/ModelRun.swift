@@ -6,17 +6,17 @@ struct ModelRun {
     var cluster: ToyCluster
     var random: SeededRandom
     /// For each ordered pair of nodes, whether all messages between them are dropped.
-    var cuts: [Bool]
+    var cutLinks: [Bool]
     let isLossy: Bool
     /// Nodes compact their logs, and leaders send snapshots.
     let usesSnapshots: Bool
     /// How many more disks may lose records.
     var losses: Int
     /// Whether the only loss is that of a vote at the worst moment, instead of random records at random times.
-    let keepsLossForVote: Bool
+    let losesOnlyAVote: Bool
 
     /// Whether the run changes the membership.
-    let usesChanges: Bool
+    let changesMembership: Bool
 
     /// - Parameters:
     ///   - losses: how many nodes may lose records that their disks held; a minority.
@@ -27,23 +27,23 @@ struct ModelRun {
         let names = (1...all).map { NodeID($0) }
         cluster = ToyCluster(
             voters: Array(names.prefix(Int(nodes))), spares: Array(names.dropFirst(Int(nodes))), group: GroupID(seed))
-        cuts = Array(repeating: false, count: Int(all) * Int(all))
-        usesChanges = spares != nil
+        cutLinks = Array(repeating: false, count: Int(all) * Int(all))
+        changesMembership = spares != nil
         isLossy = seed % 4 != 0
         self.usesSnapshots = usesSnapshots
         self.losses = losses
-        keepsLossForVote = losses > 0 && seed % 2 == 0
+        losesOnlyAVote = losses > 0 && seed % 2 == 0
     }
 
-    mutating func anyNode() -> NodeID {
+    mutating func randomNode() -> NodeID {
         cluster.nodes[Int(random.next(below: UInt64(cluster.nodes.count)))]
     }
 
     func isCut(from: NodeID, to: NodeID) -> Bool {
-        cuts[cluster.position(of: from) * cluster.nodes.count + cluster.position(of: to)]
+        cutLinks[cluster.position(of: from) * cluster.nodes.count + cluster.position(of: to)]
     }
 
-    private mutating func deliverAny() {
+    private mutating func deliverRandomMessage() {
         guard !cluster.network.isEmpty else { return }
         // Mostly near the front, so that there is progress; sometimes anywhere.
         let bound = random.oneIn(4) ? cluster.network.count : min(cluster.network.count, 3)
@@ -62,20 +62,20 @@ struct ModelRun {
             return
         }
         if losses > 0 {
-            if keepsLossForVote { forgetVote() } else if random.oneIn(150) { loseRecords() }
+            if losesOnlyAVote { forgetVote() } else if random.oneIn(150) { loseRecords() }
         }
-        if usesChanges && random.oneIn(25) {
-            changeStep()
+        if changesMembership && random.oneIn(25) {
+            changeMembershipRandomly()
             return
         }
-        let node = anyNode()
-        let other = anyNode()
+        let node = randomNode()
+        let other = randomNode()
         switch random.next(below: 100) {
-        case 0..<45: deliverAny()
+        case 0..<45: deliverRandomMessage()
         case 45..<67: cluster.finishWrite(node)
-        case 67..<79: cluster.propose(leaderOrAny(), count: 1 + random.next(below: 3))
+        case 67..<79: cluster.propose(leaderOrRandomNode(), count: 1 + random.next(below: 3))
         case 79..<84: cluster.input(node) { core, ready in core.campaign(into: &ready) }
-        case 84..<86: cluster.read(leaderOrAny())
+        case 84..<86: cluster.read(leaderOrRandomNode())
         case 86..<89:
             cluster.input(node) { core, ready in core.broadcastCommit(into: &ready) }
         case 89..<91:
@@ -89,15 +89,15 @@ struct ModelRun {
             let isPaused = random.oneIn(2)
             cluster.input(node) { core, ready in core.setPaused(other, isPaused, into: &ready) }
         case 98: crashOrRestart(node)
-        default: cut()
+        default: changePartitionRandomly()
         }
     }
 
     /// Makes one node or all nodes suspect their leader, as a node-level failure detector does.
     private mutating func suspect(_ node: NodeID) {
         guard random.oneIn(3) else { return }
-        let isShared = random.oneIn(2)
-        for other in cluster.nodes where isShared || other == node {
+        let allNodesSuspect = random.oneIn(2)
+        for other in cluster.nodes where allNodesSuspect || other == node {
             cluster.input(other) { core, ready in core.leaderSuspected(into: &ready) }
         }
     }
@@ -106,22 +106,22 @@ struct ModelRun {
         let replica = cluster.replicas[cluster.position(of: node)]
         if replica.isUp {
             guard random.oneIn(3) else { return }
-            cluster.crash(node, survivors: Int(random.next(below: UInt64(replica.writes.count) + 1)))
+            cluster.crash(node, survivingWrites: Int(random.next(below: UInt64(replica.writes.count) + 1)))
         } else {
             cluster.restart(node)
         }
     }
 
     /// Heals the network, cuts some directed links, or cuts one node off so that the others suspect it.
-    private mutating func cut() {
+    private mutating func changePartitionRandomly() {
         switch random.next(below: 6) {
-        case 0, 1: for position in cuts.indices { cuts[position] = false }
-        case 2: for position in cuts.indices { cuts[position] = random.oneIn(5) }
+        case 0, 1: for position in cutLinks.indices { cutLinks[position] = false }
+        case 2: for position in cutLinks.indices { cutLinks[position] = random.oneIn(5) }
         case 3:
             let count = cluster.nodes.count
-            let isolated = cluster.position(of: leaderOrAny())
-            for position in cuts.indices {
-                cuts[position] = (position / count == isolated) != (position % count == isolated)
+            let isolated = cluster.position(of: leaderOrRandomNode())
+            for position in cutLinks.indices {
+                cutLinks[position] = (position / count == isolated) != (position % count == isolated)
             }
             for other in cluster.nodes where cluster.core(other).leader == cluster.nodes[isolated] {
                 cluster.input(other) { core, ready in core.leaderSuspected(into: &ready) }
@@ -130,19 +130,19 @@ struct ModelRun {
         }
     }
 
-    mutating func leaderOrAny() -> NodeID {
+    mutating func leaderOrRandomNode() -> NodeID {
         let start = Int(random.next(below: UInt64(cluster.nodes.count)))
         for offset in cluster.nodes.indices {
             let node = cluster.nodes[(start + offset) % cluster.nodes.count]
             let replica = cluster.replicas[cluster.position(of: node)]
             if replica.isUp && replica.core.role == .leader { return node }
         }
-        return anyNode()
+        return randomNode()
     }
 
     /// Drives the cluster without faults for at most `rounds` rounds. Returns true if all logs are equal and committed.
     mutating func heal(rounds: Int) -> Bool {
-        for position in cuts.indices { cuts[position] = false }
+        for position in cutLinks.indices { cutLinks[position] = false }
         for node in cluster.nodes where !cluster.replicas[cluster.position(of: node)].isUp { cluster.restart(node) }
         for node in cluster.nodes {
             for other in cluster.nodes {
@@ -192,13 +192,13 @@ struct ModelRun {
                 for other in cluster.nodes where core.awaitsReply(from: other) || needsLeaderContact(other) {
                     cluster.input(node) { core, ready in core.retransmit(other, into: &ready) }
                 }
-                if usesChanges { promoteAllNodes(node) }
+                if changesMembership { promoteAllNodes(node) }
                 if core.needsCommitBroadcast {
                     cluster.input(node) { core, ready in core.broadcastCommit(into: &ready) }
                 }
             }
         }
-        let node = anyNode()
+        let node = randomNode()
         cluster.input(node) { core, ready in core.campaign(into: &ready) }
     }
 

@@ -32,11 +32,11 @@ import Testing
         var core = RestartTests.leader()
         var ready = RaftReady()
         core.peerRestarted(RestartTests.follower)
-        #expect(core.progress(of: RestartTests.follower)?.counted == .zero)
+        #expect(core.progress(of: RestartTests.follower)?.commitMatch == .zero)
         core.retransmit(RestartTests.follower, into: &ready)
         #expect(ready.appends.map(\.append.prevIndex) == [LogIndex(5)])
         core.receive(RestartTests.reply(5), from: RestartTests.follower, into: &ready)
-        #expect(core.progress(of: RestartTests.follower)?.counted == LogIndex(5) && ready.violations.isEmpty)
+        #expect(core.progress(of: RestartTests.follower)?.commitMatch == LogIndex(5) && ready.violations.isEmpty)
     }
 
     /// The follower's earlier acknowledgements no longer count towards a commit, and the leader resumes from the
@@ -68,11 +68,12 @@ import Testing
                 commit: LogIndex(commit), rank: 0, readContext: 1)
             append.count = 1
             append.entriesTerm = Term(1)
-            let placed = voters.map {
+            let indexedConfiguration = voters.map {
                 IndexedConfiguration(
                     index: LogIndex(previous + 1), configuration: RaftConfiguration(voters: $0.map { NodeID($0) }))
             }
-            core.receive(.append(append), from: NodeID(1), configurations: placed.map { [$0] } ?? [], into: &ready)
+            core.receive(
+                .append(append), from: NodeID(1), configurations: indexedConfiguration.map { [$0] } ?? [], into: &ready)
             return (ready.sendNow + ready.sendAfterDurable).compactMap {
                 if case .appendReply(let reply) = $0.message { reply } else { nil }
             }

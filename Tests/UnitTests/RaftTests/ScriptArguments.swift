@@ -3,7 +3,7 @@ import Raft
 
 /// The arguments of a script command: positional words and `name=value` pairs.
 struct ScriptArguments {
-    private(set) var plain: [String] = []
+    private(set) var positional: [String] = []
     private(set) var named: [String: String] = [:]
 
     init(_ words: [String]) {
@@ -12,13 +12,13 @@ struct ScriptArguments {
             if parts.count == 2 {
                 named[String(parts[0])] = String(parts[1])
             } else {
-                plain.append(word)
+                positional.append(word)
             }
         }
     }
 
     func number(at position: Int) throws -> UInt64 {
-        guard position < plain.count, let number = UInt64(plain[position]) else {
+        guard position < positional.count, let number = UInt64(positional[position]) else {
             throw ScriptFailure(description: "a number is missing")
         }
         return number
@@ -33,7 +33,7 @@ struct ScriptArguments {
     func node(at position: Int) throws -> NodeID { NodeID(UInt16(try number(at: position))) }
 
     func nodes(or all: [NodeID]) throws -> [NodeID] {
-        plain.isEmpty ? all : try plain.indices.map { try node(at: $0) }
+        positional.isEmpty ? all : try positional.indices.map { try node(at: $0) }
     }
 
     /// Parses `name=<node>,…`. Returns an empty list if the argument is missing.
@@ -54,7 +54,7 @@ struct ScriptArguments {
     /// The message that an `inject` describes.
     func message() throws -> RaftMessage {
         let term = Term(try number("term") ?? 0)
-        switch plain.first {
+        switch positional.first {
         case "append":
             let prev = try position("prev")
             var append = Append(

@@ -50,36 +50,37 @@ struct ScriptRunner {
                 voters: Array(names.prefix(Int(nodes))), spares: Array(names.dropFirst(Int(nodes))), group: group,
                 isTraced: true)
         case "restore": try restore(arguments)
-        case "campaign": try each(arguments) { core, ready in core.campaign(into: &ready) }
-        case "suspect": try each(arguments) { core, ready in core.leaderSuspected(into: &ready) }
-        case "quorum-lost": try each(arguments) { core, ready in core.quorumLost(into: &ready) }
-        case "abort": try each(arguments) { core, ready in core.abortTransfer() }
+        case "campaign": try applyToEachNode(arguments) { core, ready in core.campaign(into: &ready) }
+        case "suspect": try applyToEachNode(arguments) { core, ready in core.leaderSuspected(into: &ready) }
+        case "quorum-lost": try applyToEachNode(arguments) { core, ready in core.quorumLost(into: &ready) }
+        case "abort": try applyToEachNode(arguments) { core, ready in core.abortTransfer() }
         case "propose":
-            let count = arguments.plain.count > 1 ? try arguments.number(at: 1) : 1
+            let count = arguments.positional.count > 1 ? try arguments.number(at: 1) : 1
             let before = cluster.core(try arguments.node(at: 0)).lastIndex
             cluster.propose(try arguments.node(at: 0), count: count)
-            if cluster.core(try arguments.node(at: 0)).lastIndex == before { cluster.note("  refused") }
+            if cluster.core(try arguments.node(at: 0)).lastIndex == before { cluster.addToTrace("  refused") }
         case "change":
             let configuration = RaftConfiguration(
                 voters: try arguments.nodes("voters"), learners: try arguments.nodes("learners"))
             if let refusal = cluster.change(try arguments.node(at: 0), to: configuration) {
-                cluster.note("  refused: \(refusal)")
+                cluster.addToTrace("  refused: \(refusal)")
             }
         case "read": cluster.read(try arguments.node(at: 0))
         case "broadcast":
-            let isForced = arguments.plain.last == "forced"
+            let isForced = arguments.positional.last == "forced"
             cluster.input(try arguments.node(at: 0)) { core, ready in
                 core.broadcastCommit(isForced: isForced, into: &ready)
             }
         case "thrifty":
             let turn = try arguments.number("turn") ?? 0
             cluster.input(try arguments.node(at: 0)) { core, _ in core.recipients = .quorum(turn: UInt64(turn)) }
-        case "spares": try each(arguments) { core, ready in core.sendDeferredAppends(into: &ready) }
-        case "reset": try pair(arguments) { core, other, ready in core.peerReset(other, into: &ready) }
-        case "retransmit": try pair(arguments) { core, other, ready in core.retransmit(other, into: &ready) }
-        case "transfer": try pair(arguments) { core, other, ready in core.transfer(to: other, into: &ready) }
-        case "pause": try pair(arguments) { core, other, ready in core.setPaused(other, true, into: &ready) }
-        case "resume": try pair(arguments) { core, other, ready in core.setPaused(other, false, into: &ready) }
+        case "spares": try applyToEachNode(arguments) { core, ready in core.sendDeferredAppends(into: &ready) }
+        case "reset": try applyToNodePair(arguments) { core, other, ready in core.peerReset(other, into: &ready) }
+        case "retransmit": try applyToNodePair(arguments) { core, other, ready in core.retransmit(other, into: &ready) }
+        case "transfer": try applyToNodePair(arguments) { core, other, ready in core.transfer(to: other, into: &ready) }
+        case "pause": try applyToNodePair(arguments) { core, other, ready in core.setPaused(other, true, into: &ready) }
+        case "resume":
+            try applyToNodePair(arguments) { core, other, ready in core.setPaused(other, false, into: &ready) }
         case "compact":
             cluster.compact(try arguments.node(at: 0), through: LogIndex(try arguments.number(at: 1)))
         case "snapshot": try deliverSnapshot(arguments)
@@ -87,40 +88,42 @@ struct ScriptRunner {
             cluster.offerSnapshot(to: try arguments.node(at: 1), from: try arguments.node(at: 0))
         case "lose-snapshots": cluster.snapshots = []
         case "disk": try finishWrites(arguments)
-        case "deliver": try take(arguments) { cluster, position in cluster.deliver(at: position) }
+        case "deliver": try forOldestMessages(arguments) { cluster, position in cluster.deliver(at: position) }
         case "repeat":
-            try take(arguments, keeps: true) { cluster, position in cluster.deliver(at: position, keep: true) }
-        case "drop": try take(arguments) { cluster, position in cluster.network.remove(at: position) }
+            try forOldestMessages(arguments, keepsMessage: true) { cluster, position in
+                cluster.deliver(at: position, keep: true)
+            }
+        case "drop": try forOldestMessages(arguments) { cluster, position in cluster.network.remove(at: position) }
         case "stabilize": try stabilize(try arguments.nodes(or: cluster.nodes))
         case "crash":
-            cluster.crash(try arguments.node(at: 0), survivors: Int(try arguments.number("keep") ?? 0))
+            cluster.crash(try arguments.node(at: 0), survivingWrites: Int(try arguments.number("keep") ?? 0))
         case "restart": cluster.restart(try arguments.node(at: 0))
         case "inject": try inject(arguments)
         case "status":
             for node in try arguments.nodes(or: cluster.nodes) {
                 let words = cluster.status(of: node)
-                cluster.note(words)
+                cluster.addToTrace(words)
             }
         case "log":
             for node in try arguments.nodes(or: cluster.nodes) {
                 let words = cluster.logSummary(of: node)
-                cluster.note(words)
+                cluster.addToTrace(words)
             }
         case "network":
             for envelope in cluster.network {
-                cluster.note("  \(envelope.from) > \(envelope.to) \(envelope.message.words)")
+                cluster.addToTrace("  \(envelope.from) > \(envelope.to) \(envelope.message.words)")
             }
         default: throw ScriptFailure(description: "an unknown command: \(command)")
         }
     }
 
-    private mutating func each(
+    private mutating func applyToEachNode(
         _ arguments: ScriptArguments, _ body: (inout RaftCore, inout RaftReady) -> Void
     ) throws {
         for node in try arguments.nodes(or: []) { cluster.input(node, body) }
     }
 
-    private mutating func pair(
+    private mutating func applyToNodePair(
         _ arguments: ScriptArguments, _ body: (inout RaftCore, NodeID, inout RaftReady) -> Void
     ) throws {
         let other = try arguments.node(at: 1)
@@ -158,14 +161,14 @@ struct ScriptRunner {
 
     private mutating func finishWrites(_ arguments: ScriptArguments) throws {
         let node = try arguments.node(at: 0)
-        let waiting = cluster.replicas[cluster.position(of: node)].writes.count
-        let count = arguments.plain.count > 1 ? Int(try arguments.number(at: 1)) : waiting
-        for _ in 0..<min(count, waiting) { cluster.finishWrite(node) }
+        let pendingWrites = cluster.replicas[cluster.position(of: node)].writes.count
+        let count = arguments.positional.count > 1 ? Int(try arguments.number(at: 1)) : pendingWrites
+        for _ in 0..<min(count, pendingWrites) { cluster.finishWrite(node) }
     }
 
-    /// Calls `body` for the oldest matching messages now in flight. `body` removes its message unless `keeps` is set.
-    private mutating func take(
-        _ arguments: ScriptArguments, keeps: Bool = false, _ body: (inout ToyCluster, Int) -> Void
+    /// Calls `body` for the oldest matching messages in flight. `body` removes its message unless `keepsMessage`.
+    private mutating func forOldestMessages(
+        _ arguments: ScriptArguments, keepsMessage: Bool = false, _ body: (inout ToyCluster, Int) -> Void
     ) throws {
         let target = try arguments.node(at: 0)
         let source = try arguments.number("from").map { NodeID(UInt16($0)) }
@@ -176,7 +179,7 @@ struct ScriptRunner {
         }
         guard !positions.isEmpty else { throw ScriptFailure(description: "no message to \(target)") }
         for (order, position) in positions.prefix(limit).enumerated() {
-            body(&cluster, keeps ? position : position - order)
+            body(&cluster, keepsMessage ? position : position - order)
         }
     }
 

@@ -44,11 +44,11 @@ import Testing
             try actual.write(to: file, atomically: true, encoding: .utf8)
             return
         }
-        let wanted = expected.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
-        for (position, pair) in zip(wanted, lines).enumerated() where pair.0 != pair.1 {
+        let expectedLines = expected.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+        for (position, pair) in zip(expectedLines, lines).enumerated() where pair.0 != pair.1 {
             Issue.record("\(name):\(position + 1): expected '\(pair.0)', got '\(pair.1)'")
             return
         }
-        #expect(wanted.count == lines.count, "\(name) ends differently")
+        #expect(expectedLines.count == lines.count, "\(name) ends differently")
     }
 }

@@ -28,10 +28,10 @@ import Testing
         core.receive(.preVoteReply(VoteReply(term: Term(1), isGranted: true)), from: NodeID(2), into: &ready)
         core.durable(hardState: HardState(term: Term(1), vote: NodeID(1)), into: &ready)
         core.receive(.voteReply(VoteReply(term: Term(1), isGranted: true)), from: NodeID(2), into: &ready)
-        core.receive(accepted(0), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(0), from: NodeID(2), into: &ready)
         _ = core.propose(count: 19, into: &ready)
         core.durable(term: Term(1), through: LogIndex(20), into: &ready)
-        core.receive(accepted(20), from: NodeID(2), into: &ready)
+        core.receive(acceptedReply(20), from: NodeID(2), into: &ready)
         ready.removeAll()
         return core
     }
@@ -41,18 +41,18 @@ import Testing
         var core = makeLeader()
         core.compact(through: LogIndex(15))
         core.retransmit(NodeID(3), into: &ready)
-        core.receive(rejected(15, hint: 4), from: NodeID(3), into: &ready)
+        core.receive(rejectedReply(15, hint: 4), from: NodeID(3), into: &ready)
         return core
     }
 
-    private func accepted(_ index: UInt64, matches: UInt64? = nil, mayVote: Bool = true) -> RaftMessage {
+    private func acceptedReply(_ index: UInt64, matches: UInt64? = nil, mayVote: Bool = true) -> RaftMessage {
         .appendReply(
             AppendReply(
                 term: Term(1), isAccepted: true, index: LogIndex(index), hintIndex: LogIndex(matches ?? index),
                 mayVote: mayVote))
     }
 
-    private func rejected(_ index: UInt64, hint: UInt64, hintTerm: UInt64 = 1) -> RaftMessage {
+    private func rejectedReply(_ index: UInt64, hint: UInt64, hintTerm: UInt64 = 1) -> RaftMessage {
         .appendReply(
             AppendReply(
                 term: Term(1), isAccepted: false, index: LogIndex(index), hintIndex: LogIndex(hint),
@@ -102,17 +102,17 @@ import Testing
         #expect(ready.appends.map(\.append.count) == [0])
         #expect(ready.snapshotNeeded.isEmpty)
         // A late reply below the base index does not end probing. A reply that reaches the base index does.
-        core.receive(accepted(9), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(9), from: NodeID(3), into: &ready)
         #expect(core.progress(of: NodeID(3))?.isProbing == true)
         #expect(core.progress(of: NodeID(3))?.match == LogIndex(9))
-        core.receive(accepted(12, matches: 20), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(12, matches: 20), from: NodeID(3), into: &ready)
         #expect(core.progress(of: NodeID(3))?.isProbing == false)
         #expect(core.progress(of: NodeID(3))?.next == LogIndex(21))
     }
 
     @Test mutating func compactionDoesNotInterruptPipelineBeyondBaseIndex() {
         var core = makeLeader()
-        core.receive(accepted(0, matches: 20), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(0, matches: 20), from: NodeID(3), into: &ready)
         core.compact(through: LogIndex(20))
         #expect(core.progress(of: NodeID(3))?.isProbing == false)
         // A retransmission starts at the base index, because the acknowledged index has been compacted.
@@ -144,13 +144,13 @@ import Testing
             hardState: HardState(term: Term(5)), lastIndex: LogIndex(10), snapshotIndex: LogIndex(10),
             snapshotTerm: Term(3))
         var core = makeCore(snapshotOnly)
-        func ask(_ index: UInt64, _ term: UInt64) -> RaftMessage {
+        func voteRequest(_ index: UInt64, _ term: UInt64) -> RaftMessage {
             .vote(Vote(term: Term(6), lastIndex: LogIndex(index), lastTerm: Term(term), isTransfer: false))
         }
-        core.receive(ask(9, 3), from: NodeID(2), into: &ready)
-        core.receive(ask(50, 2), from: NodeID(2), into: &ready)
+        core.receive(voteRequest(9, 3), from: NodeID(2), into: &ready)
+        core.receive(voteRequest(50, 2), from: NodeID(2), into: &ready)
         #expect(core.vote == nil)
-        core.receive(ask(10, 3), from: NodeID(2), into: &ready)
+        core.receive(voteRequest(10, 3), from: NodeID(2), into: &ready)
         #expect(core.vote == NodeID(2))
         ready.removeAll()
         var candidate = makeCore(snapshotOnly)
@@ -173,7 +173,7 @@ import Testing
         core.broadcastCommit(isForced: true, into: &ready)
         core.readIndex(context: 7, into: &ready)
         core.setPaused(NodeID(3), false, into: &ready)
-        core.receive(rejected(15, hint: 4), from: NodeID(3), into: &ready)
+        core.receive(rejectedReply(15, hint: 4), from: NodeID(3), into: &ready)
         #expect(ready.appends.allSatisfy { $0.to == NodeID(2) })
         #expect(ready.snapshotNeeded.isEmpty)
         core.peerReset(NodeID(3), into: &ready)
@@ -191,10 +191,10 @@ import Testing
     @Test mutating func acknowledgingBaseIndexResumesReplication() {
         var core = makeLeaderWithWaitingFollower()
         ready.removeAll()
-        core.receive(accepted(14), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(14), from: NodeID(3), into: &ready)
         #expect(ready.isEmpty)
         #expect(core.progress(of: NodeID(3))?.pendingSnapshot == LogIndex(15))
-        core.receive(accepted(15), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(15), from: NodeID(3), into: &ready)
         #expect(core.progress(of: NodeID(3))?.pendingSnapshot == nil)
         #expect(core.progress(of: NodeID(3))?.isProbing == false)
         #expect(ready.appends.map(\.append.entries) == [LogIndex(16)...LogIndex(20)])
@@ -204,12 +204,12 @@ import Testing
         var core = makeLeaderWithWaitingFollower()
         core.compact(through: LogIndex(18))
         ready.removeAll()
-        core.receive(accepted(15), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(15), from: NodeID(3), into: &ready)
         #expect(ready.snapshotNeeded == [NodeID(3)])
         #expect(core.progress(of: NodeID(3))?.pendingSnapshot == LogIndex(18))
         // A duplicate reply requests no further snapshot.
         ready.removeAll()
-        core.receive(accepted(15), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(15), from: NodeID(3), into: &ready)
         #expect(ready.isEmpty)
     }
 
@@ -219,7 +219,7 @@ import Testing
         core.compact(through: LogIndex(15))
         core.retransmit(NodeID(3), into: &ready)
         ready.removeAll()
-        core.receive(rejected(15, hint: 15, hintTerm: 0), from: NodeID(3), into: &ready)
+        core.receive(rejectedReply(15, hint: 15, hintTerm: 0), from: NodeID(3), into: &ready)
         #expect(ready.snapshotNeeded == [NodeID(3)])
         #expect(ready.appends.isEmpty)
     }
@@ -235,7 +235,7 @@ import Testing
         ready.removeAll()
         #expect(core.transfer(to: NodeID(3), into: &ready))
         #expect(core.propose(count: 1, into: &ready) == nil)
-        core.receive(rejected(15, hint: 4), from: NodeID(3), into: &ready)
+        core.receive(rejectedReply(15, hint: 4), from: NodeID(3), into: &ready)
         #expect(!core.transfer(to: NodeID(3), into: &ready))
         #expect(core.propose(count: 1, into: &ready) == LogIndex(21))
     }
@@ -244,13 +244,13 @@ import Testing
         var core = makeLeader()
         _ = core.propose(count: 1, into: &ready)
         core.durable(term: Term(1), through: LogIndex(21), into: &ready)
-        core.receive(accepted(21, mayVote: false), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(21, mayVote: false), from: NodeID(3), into: &ready)
         #expect(core.commit == LogIndex(20))
         #expect(core.progress(of: NodeID(3))?.match == LogIndex(21))
         // A reply from before the loss counts only for the index that it acknowledged.
-        core.receive(accepted(20), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(20), from: NodeID(3), into: &ready)
         #expect(core.commit == LogIndex(20))
-        core.receive(accepted(21), from: NodeID(3), into: &ready)
+        core.receive(acceptedReply(21), from: NodeID(3), into: &ready)
         #expect(core.commit == LogIndex(21))
     }
 }

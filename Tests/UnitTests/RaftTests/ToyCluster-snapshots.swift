@@ -10,7 +10,7 @@ extension ToyCluster {
         guard replica.isUp, index > replica.core.baseIndex, index <= replica.core.commit else { return }
         let snapshot = ToySnapshot(entries: Array(replica.log.prefix(Int(index.rawValue))))
         check(snapshot.entries == Array(committed.prefix(snapshot.entries.count)), "\(node) snapshots another state")
-        note("  \(node) writes a snapshot \(snapshot.index)/\(snapshot.term)")
+        addToTrace("  \(node) writes a snapshot \(snapshot.index)/\(snapshot.term)")
         replicas[position].writes.append(DiskWrite(snapshot: snapshot))
     }
 
@@ -28,7 +28,7 @@ extension ToyCluster {
         let snapshot = replica.disk.snapshot
         check(snapshot.index >= replica.core.baseIndex, "\(node) needs a snapshot that it does not have")
         let envelope = SnapshotEnvelope(from: node, to: target, leaderTerm: replica.core.term, snapshot: snapshot)
-        note("  \(node) > \(target) snapshot \(replica.core.term) of \(snapshot.index)/\(snapshot.term)")
+        addToTrace("  \(node) > \(target) snapshot \(replica.core.term) of \(snapshot.index)/\(snapshot.term)")
         if !snapshots.contains(envelope) { snapshots.append(envelope) }
     }
 
@@ -52,7 +52,8 @@ extension ToyCluster {
         if !core.keepsSuffix(afterSnapshotAt: snapshot.index, term: snapshot.term) {
             write.truncateFrom = snapshot.index.next
         }
-        note("  \(envelope.to) writes the snapshot\(write.truncateFrom.map { " and truncates from \($0)" } ?? "")")
+        addToTrace(
+            "  \(envelope.to) writes the snapshot\(write.truncateFrom.map { " and truncates from \($0)" } ?? "")")
         replicas[position].writes.append(write)
     }
 
@@ -78,7 +79,7 @@ extension ToyCluster {
     @discardableResult
     private mutating func install(_ envelope: SnapshotEnvelope) -> Bool {
         let position = position(of: envelope.to)
-        let keeps = replicas[position].core.keepsSuffix(
+        let keepsLogSuffix = replicas[position].core.keepsSuffix(
             afterSnapshotAt: envelope.snapshot.index, term: envelope.snapshot.term)
         let commit = replicas[position].core.commit
         let last = replicas[position].core.lastIndex
@@ -94,10 +95,11 @@ extension ToyCluster {
             check(envelope.snapshot.index > commit, "an old snapshot is installed")
             replicas[position].log =
                 envelope.snapshot.entries
-                + (keeps ? replicas[position].log.dropFirst(envelope.snapshot.entries.count) : [])
+                + (keepsLogSuffix ? replicas[position].log.dropFirst(envelope.snapshot.entries.count) : [])
             installs += 1
         }
-        let dropped = isInstalled && !keeps && last > envelope.snapshot.index ? envelope.snapshot.index.next : nil
+        let dropped =
+            isInstalled && !keepsLogSuffix && last > envelope.snapshot.index ? envelope.snapshot.index.next : nil
         check(ready.snapshotDroppedFrom == dropped, "\(envelope.to) misreports the entries dropped")
         if dropped != nil { droppedSuffixes += 1 }
         processReady(envelope.to, attached: nil)
@@ -116,11 +118,15 @@ extension ToyCluster {
     // MARK: Invariants
 
     /// Checks that an append refers to no compacted entry and goes to no follower that needs a snapshot.
-    mutating func checkAppend(_ order: OutgoingAppend, of node: NodeID) {
+    mutating func checkAppend(_ outgoingAppend: OutgoingAppend, of node: NodeID) {
         let core = core(node)
-        check(order.append.prevIndex >= core.baseIndex, "\(node) sends what it has compacted")
-        check(core.progress(of: order.to)?.pendingSnapshot == nil, "\(node) sends appends in place of a snapshot")
-        check(core.term(at: order.append.prevIndex) == order.append.prevTerm, "\(node) misnames the entry before")
+        check(outgoingAppend.append.prevIndex >= core.baseIndex, "\(node) sends what it has compacted")
+        check(
+            core.progress(of: outgoingAppend.to)?.pendingSnapshot == nil, "\(node) sends appends in place of a snapshot"
+        )
+        check(
+            core.term(at: outgoingAppend.append.prevIndex) == outgoingAppend.append.prevTerm,
+            "\(node) misnames the entry before")
     }
 
     mutating func checkProgress(of node: NodeID) {

@@ -26,7 +26,7 @@ struct ToyCluster {
     private var commitTerms: [Term] = []
     private var leaders: [Term: NodeID] = [:]
     private var votes: [NodeID: [Term: NodeID]] = [:]
-    private var requests: [NodeID: [Term: Vote]] = [:]
+    private var voteRequests: [NodeID: [Term: Vote]] = [:]
     /// For each outstanding read, the highest index that was committed anywhere when the read began.
     private var minReadIndexes: [UInt64: LogIndex] = [:]
     private(set) var answeredReads: [UInt64] = []
@@ -64,7 +64,7 @@ struct ToyCluster {
 
     func core(_ node: NodeID) -> RaftCore { replicas[position(of: node)].core }
 
-    mutating func note(_ line: @autoclosure () -> String) {
+    mutating func addToTrace(_ line: @autoclosure () -> String) {
         if trace != nil { trace?.append(line()) }
     }
 
@@ -85,10 +85,10 @@ struct ToyCluster {
             isLogVerified: isLogVerified, mayLead: mayLead, hasRun: hasRun)
     }
 
-    /// Crashes `node`. The first `survivors` unfinished writes reach the disk without being reported as durable.
-    mutating func crash(_ node: NodeID, survivors: Int = 0) {
+    /// Crashes `node`. The first `survivingWrites` unfinished writes reach the disk without being reported as durable.
+    mutating func crash(_ node: NodeID, survivingWrites: Int = 0) {
         let position = position(of: node)
-        for write in replicas[position].writes.prefix(survivors) { replicas[position].disk.apply(write) }
+        for write in replicas[position].writes.prefix(survivingWrites) { replicas[position].disk.apply(write) }
         replicas[position].writes = []
         replicas[position].isUp = false
     }
@@ -201,15 +201,18 @@ struct ToyCluster {
         ready.removeAll()
         for outgoing in sendNow { transmit(outgoing, from: node, entries: []) }
         for target in snapshotNeeded { sendSnapshot(to: target, from: node) }
-        for order in appends {
-            checkAppend(order, of: node)
+        for outgoingAppend in appends {
+            checkAppend(outgoingAppend, of: node)
             var entries: [ToyEntry] = []
-            if let range = order.append.entries {
+            if let range = outgoingAppend.append.entries {
                 entries = Array(
                     replicas[position].log[Int(range.lowerBound.rawValue) - 1..<Int(range.upperBound.rawValue)])
             }
-            check(entries.allSatisfy { $0.term == order.append.entriesTerm }, "\(node) mixes terms in an append")
-            transmit(RaftOutgoing(to: order.to, message: .append(order.append)), from: node, entries: entries)
+            check(
+                entries.allSatisfy { $0.term == outgoingAppend.append.entriesTerm }, "\(node) mixes terms in an append")
+            transmit(
+                RaftOutgoing(to: outgoingAppend.to, message: .append(outgoingAppend.append)), from: node,
+                entries: entries)
         }
         checkInvariants(of: node, commitBefore: commitBefore)
     }
@@ -228,8 +231,8 @@ struct ToyCluster {
                 entries.append(ToyEntry(term: term, value: 0))
             } else {
                 lastValue += 1
-                let placed = core(node).configurations.last { $0.index.rawValue == index }
-                entries.append(ToyEntry(term: term, value: lastValue, configuration: placed?.configuration))
+                let indexed = core(node).configurations.last { $0.index.rawValue == index }
+                entries.append(ToyEntry(term: term, value: lastValue, configuration: indexed?.configuration))
             }
         }
         return entries
@@ -237,14 +240,14 @@ struct ToyCluster {
 
     private mutating func transmit(_ outgoing: RaftOutgoing, from node: NodeID, entries: [ToyEntry]) {
         checkSent(outgoing.message, by: node, to: outgoing.to)
-        note("  \(node) > \(outgoing.to) \(outgoing.message.words)")
+        addToTrace("  \(node) > \(outgoing.to) \(outgoing.message.words)")
         network.append(Envelope(from: node, to: outgoing.to, message: outgoing.message, entries: entries))
     }
 
     // MARK: Invariants
 
     /// Forgets the votes of `node`, whose ID now belongs to a new replica.
-    mutating func forgetVotes(of node: NodeID) { (votes[node], requests[node]) = (nil, nil) }
+    mutating func forgetVotes(of node: NodeID) { (votes[node], voteRequests[node]) = (nil, nil) }
 
     /// Votes are unique per node and term, across restarts.
     private mutating func checkVote(of node: NodeID, _ hardState: HardState) {
@@ -263,9 +266,10 @@ struct ToyCluster {
             check(message.isGranted || message.term <= disk.hardState.term, "\(node) reveals an unwritten term")
         case .vote(let message):
             check(message.term <= disk.hardState.term.next, "\(node) asks in a term that a restart would not skip")
-            let shown = requests[node, default: [:]].updateValue(message, forKey: message.term)
+            let earlierRequest = voteRequests[node, default: [:]].updateValue(message, forKey: message.term)
             check(
-                shown == nil || shown?.lastIndex == message.lastIndex && shown?.lastTerm == message.lastTerm
+                earlierRequest == nil
+                    || earlierRequest?.lastIndex == message.lastIndex && earlierRequest?.lastTerm == message.lastTerm
                     || nodesWithLostRecords.contains(node), "\(node) asks with two logs in \(message.term)")
         case .voteReply(let message):
             check(message.term <= disk.hardState.term, "\(node) reveals an unwritten term")
@@ -333,13 +337,13 @@ struct ToyCluster {
 
     /// Returns the configurations in the replica's log, starting with the one in effect at the base index.
     private func expectedConfigurations(of replica: ToyReplica) -> [IndexedConfiguration] {
-        var placed = [IndexedConfiguration(index: .zero, configuration: replica.initialConfiguration)]
+        var indexed = [IndexedConfiguration(index: .zero, configuration: replica.initialConfiguration)]
         for (position, entry) in replica.log.enumerated() {
             guard let configuration = entry.configuration else { continue }
-            placed.append(IndexedConfiguration(index: LogIndex(UInt64(position) + 1), configuration: configuration))
+            indexed.append(IndexedConfiguration(index: LogIndex(UInt64(position) + 1), configuration: configuration))
         }
-        let base = placed.lastIndex { $0.index <= replica.core.baseIndex } ?? 0
-        return Array(placed[base...])
+        let base = indexed.lastIndex { $0.index <= replica.core.baseIndex } ?? 0
+        return Array(indexed[base...])
     }
 
     /// State machine safety, and that a leader commits only what a quorum of disks has.
@@ -356,12 +360,12 @@ struct ToyCluster {
         guard replica.core.role == .leader else { return }
         let entry = replica.log[count - 1]
         let configuration = replica.core.configuration
-        let holders = replicas.filter {
+        let disksWithEntry = replicas.filter {
             // A node that later lost records did hold the entries that it acknowledged.
             configuration.voters.contains($0.core.id)
                 && (nodesWithLostRecords.contains($0.core.id) || $0.disk.holds(entry, at: LogIndex(UInt64(count))))
         }.count
-        check(holders >= configuration.quorum, "\(node) commits \(count) that only \(holders) disks have")
+        check(disksWithEntry >= configuration.quorum, "\(node) commits \(count) that only \(disksWithEntry) disks have")
         check(entry.term == replica.core.term, "\(node) commits an entry of an earlier term by counting")
     }
 

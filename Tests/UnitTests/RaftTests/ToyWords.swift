@@ -40,25 +40,27 @@ extension ToyCluster {
     /// Traces the actions that `ready` requests. Messages are traced when they are sent.
     mutating func describe(_ ready: RaftReady, of node: NodeID) {
         guard trace != nil else { return }
-        if let role = ready.role { note("  \(node) is \(role)") }
+        if let role = ready.role { addToTrace("  \(node) is \(role)") }
         if let change = ready.leader {
-            note("  \(node) knows \(change.leader.map { "leader \($0)" } ?? "no leader") in \(change.term)")
+            addToTrace("  \(node) knows \(change.leader.map { "leader \($0)" } ?? "no leader") in \(change.term)")
         }
         if let state = ready.hardState {
-            note("  \(node) writes \(state.term) vote \(state.vote.map { "\($0)" } ?? "-")")
+            addToTrace("  \(node) writes \(state.term) vote \(state.vote.map { "\($0)" } ?? "-")")
         }
-        if let from = ready.truncateFrom { note("  \(node) truncates from \(from)") }
+        if let from = ready.truncateFrom { addToTrace("  \(node) truncates from \(from)") }
         if let range = ready.persist {
-            note(
+            addToTrace(
                 "  \(node) writes \(range.lowerBound)...\(range.upperBound)\(ready.noopAt == nil ? "" : " with no-op")")
         }
-        for outgoing in ready.sendAfterDurable { note("  \(node) holds for \(outgoing.to): \(outgoing.message.words)") }
-        if let index = ready.snapshotInstalled { note("  \(node) starts over from snapshot \(index)") }
-        if let from = ready.snapshotDroppedFrom { note("  \(node) drops its log from \(from)") }
-        if let commit = ready.commit { note("  \(node) commits \(commit)") }
-        for answer in ready.readable { note("  \(node) reads \(answer.context) at \(answer.index)") }
-        for context in ready.failedReads { note("  \(node) fails read \(context)") }
-        for violation in ready.violations { note("  \(node) reports \(violation)") }
+        for outgoing in ready.sendAfterDurable {
+            addToTrace("  \(node) holds for \(outgoing.to): \(outgoing.message.words)")
+        }
+        if let index = ready.snapshotInstalled { addToTrace("  \(node) starts over from snapshot \(index)") }
+        if let from = ready.snapshotDroppedFrom { addToTrace("  \(node) drops its log from \(from)") }
+        if let commit = ready.commit { addToTrace("  \(node) commits \(commit)") }
+        for answer in ready.readable { addToTrace("  \(node) reads \(answer.context) at \(answer.index)") }
+        for context in ready.failedReads { addToTrace("  \(node) fails read \(context)") }
+        for violation in ready.violations { addToTrace("  \(node) reports \(violation)") }
     }
 
     /// Returns a one-line summary of a replica.

@@ -7,7 +7,7 @@ import Testing
     private static let start = Instant.zero + .seconds(10)
     private static let correct = WallTime(milliseconds: 1_800_000_000_000)
 
-    private static func wall(_ lead: Int64) -> WallTime {
+    private static func wallTimeAhead(_ lead: Int64) -> WallTime {
         WallTime(milliseconds: UInt64(Int64(correct.milliseconds) + lead))
     }
 
@@ -20,15 +20,16 @@ import Testing
         let minute: Int64 = 60_000
         var clock = ClusterClock()
         clock.size = leads.count
-        clock.record(ClusterClockTests.wall(leads[0] * minute), at: ClusterClockTests.start)
+        clock.record(ClusterClockTests.wallTimeAhead(leads[0] * minute), at: ClusterClockTests.start)
         for (index, lead) in leads.enumerated().dropFirst() {
             clock.record(
-                ClusterClockTests.wall(lead * minute), of: NodeID(UInt16(index)), sequence: 1,
+                ClusterClockTests.wallTimeAhead(lead * minute), of: NodeID(UInt16(index)), sequence: 1,
                 at: ClusterClockTests.start)
         }
-        #expect(clock[ClusterClockTests.start] == ClusterClockTests.wall(expected * minute))
+        #expect(clock[ClusterClockTests.start] == ClusterClockTests.wallTimeAhead(expected * minute))
         #expect(clock.error == (leads[0] - expected) * minute)
-        #expect(clock[ClusterClockTests.start + .seconds(5)] == ClusterClockTests.wall(expected * minute + 5_000))
+        #expect(
+            clock[ClusterClockTests.start + .seconds(5)] == ClusterClockTests.wallTimeAhead(expected * minute + 5_000))
     }
 
     /// The caller records a node's last heartbeat repeatedly.
@@ -51,15 +52,16 @@ import Testing
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
-        clock.record(ClusterClockTests.wall(60_000), at: start)
+        clock.record(ClusterClockTests.wallTimeAhead(60_000), at: start)
         for (sequence, late) in [30, 4, 50, 9, 80].enumerated() {
-            clock.record(ClusterClockTests.wall(Int64(-late)), of: NodeID(2), sequence: UInt64(sequence), at: start)
+            clock.record(
+                ClusterClockTests.wallTimeAhead(Int64(-late)), of: NodeID(2), sequence: UInt64(sequence), at: start)
             let expected: Int64 = sequence == 0 ? -30 : -4
-            #expect(clock[start] == ClusterClockTests.wall(expected))
+            #expect(clock[start] == ClusterClockTests.wallTimeAhead(expected))
         }
         // The peer's clock is set back.
-        clock.record(ClusterClockTests.wall(-5_000), of: NodeID(2), sequence: 9, at: start)
-        #expect(clock[start] == ClusterClockTests.wall(-5_000))
+        clock.record(ClusterClockTests.wallTimeAhead(-5_000), of: NodeID(2), sequence: 9, at: start)
+        #expect(clock[start] == ClusterClockTests.wallTimeAhead(-5_000))
     }
 
     /// Heartbeats are read late, especially the first ones. If all clocks are correct, the cluster time must not lag
@@ -72,7 +74,8 @@ import Testing
         clock.record(ClusterClockTests.correct, at: start)
         for (sequence, age) in ages.enumerated() {
             for node in 1...heard {
-                clock.record(ClusterClockTests.wall(-age), of: NodeID(node + 1), sequence: UInt64(sequence), at: start)
+                clock.record(
+                    ClusterClockTests.wallTimeAhead(-age), of: NodeID(node + 1), sequence: UInt64(sequence), at: start)
                 #expect(clock[start] == ClusterClockTests.correct)
             }
         }
@@ -84,7 +87,7 @@ import Testing
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
-        clock.record(ClusterClockTests.wall(lead), at: start)
+        clock.record(ClusterClockTests.wallTimeAhead(lead), at: start)
         for node in [NodeID(2), NodeID(3)] { clock.record(ClusterClockTests.correct, of: node, sequence: 1, at: start) }
         #expect(clock[start] == ClusterClockTests.correct && clock.error == lead)
     }
@@ -94,7 +97,7 @@ import Testing
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
-        clock.record(ClusterClockTests.wall(90_000), at: start)
+        clock.record(ClusterClockTests.wallTimeAhead(90_000), at: start)
         #expect(!clock.isKnown)
         clock.record(ClusterClockTests.correct, of: NodeID(2), sequence: 1, at: start)
         #expect(clock.isKnown && clock[start] == ClusterClockTests.correct && clock.error == 90_000)
@@ -102,7 +105,7 @@ import Testing
         #expect(clock[start] == ClusterClockTests.correct)
         // A peer of an older release sends heartbeats without a wall time.
         clock.record(nil, of: NodeID(3), sequence: 1, at: start)
-        #expect(clock[start] == ClusterClockTests.wall(90_000))
+        #expect(clock[start] == ClusterClockTests.wallTimeAhead(90_000))
         var alone = ClusterClock()
         alone.size = 3
         alone.record(ClusterClockTests.correct, at: start)

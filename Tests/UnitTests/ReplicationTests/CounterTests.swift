@@ -92,7 +92,7 @@ private final class CounterService: MachineService {
 
     @Test(arguments: [0, 1 << 20])
     func aCounterIsReplicatedSnapshottedAndRecovered(inlineStateLimit: Int) throws {
-        var configuration = ToyNodes.snapshotsOften
+        var configuration = ToyNodes.frequentSnapshots
         configuration.inlineStateLimit = inlineStateLimit
         let nodes = ToyNodes(configuration, services: [QueueService.self, CounterService.self])
         nodes.found()
@@ -119,7 +119,7 @@ private final class CounterService: MachineService {
         // All nodes restore their snapshots before any of them has read an entry.
         nodes.restart()
         #expect(sums(nodes).allSatisfy { (40...50).contains($0 ?? 0) })
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 500)
         add(1, nodes)
         #expect(sums(nodes) == [52, 52, 52])
@@ -145,14 +145,14 @@ private final class CounterService: MachineService {
 
         nodes.services = [QueueService.self]
         nodes.restart()
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 500)
         #expect(nodes[1].lifecycle.unknownGroups.map(\.group) == [group])
         #expect(nodes[1].replicaState(of: group) == nil && nodes[1].queues.machine(of: group) == nil)
 
         nodes.services = [QueueService.self, CounterService.self]
         nodes.restart()
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 500)
         #expect(nodes[1].lifecycle.unknownGroups.isEmpty && sums(nodes) == [6, 6, 6])
     }

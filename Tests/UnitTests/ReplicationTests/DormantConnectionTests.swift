@@ -25,8 +25,8 @@ import Testing
         init(of count: UInt16, opensOnUse: Bool = true) {
             var configuration = ShardConfiguration()
             configuration.shards = 2
-            let recovered = RecoveredStore(
-                storeID: ToyNodes.store(NodeID(1)), incarnation: Incarnation(1), isFresh: true, mayVote: true,
+            let recovered = RecoveredDirectory(
+                directoryID: ToyNodes.directoryID(NodeID(1)), incarnation: Incarnation(1), isFresh: true, mayVote: true,
                 groups: [], removedGroups: [])
             let main = Shard(
                 node: NodeID(1), peers: (2...count).map { NodeID($0) }, recovered: recovered,
@@ -36,7 +36,8 @@ import Testing
                 workers.append(worker)
                 return Port(worker)
             }
-            let peer = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
+            let peer = PeerIdentity(
+                node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)), incarnation: Incarnation(1))
             var route = PeerRoute(peer: peer, attempt: 1)
             route.opensOnUse = opensOnUse
             main.workers.peerLinkOpened(to: peer.node, route: route)

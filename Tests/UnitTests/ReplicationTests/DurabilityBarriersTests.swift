@@ -25,7 +25,7 @@ import Testing
         send(2, in: &barriers)
         let end = tick(&barriers, hasRecords: false)
         #expect(end.now == [1, 2] && end.ticket == 0)
-        #expect(barriers.isClear)
+        #expect(barriers.isAllDurable)
         #expect(tick(&barriers, hasRecords: false).now == [])
     }
 
@@ -34,10 +34,10 @@ import Testing
         send(1, in: &barriers)
         let end = tick(&barriers, hasRecords: true)
         #expect(end.now == [] && end.ticket == 1)
-        #expect(!barriers.isClear)
+        #expect(!barriers.isAllDurable)
         #expect(complete(0, in: &barriers) == [])
         #expect(complete(1, in: &barriers) == [1])
-        #expect(barriers.isClear)
+        #expect(barriers.isAllDurable)
         #expect(complete(1, in: &barriers) == [])
     }
 
@@ -62,7 +62,7 @@ import Testing
             #expect(tick(&barriers, hasRecords: true).ticket == number)
         }
         #expect(complete(3, in: &barriers) == [1, 2, 3])
-        #expect(!barriers.isClear)
+        #expect(!barriers.isAllDurable)
         #expect(complete(4, in: &barriers) == [4])
     }
 
@@ -140,7 +140,7 @@ import Testing
         }
         sent += complete(submitted, in: &barriers)
         #expect(sent == Array(1..<next))
-        #expect(barriers.isClear)
+        #expect(barriers.isAllDurable)
     }
 
     @Test func forgettingGroupDropsItsMessagesAndNotices() {

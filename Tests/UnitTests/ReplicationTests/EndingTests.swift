@@ -52,7 +52,7 @@ import Topology
         client.purge()
         nodes.advance(milliseconds: 100)
         nodes.restart()
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.shards.contains { $0.replicaState(of: queue.group)?.isServing ?? false })
         #expect(nodes.shards.map(\.queues.departures.quorum.purged) == [0, 0, 0])
@@ -60,13 +60,13 @@ import Topology
 
     @Test func messagesExpireOnTimeAfterClocksAreSetBack() throws {
         let nodes = makeCluster()
-        nodes.clockStart = 7_200_000
+        nodes.wallClockOffset = 7_200_000
         let queue = try #require(nodes.declareQueue(arguments: ["x-message-ttl": .int(1_000)]))
         let client = ToyClient(queue, nodes)
         client.publish("a")
         nodes.advance(milliseconds: 500)
         #expect(nodes[1].queues.machine(of: queue.group)?.messagesReady == 1)
-        nodes.clockStart = 0
+        nodes.wallClockOffset = 0
         nodes.advance(milliseconds: 400)
         #expect(nodes[1].queues.machine(of: queue.group)?.messagesReady == 1)
         nodes.advance(milliseconds: 200)
@@ -127,7 +127,7 @@ import Topology
     @Test func restartRemovesTransientQueuesOfPreviousProcess() throws {
         let group = GroupID(40)
         let descriptor = GroupDescriptor(
-            members: [GroupDescriptor.Member(node: NodeID(1), store: ToyNodes.store(NodeID(1)))],
+            members: [GroupDescriptor.Member(node: NodeID(1), directoryID: ToyNodes.directoryID(NodeID(1)))],
             preferredLeader: NodeID(1), isVolatile: true)
         let entry = EntryLocation(
             group: group, index: LogIndex(1), term: Term(1), segment: 3, offset: 0, length: 50, checksum: 0)
@@ -167,15 +167,15 @@ import Topology
     @Test(arguments: [true, false])
     func redeclaringDeletesTransientQueueEarlyIfOwnerIsUnreachable(isHeard: Bool) throws {
         let nodes = makeCluster(knowing: .newest)
-        let claimed = try #require(nodes.declareQueue(placement: transient(3)))
+        let ownedQueue = try #require(nodes.declareQueue(placement: transient(3)))
         let other = try #require(nodes.declareQueue("other", placement: transient(3)))
         if isHeard { nodes.cutLink(NodeID(1), NodeID(3)) } else { nodes.cut(NodeID(3)) }
         nodes.advance(seconds: 4)
         nodes.declareQueue(placement: transient(1))
         nodes.advance(milliseconds: 500)
-        #expect(exists(claimed, nodes))
+        #expect(exists(ownedQueue, nodes))
         nodes.advance(seconds: 4)
-        #expect(exists(claimed, nodes) == isHeard && exists(other, nodes))
+        #expect(exists(ownedQueue, nodes) == isHeard && exists(other, nodes))
     }
 
     @Test func earlyDeletionIsCancelledWhenOwnerReturns() throws {

@@ -70,16 +70,16 @@ import Testing
     @Test func staleItemsAreSweptOut() {
         var budget = EntryCacheBudget(limit: .max)
         budget.added(1, group: GroupID(1), index: LogIndex(1), term: Term(1))
-        var asked = 0
+        var callCount = 0
         for number in 1...20_000 {
             budget.added(1, group: GroupID(2), index: LogIndex(UInt64(number)), term: Term(1))
             budget.freed(1)
             budget.sweep { group, _ in
-                asked += 1
+                callCount += 1
                 return group == GroupID(1)
             }
         }
-        #expect(asked >= 16_384 && asked < 24_000)
+        #expect(callCount >= 16_384 && callCount < 24_000)
         #expect(budget.oldest?.group == GroupID(1))
         budget.dropOldest()
         while let oldest = budget.oldest, oldest.group == GroupID(2) { budget.dropOldest() }
@@ -91,12 +91,12 @@ import Testing
         for number: UInt64 in 1...10_000 { budget.added(1, group: GroupID(1), index: LogIndex(number), term: Term(1)) }
         var evicted: [UInt64] = []
         while budget.oldest != nil {
-            var asked = 0
+            var callCount = 0
             budget.sweep { _, index in
-                asked += 1
+                callCount += 1
                 return index.rawValue % 1_000 == 0
             }
-            #expect(asked <= 4_096)
+            #expect(callCount <= 4_096)
             evicted.append(budget.oldest?.index.rawValue ?? 0)
             budget.dropOldest()
         }

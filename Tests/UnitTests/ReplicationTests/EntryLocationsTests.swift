@@ -10,20 +10,20 @@ import Testing
             length: UInt32(index), checksum: 0)
     }
 
-    private func filled(_ count: UInt64) -> EntryLocations {
+    private func filledLocations(_ count: UInt64) -> EntryLocations {
         var locations = EntryLocations()
         for index in 1...count where !locations.append(location(index)) { Issue.record("\(index) does not fit") }
         return locations
     }
 
-    private func all(_ locations: EntryLocations) -> [UInt64] {
-        var found: [UInt64] = []
-        locations.forEach { found.append($0.index.rawValue) }
-        return found
+    private func allIndexes(_ locations: EntryLocations) -> [UInt64] {
+        var foundIndexes: [UInt64] = []
+        locations.forEach { foundIndexes.append($0.index.rawValue) }
+        return foundIndexes
     }
 
     @Test func acceptsOnlyConsecutiveEntries() {
-        var locations = filled(3)
+        var locations = filledLocations(3)
         let isTaken = [locations.append(location(3)), locations.append(location(5))]
         #expect(isTaken == [false, false])
         #expect(locations.end == LogIndex(4) && locations.byteCount == 6)
@@ -32,7 +32,7 @@ import Testing
     }
 
     @Test func truncationReturnsDroppedLocations() {
-        var locations = filled(5)
+        var locations = filledLocations(5)
         let dropped = [locations.truncate(from: LogIndex(4)), locations.truncate(from: LogIndex(4))]
         #expect(dropped.map { $0.map(\.index.rawValue) } == [[4, 5], []])
         #expect(locations.byteCount == 6)
@@ -43,7 +43,7 @@ import Testing
 
     /// The queue's newest entries are in memory and have no disk location yet.
     @Test func byteCountExcludesEntriesWithoutLocation() {
-        var locations = filled(10)
+        var locations = filledLocations(10)
         let live = LogIndex(9)...LogIndex(12)
         #expect(locations.byteCount(in: [live]) == 19)
         _ = locations.compact(through: LogIndex(10), live: [live])
@@ -54,11 +54,11 @@ import Testing
     }
 
     @Test func compactionKeepsLiveEntries() {
-        var locations = filled(10)
+        var locations = filledLocations(10)
         let dropped = locations.compact(
             through: LogIndex(8), live: [LogIndex(2)...LogIndex(3), LogIndex(6)...LogIndex(6)])
         #expect(dropped.map(\.index.rawValue) == [1, 4, 5, 7, 8])
-        #expect(all(locations) == [2, 3, 6, 9, 10])
+        #expect(allIndexes(locations) == [2, 3, 6, 9, 10])
         #expect(locations.base == LogIndex(8) && locations.end == LogIndex(11) && locations.retainedCount == 3)
         #expect(locations.byteCount == 30)
         #expect(locations[LogIndex(6)] == location(6) && locations[LogIndex(5)] == nil)
@@ -72,29 +72,29 @@ import Testing
         let more = locations.compact(
             through: LogIndex(10), live: [LogIndex(3)...LogIndex(3), LogIndex(10)...LogIndex(10)])
         #expect(more.map(\.index.rawValue) == [2, 6, 9])
-        #expect(all(locations) == [3, 10] && locations.byteCount == 13)
+        #expect(allIndexes(locations) == [3, 10] && locations.byteCount == 13)
     }
 
     @Test func installedSnapshotReplacesLog() {
-        var locations = filled(6)
+        var locations = filledLocations(6)
         let dropped = locations.install(
             through: LogIndex(20), live: [location(2), location(15, segment: 3)], keepsSuffix: false)
         #expect(dropped.map(\.index.rawValue) == [1, 3, 4, 5, 6])
-        #expect(all(locations) == [2, 15] && locations.end == LogIndex(21) && locations.byteCount == 17)
+        #expect(allIndexes(locations) == [2, 15] && locations.end == LogIndex(21) && locations.byteCount == 17)
         let isTaken = locations.append(location(21))
         #expect(isTaken)
     }
 
     @Test func installedSnapshotCanKeepLogSuffix() {
-        var locations = filled(6)
+        var locations = filledLocations(6)
         let dropped = locations.install(through: LogIndex(4), live: [location(3, segment: 2)], keepsSuffix: true)
         // The entry that came with the snapshot replaces the log's own copy.
         #expect(dropped.map(\.index.rawValue) == [1, 2, 3, 4])
-        #expect(all(locations) == [3, 5, 6] && locations[LogIndex(3)]?.segment == 2)
+        #expect(allIndexes(locations) == [3, 5, 6] && locations[LogIndex(3)]?.segment == 2)
     }
 
     @Test func moveReplacesOnlyCurrentLiveLocations() {
-        var locations = filled(6)
+        var locations = filledLocations(6)
         _ = locations.compact(through: LogIndex(4), live: [LogIndex(2)...LogIndex(2)])
         for index: UInt64 in [2, 5] {
             let copy = location(index, segment: 9)

@@ -6,27 +6,27 @@ import Topology
 
 @Suite struct EventJournalTests {
     private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
-    private func elected(_ group: UInt64) -> JournalEvent { .elected(GroupID(group), Term(1), after: nil) }
+    private func electionEvent(_ group: UInt64) -> JournalEvent { .elected(GroupID(group), Term(1), after: nil) }
 
     @Test func eventsAreNumberedAndQueriedBySequence() {
         var journal = EventJournal()
         #expect(journal.first == 1 && journal.next == 1 && journal.records(after: 0).isEmpty)
-        for number in 1...5 as ClosedRange<UInt64> { journal.note(elected(number), at: at(number)) }
+        for number in 1...5 as ClosedRange<UInt64> { journal.note(electionEvent(number), at: at(number)) }
         #expect(journal.first == 1 && journal.next == 6)
         #expect(journal.records(after: 0).map(\.sequence) == [1, 2, 3, 4, 5])
         let rest = journal.records(after: 3)
         #expect(rest.map(\.sequence) == [4, 5] && rest.map(\.at) == [at(4), at(5)])
-        #expect(rest[0].event == elected(4))
+        #expect(rest[0].event == electionEvent(4))
         #expect(journal.records(after: 5).isEmpty && journal.records(after: .max).isEmpty)
     }
 
     @Test func fullJournalEvictsOldestEvents() {
         var journal = EventJournal()
         let count = UInt64(EventJournal.capacity) + 10
-        for number in 1...count { journal.note(elected(number), at: at(number)) }
+        for number in 1...count { journal.note(electionEvent(number), at: at(number)) }
         #expect(journal.first == 11 && journal.next == count + 1)
         #expect(journal.records(after: 0).count == EventJournal.capacity)
-        #expect(journal.records(after: 0).first?.event == elected(11))
+        #expect(journal.records(after: 0).first?.event == electionEvent(11))
         #expect(journal.records(after: count - 1).map(\.sequence) == [count])
     }
 

@@ -6,7 +6,7 @@ import Topology
 @Suite struct LeadershipSummaryTests {
     private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
 
-    private func elected(_ group: UInt64, after node: UInt16, isUp: Bool = false, gap: UInt64 = 1) -> ShardEvent {
+    private func electionEvent(_ group: UInt64, after node: UInt16, isUp: Bool = false, gap: UInt64 = 1) -> ShardEvent {
         .becameLeader(
             GroupID(group), Term(2), after: LostLeader(node: NodeID(node), isUp: isUp, gap: .milliseconds(gap)))
     }
@@ -14,10 +14,10 @@ import Topology
     @Test func hasOneLineForEachNodeAndReason() throws {
         var summary = LeadershipSummary()
         for (group, gap) in [(1, 58), (2, 3), (3, 12)] as [(UInt64, UInt64)] {
-            summary.add(elected(group, after: 1, gap: gap), at: at(group))
+            summary.add(electionEvent(group, after: 1, gap: gap), at: at(group))
         }
-        summary.add(elected(4, after: 1, isUp: true), at: at(4))
-        summary.add(elected(5, after: 3), at: at(5))
+        summary.add(electionEvent(4, after: 1, isUp: true), at: at(4))
+        summary.add(electionEvent(5, after: 3), at: at(5))
         summary.add(.becameLeader(GroupID(6), Term(1), after: nil), at: at(6))
         // Two events of the same queue count as one queue.
         for term: UInt64 in [1, 2] { summary.add(.steppedDown(GroupID(7), Term(term)), at: at(7)) }
@@ -39,7 +39,7 @@ import Topology
         var summary = LeadershipSummary()
         var counts: [Int] = []
         for step: UInt64 in 0..<110 {
-            summary.add(elected(step + 1, after: 1), at: at(step * 100))
+            summary.add(electionEvent(step + 1, after: 1), at: at(step * 100))
             counts += summary.takeDue(at: at(step * 100)).map(\.queues)
         }
         counts += summary.takeAll().map(\.queues)

@@ -6,7 +6,7 @@ import Testing
     private func at(_ seconds: UInt64) -> Instant { Instant.zero + .seconds(100 + seconds) }
 
     @Test func majorityLossAndRecoveryAreEachReportedOnce() {
-        var watch = MajorityWatch()
+        var watch = LeaderlessMonitor()
         #expect(watch.check(leaderless: 2, at: at(0)) == nil)
         #expect(watch.check(leaderless: 3, at: at(4)) == nil)
         #expect(watch.check(leaderless: 3, at: at(5)) == .lost(3))
@@ -16,7 +16,7 @@ import Testing
     }
 
     @Test func briefElectionsAreNotReportedAsLoss() {
-        var watch = MajorityWatch()
+        var watch = LeaderlessMonitor()
         for second in UInt64(0)..<20 { #expect(watch.check(leaderless: Int(second % 4), at: at(second)) == nil) }
     }
 }

@@ -39,7 +39,7 @@ import Topology
         nodes.restart()
         nodes.advance(milliseconds: 500)
         #expect((1...42_000).contains(nodes[1].inspector.memoryUse.reading))
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 100)
         #expect(queues.allSatisfy { nodes.messages(in: $0, on: 1) == 30 })
     }

@@ -13,7 +13,7 @@ import Topology
     private let client: ToyClient
 
     init() throws {
-        var configuration = ToyNodes.snapshotsOften
+        var configuration = ToyNodes.frequentSnapshots
         configuration.cacheLimit = 0
         let nodes = ToyNodes(configuration)
         nodes.found()
@@ -107,13 +107,13 @@ import Topology
 
     @Test func pageOfUnacknowledgedMessagesRoundTrips() throws {
         client.attach()
-        let held = try page(MessageSelection(state: .unacknowledged), limit: 4)
-        #expect(held.total == 10 && held.messages.first?.consumer?.session == client.session)
-        let bytes = held.encoded()
+        let unackedPage = try page(MessageSelection(state: .unacknowledged), limit: 4)
+        #expect(unackedPage.total == 10 && unackedPage.messages.first?.consumer?.session == client.session)
+        let bytes = unackedPage.encoded()
         func decoded(_ count: Int) -> BrowsedPage? {
             bytes[0..<count].withUnsafeBytes { try? BrowsedPage(decoding: $0) }
         }
-        #expect(decoded(bytes.count) == held)
+        #expect(decoded(bytes.count) == unackedPage)
         for count in 0..<bytes.count { #expect(decoded(count) == nil) }
     }
 }

@@ -13,8 +13,8 @@ import Testing
         pending.append(batch("c", "23", commands: 1))
         pending.append(batch("", commands: 0))
         #expect(pending.commandCount == 3 && pending.byteCount == 6)
-        let taken = pending.takeEntry()
-        let entry = try #require(taken)
+        let takenEntry = pending.takeEntry()
+        let entry = try #require(takenEntry)
         #expect(String(decoding: entry.headers) == "abc" && String(decoding: entry.bodies) == "123")
         #expect(pending.isEmpty && pending.commandCount == 0 && pending.byteCount == 0)
         #expect(takeHeaders(&pending) == nil)
@@ -23,8 +23,8 @@ import Testing
     @Test func batchesWithoutBodiesAddOnlyTheirHeaders() throws {
         var pending = PendingCommands()
         for part in [batch("a", ""), batch("b", "12"), batch("c", "")] { pending.append(part) }
-        let taken = pending.takeEntry()
-        let entry = try #require(taken)
+        let takenEntry = pending.takeEntry()
+        let entry = try #require(takenEntry)
         #expect(String(decoding: entry.headers) == "abc" && String(decoding: entry.bodies) == "12")
     }
 

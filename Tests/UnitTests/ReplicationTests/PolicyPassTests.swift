@@ -50,8 +50,8 @@ import Topology
         client.publish("a")
         setPolicy(["max-length": .int(1), "overflow": .string("reject-publish")])
         for body in ["b", "c", "d"] { client.publish(body) }
-        let early = ToyClient(queues[0], nodes)
-        for body in ["a", "b", "c", "d"] { early.publish(body) }
+        let earlyClient = ToyClient(queues[0], nodes)
+        for body in ["a", "b", "c", "d"] { earlyClient.publish(body) }
         let ready = [0, 599].map { nodes[1].queues.machine(of: queues[$0].group)?.messagesReady ?? 0 }
         #expect(ready[0] == ready[1] && ready[1] < 4)
     }

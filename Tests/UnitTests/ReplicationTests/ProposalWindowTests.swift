@@ -107,14 +107,14 @@ import Topology
     }
 
     /// Returns a window that one slow commit has reduced to 200,000 bytes. Its current round began at 200 ms.
-    private func reduced() -> ProposalWindow {
+    private func reducedWindow() -> ProposalWindow {
         var window = ProposalWindow()
         commit(300_000, from: 0, to: 200, in: &window)
         return window
     }
 
     @Test func theWindowChangesOnceInARoundAndRecovers() {
-        var window = reduced()
+        var window = reducedWindow()
         commit(300_000, from: 50, to: 250, in: &window)
         commit(300_000, from: 199, to: 251, in: &window)
         #expect(window.size == 200_000)
@@ -140,7 +140,7 @@ import Topology
     }
 
     @Test func anEntryAboveTheWindowPausesItsGroupWhileOthersAreUncommitted() throws {
-        var window = reduced()
+        var window = reducedWindow()
         let now = Self.time(200)
         let small = window.proposed(bytes: 200_000, after: 0, now: now)
         #expect(small == nil)
@@ -148,9 +148,9 @@ import Topology
         let pause = try #require(large)
         commit(100, from: 200, to: 201, in: &window)
         #expect(window.lasts(pause, now: now) && !window.lasts(pause, now: now + .seconds(1)))
-        var idle = window
-        idle.release(bytes: 200_000)
-        #expect(!idle.lasts(pause, now: now))
+        var idleWindow = window
+        idleWindow.release(bytes: 200_000)
+        #expect(!idleWindow.lasts(pause, now: now))
         commit(100, from: 201, to: 202, in: &window)
         #expect(!window.lasts(pause, now: now))
     }

@@ -8,19 +8,19 @@ import Topology
 @Suite struct QueueActivityTests {
     @Test func onlyQueuesThatWereUsedOrElectedAreSampled() throws {
         let nodes = ToyNodes.withVirtualHost(ShardConfiguration())
-        let idle = try nodes.queue("idle")
-        let busy = try nodes.queue("busy")
+        let idleQueue = try nodes.queue("idle")
+        let busyQueue = try nodes.queue("busy")
         func sample() -> [GroupID: Int] {
             nodes.advance(milliseconds: 100)
             let queues = nodes[1].queues
             let samples = queues.takeChangedQueues().compactMap { queues.takeActivity(of: $0, asOf: nodes.now) }
             return Dictionary(uniqueKeysWithValues: samples.map { ($0.group, $0.ready) })
         }
-        #expect(sample() == [idle.group: 0, busy.group: 0])
+        #expect(sample() == [idleQueue.group: 0, busyQueue.group: 0])
         #expect(sample().isEmpty)
-        nodes.fill(busy, messages: 3)
-        #expect(sample() == [busy.group: 3])
+        nodes.fill(busyQueue, messages: 3)
+        #expect(sample() == [busyQueue.group: 3])
         nodes.advance(milliseconds: 5_500)
-        #expect(nodes[1].queues.occupied(among: [.topology, idle.group, busy.group]) == [busy.group])
+        #expect(nodes[1].queues.occupied(among: [.topology, idleQueue.group, busyQueue.group]) == [busyQueue.group])
     }
 }

@@ -9,7 +9,7 @@ import Topology
 @Suite struct QueueImageTests {
     /// - Parameter cacheLimit: bytes of entries in memory.
     private func makeCluster(cacheLimit: Int) throws -> (ToyNodes, QueueRecord) {
-        var configuration = ToyNodes.snapshotsOften
+        var configuration = ToyNodes.frequentSnapshots
         configuration.cacheLimit = cacheLimit
         let nodes = ToyNodes(configuration)
         nodes.found()

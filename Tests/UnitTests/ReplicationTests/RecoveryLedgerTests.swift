@@ -7,7 +7,9 @@ import Testing
 @Suite struct RecoveryLedgerTests {
     private let start = Instant(nanoseconds: 5_000_000_000)
 
-    private func found(_ group: UInt64, entries: ClosedRange<UInt64>?, snapshot: UInt64? = nil) -> RecoveredGroup {
+    private func recoveredGroup(_ group: UInt64, entries: ClosedRange<UInt64>?, snapshot: UInt64? = nil)
+        -> RecoveredGroup
+    {
         RecoveredGroup(
             group: GroupID(group), term: Term(3), vote: nil, created: nil, configuration: nil,
             snapshot: snapshot.map {
@@ -25,11 +27,12 @@ import Testing
     @Test func groupRecoveryFitsIn64Bytes() { #expect(MemoryLayout<GroupRecovery>.stride <= 64) }
 
     @Test func countsRecoveredEntriesAndSnapshot() throws {
-        var group = found(7, entries: 11...20, snapshot: 10)
+        var group = recoveredGroup(7, entries: 11...20, snapshot: 10)
         group.retained = [location(7, 3), location(7, 5)]
         group.missing = [LogIndex(4)]
         group.damaged = [LogIndex(5), LogIndex(12)]
-        let ledger = RecoveryLedger([found(2, entries: nil), group, found(9, entries: 1...1)], start: start)
+        let ledger = RecoveryStatistics(
+            [recoveredGroup(2, entries: nil), group, recoveredGroup(9, entries: 1...1)], start: start)
         let entry = try #require(ledger[GroupID(7)])
         #expect(entry.entries == 12 && entry.entryBytes == 1_200)
         #expect(entry.snapshotIndex == LogIndex(10) && entry.snapshotBytes == 5 && entry.lastIndex == LogIndex(20))
@@ -40,7 +43,8 @@ import Testing
     }
 
     @Test func followsAGroupUntilItHasCaughtUp() throws {
-        var ledger = RecoveryLedger([found(2, entries: 1...4), found(7, entries: 1...9)], start: start)
+        var ledger = RecoveryStatistics(
+            [recoveredGroup(2, entries: 1...4), recoveredGroup(7, entries: 1...9)], start: start)
         ledger.replayed(GroupID(7), 4)
         ledger.repaired(GroupID(7))
         ledger.replayed(GroupID(7), 5)
@@ -48,7 +52,7 @@ import Testing
         let entry = try #require(ledger[GroupID(7)])
         #expect(entry.replayed == 9 && entry.repaired == 1 && entry.leader == NodeID(3))
         #expect(entry.caughtUpAfter == .milliseconds(1_234) && entry.isCaughtUp)
-        #expect(ledger[GroupID(2)] == RecoveryLedger([found(2, entries: 1...4)], start: start)[GroupID(2)])
+        #expect(ledger[GroupID(2)] == RecoveryStatistics([recoveredGroup(2, entries: 1...4)], start: start)[GroupID(2)])
         // Events of a group that was not recovered are ignored.
         ledger.replayed(GroupID(5), 1)
         ledger.repaired(GroupID(5))

@@ -14,8 +14,8 @@ import Testing
     fileprivate static let liveness = {
         var liveness = LivenessConfiguration()
         // The timeout is long, so that a loaded machine does not cause false suspicions.
-        liveness.minimumSilence = .seconds(20)
-        liveness.maximumSilence = .seconds(20)
+        liveness.minimumFailureTimeout = .seconds(20)
+        liveness.maximumFailureTimeout = .seconds(20)
         return liveness
     }()
 
@@ -33,9 +33,10 @@ import Testing
         configuration.liveness = ReplicationNodeTests.liveness
         configuration.log = LogConfiguration(segmentSize: 64 << 10, firstSegmentSize: 64 << 10)
         let logger = Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
-        let store = try OpenedDirectory(configuration: configuration, logger: logger)
+        let openedDirectory = try OpenedDirectory(configuration: configuration, logger: logger)
         let node = try await loop.submit {
-            let node = ReplicationNode(store: store, services: [QueueService.self], eventLoop: loop, logger: logger)
+            let node = ReplicationNode(
+                directory: openedDirectory, services: [QueueService.self], eventLoop: loop, logger: logger)
             try node.start()
             return NIOLoopBound(node, eventLoop: loop)
         }.get()
@@ -71,7 +72,7 @@ private final class RawPeer: PeerLinksDelegate {
         _ secret: PeerSecret, on loop: any EventLoop
     ) throws -> (peer: NIOLoopBound<RawPeer>, events: AsyncStream<Event>, port: UInt16) {
         var configuration = PeerLinkConfiguration(
-            identity: PeerIdentity(node: NodeID(2), store: StoreID(high: 0, low: 2), incarnation: Incarnation(1)),
+            identity: PeerIdentity(node: NodeID(2), directoryID: StoreID(high: 0, low: 2), incarnation: Incarnation(1)),
             cluster: nil, listen: PeerAddress(host: "127.0.0.2", port: 0),
             peers: [PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))],
             secrets: [secret])

@@ -58,7 +58,7 @@ import Testing
     @Test(arguments: [9, 24, 100, 5_000])
     func wrongBytesAreReadAgainAsAWholeEntry(offset: Int) throws {
         let intact = try drain(priorities: 32).1
-        let nodes = try drain(priorities: 32) { $0.flippedInPartialReads = offset }.1
+        let nodes = try drain(priorities: 32) { $0.corruptOffsetInPartialReads = offset }.1
         #expect(nodes.bytesRead.whole > intact.bytesRead.whole)
     }
 

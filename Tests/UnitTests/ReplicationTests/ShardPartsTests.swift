@@ -9,20 +9,20 @@ import Testing
     private let delay = Interval.milliseconds(100)
 
     @Test func deferrableRecordsAreHeldUntilOldestIsDue() {
-        var held = HeldRecords()
+        var recordDeferral = RecordDeferral()
         let stays = [0, 99, 100].enumerated().map { (count, age: UInt64) in
-            held.addDeferrable()
-            return held.holds(count + 1, bytes: 10, now: start + .milliseconds(age), delay: delay)
+            recordDeferral.addDeferrable()
+            return recordDeferral.holds(count + 1, bytes: 10, now: start + .milliseconds(age), delay: delay)
         }
-        #expect(stays == [true, true, false] && held.until == .distantFuture)
+        #expect(stays == [true, true, false] && recordDeferral.until == .distantFuture)
     }
 
     @Test(arguments: [(2, 10), (1, 1 << 20)])
     func heldRecordsAreReleasedByUrgentRecordOrSize(count: Int, bytes: Int) {
-        var held = HeldRecords()
-        held.addDeferrable()
-        let stays = held.holds(count, bytes: bytes, now: start, delay: delay)
-        let nextStays = held.holds(1, bytes: 10, now: start, delay: delay)
+        var recordDeferral = RecordDeferral()
+        recordDeferral.addDeferrable()
+        let stays = recordDeferral.holds(count, bytes: bytes, now: start, delay: delay)
+        let nextStays = recordDeferral.holds(1, bytes: 10, now: start, delay: delay)
         #expect(!stays && !nextStays)
     }
 
@@ -47,14 +47,14 @@ import Testing
     }
 
     @Test func laggingReplicaNeedsOnlyFirstObservedCommitIndex() {
-        var late = LaggingReplicas()
+        var laggingReplicas = LaggingReplicas()
         let group = GroupID(5)
-        late.insert(group)
-        late.update(group, has: LogIndex(3), of: LogIndex(10))
-        late.update(group, has: LogIndex(9), of: LogIndex(20))
-        #expect(late.groups == [group])
-        late.update(group, has: LogIndex(10), of: LogIndex(30))
-        #expect(late.groups.isEmpty)
+        laggingReplicas.insert(group)
+        laggingReplicas.update(group, has: LogIndex(3), of: LogIndex(10))
+        laggingReplicas.update(group, has: LogIndex(9), of: LogIndex(20))
+        #expect(laggingReplicas.groups == [group])
+        laggingReplicas.update(group, has: LogIndex(10), of: LogIndex(30))
+        #expect(laggingReplicas.groups.isEmpty)
     }
 
     @Test func scrubReadsOneGroupAtATimeAndContinuesAfterDamage() {

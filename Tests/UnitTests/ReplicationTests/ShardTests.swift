@@ -83,7 +83,7 @@ import Topology
 
     /// The limit also applies to the successive snapshots of a busy queue.
     @Test func stalledFollowerBuffersBoundedSnapshotData() throws {
-        var configuration = ToyNodes.snapshotsOften
+        var configuration = ToyNodes.frequentSnapshots
         configuration.backlogLimit = 2_000
         let nodes = ToyNodes(configuration)
         nodes.found()
@@ -216,7 +216,8 @@ import Topology
         nodes.cut = []
         for node: UInt16 in [1, 2, 3] {
             for peer in ToyNodes.nodes where peer != NodeID(node) && (node == 1 || peer == NodeID(1)) {
-                let identity = PeerIdentity(node: peer, store: ToyNodes.store(peer), incarnation: Incarnation(1))
+                let identity = PeerIdentity(
+                    node: peer, directoryID: ToyNodes.directoryID(peer), incarnation: Incarnation(1))
                 nodes[node].peerLinkDown(peer, now: nodes.now)
                 nodes[node].peerLinkUp(identity, knowing: .first, now: nodes.now)
                 nodes[node].nodeUp(peer, Incarnation(1), now: nodes.now)
@@ -284,8 +285,8 @@ import Topology
         outbox.append(.gateway, group: .topology) { $0.write(Bytes([UInt8](repeating: 0, count: 200_000))) }
         let payload = try #require(outbox.take().first)
         #expect(nodes[2].receive(payload, from: NodeID(1), now: nodes.now))
-        let cached = try #require(nodes[2].inspector.entryInMemory(of: .topology, at: state.lastIndex.next))
-        #expect(cached.bytes.heldByteCount <= 4 * cached.bytes.count)
+        let cachedEntry = try #require(nodes[2].inspector.entryInMemory(of: .topology, at: state.lastIndex.next))
+        #expect(cachedEntry.bytes.heldByteCount <= 4 * cachedEntry.bytes.count)
     }
 
     @Test func malformedPayloadIsReportedAndChangesNothing() {
@@ -308,8 +309,8 @@ import Topology
         #expect(nodes[1].commandBudget(to: NodeID(1)) == Int.max)
         #expect(nodes[1].commandBudget(to: NodeID(2)) == 1_000)
         nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 600)))
-        let left = try #require(nodes[1].commandBudget(to: NodeID(2)))
-        #expect(left > 300 && left < 400)
+        let remainingBudget = try #require(nodes[1].commandBudget(to: NodeID(2)))
+        #expect(remainingBudget > 300 && remainingBudget < 400)
         nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 600)))
         #expect(nodes[1].commandBudget(to: NodeID(2)) == 0)
         #expect(nodes[1].commandBudget(to: NodeID(3)) == 1_000)
@@ -346,7 +347,7 @@ import Topology
     /// A node with a different data directory is not the same member, because it may have lost its votes and entries.
     @Test func raftMessagesFromUnknownDirectoryAreIgnored() throws {
         let nodes = makeCluster()
-        let stranger = PeerIdentity(node: NodeID(2), store: StoreID(high: 1, low: 1), incarnation: Incarnation(2))
+        let stranger = PeerIdentity(node: NodeID(2), directoryID: StoreID(high: 1, low: 1), incarnation: Incarnation(2))
         nodes[1].peerLinkUp(stranger, now: nodes.now)
         var outbox = PeerOutbox()
         outbox.append(.raft, group: .topology) {
@@ -359,16 +360,16 @@ import Topology
         // Once its heartbeats arrive, the peer is treated as a node that lost its disk.
         nodes[1].nodeUp(NodeID(2), stranger.incarnation, now: nodes.now)
         nodes.runUntilIdle()
-        #expect(nodes[1].topology.store(of: NodeID(2)) == stranger.store)
+        #expect(nodes[1].topology.directoryID(of: NodeID(2)) == stranger.directoryID)
     }
 
     /// The node may have been a member with a disk that is now lost.
     @Test func nonMemberDoesNotCampaign() {
         let nodes = ToyNodes()
         let others = ToyNodes.members.map { member in
-            GroupDescriptor.Member(node: member.node, store: StoreID(high: 9, low: member.store.low))
+            GroupDescriptor.Member(node: member.node, directoryID: StoreID(high: 9, low: member.directoryID.low))
         }
-        for shard in nodes.shards { shard.found(members: others, now: nodes.now) }
+        for shard in nodes.shards { shard.createMetadataGroup(members: others, now: nodes.now) }
         for node in ToyNodes.nodes { nodes.heal(node) }
         nodes.advance(milliseconds: 2_000)
         #expect([1, 2, 3].allSatisfy { nodes.topology(of: $0)?.term == .zero })
@@ -421,12 +422,12 @@ import Topology
         ]
         nodes[3].repair.scrubbed(ScrubReport(segment: 1, bytes: 1, records: damaged), now: nodes.now)
         nodes.runUntilIdle()
-        let written = try #require(nodes.records[NodeID(3)]?.dropFirst(count))
-        #expect(written.count == 2)
-        guard case .groupCreated(.topology, let bytes)? = written.first,
-            case .configuration(.topology, let metadata)? = written.last
+        let writtenRecords = try #require(nodes.records[NodeID(3)]?.dropFirst(count))
+        #expect(writtenRecords.count == 2)
+        guard case .groupCreated(.topology, let bytes)? = writtenRecords.first,
+            case .configuration(.topology, let metadata)? = writtenRecords.last
         else {
-            Issue.record("other records: \(written)")
+            Issue.record("other records: \(writtenRecords)")
             return
         }
         #expect(try GroupDescriptor(decoding: bytes).members == ToyNodes.members)

@@ -11,9 +11,9 @@ import Testing
         var thrifty = ThriftyReplication()
         thrifty.hold(bytes: 10, at: start)
         thrifty.hold(bytes: 5, at: start + .milliseconds(1))
-        #expect(thrifty.heldSince == start && thrifty.heldBytes == 15)
+        #expect(thrifty.deferredSince == start && thrifty.heldBytes == 15)
         thrifty.release()
-        #expect(thrifty.heldSince == nil && thrifty.heldBytes == 0)
+        #expect(thrifty.deferredSince == nil && thrifty.heldBytes == 0)
     }
 
     @Test func slowQuorumDoublesBackoffAndRotatesFollowers() {

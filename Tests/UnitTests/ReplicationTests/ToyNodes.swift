@@ -14,7 +14,7 @@ final class ToyNodes {
     static let quorumOnAllNodes = QueuePlacement.quorum(members: nodes, preferredLeader: NodeID(1))
 
     /// A configuration with a very low snapshot threshold.
-    static var snapshotsOften: ShardConfiguration {
+    static var frequentSnapshots: ShardConfiguration {
         var configuration = ShardConfiguration()
         configuration.snapshotThreshold = 64
         return configuration
@@ -23,7 +23,7 @@ final class ToyNodes {
     var shards: [Shard] = []
     var now = Instant.zero + .seconds(1)
     /// The offset of the nodes' wall clocks, in milliseconds. Changing it makes the clocks jump.
-    var clockStart: UInt64 = 0
+    var wallClockOffset: UInt64 = 0
     /// Nodes whose disks accept writes but do not complete them.
     var stalled: Set<NodeID> = []
     /// Nodes that are partitioned from all others.
@@ -32,7 +32,7 @@ final class ToyNodes {
     private var cutLinks: Set<Set<NodeID>> = []
     /// Payloads from the first node to the second wait for `deliverDelayed`.
     var delayedLink: [NodeID] = []
-    private var delayed: [Bytes] = []
+    private var delayedPayloads: [Bytes] = []
     /// The bytes of all payloads that each node was sent.
     var bytesReceived: [NodeID: Int] = [:]
     /// Entries that a node's disk cannot read.
@@ -49,15 +49,15 @@ final class ToyNodes {
     private(set) var metadataAnswers: [UInt64: Bool] = [:]
     /// Everything that was written.
     var records: [NodeID: [LogRecord]] = [:]
-    private var unsynced: [NodeID: [LogCompletion]] = [:]
+    private var unsyncedWrites: [NodeID: [LogCompletion]] = [:]
     /// The segment that disks report for new entries. After a restart, all entries are in the first.
     var activeSegment: UInt32 = 1
-    /// Whether disk reads wait for `readAll`.
+    /// Whether disk reads wait for `completeDelayedReads`.
     var delaysReads = false
     /// The bytes that disks have read as whole entries, and as parts of entries.
     var bytesRead = (whole: 0, partial: 0)
     /// If set, partial reads return a corrupt byte at this offset of every entry.
-    var flippedInPartialReads: Int?
+    var corruptOffsetInPartialReads: Int?
     private var heldReads: [() -> Void] = []
     /// Receives the messages that queue leaders send to gateways.
     var onLeaderMessage: (LeaderMessage, GroupID, NodeID) -> Void = { _, _, _ in }
@@ -67,9 +67,9 @@ final class ToyNodes {
     /// The data directory and incarnation of each node.
     private(set) var identities: [NodeID: PeerIdentity] = [:]
 
-    static func store(_ node: NodeID) -> StoreID { StoreID(high: 7, low: UInt64(node.rawValue)) }
+    static func directoryID(_ node: NodeID) -> StoreID { StoreID(high: 7, low: UInt64(node.rawValue)) }
 
-    static let members = nodes.map { GroupDescriptor.Member(node: $0, store: store($0)) }
+    static let members = nodes.map { GroupDescriptor.Member(node: $0, directoryID: directoryID($0)) }
 
     /// The zones of the first nodes, in node order.
     private let zones: [String]
@@ -82,17 +82,18 @@ final class ToyNodes {
         self.services = services
         self.configuration = configuration
         for node in ToyNodes.nodes {
-            shards.append(makeShard(node, ToyNodes.store(node), Incarnation(1), groups[node]))
+            shards.append(makeShard(node, ToyNodes.directoryID(node), Incarnation(1), groups[node]))
         }
     }
 
     /// - Parameter groups: the recovered groups; nil for an empty data directory.
     private func makeShard(
-        _ node: NodeID, _ store: StoreID, _ incarnation: Incarnation, _ groups: [RecoveredGroup]? = nil
+        _ node: NodeID, _ directoryID: StoreID, _ incarnation: Incarnation, _ groups: [RecoveredGroup]? = nil
     ) -> Shard {
-        identities[node] = PeerIdentity(node: node, store: store, incarnation: incarnation)
-        var recovered = RecoveredStore(
-            storeID: store, incarnation: incarnation, isFresh: groups == nil, mayVote: true, groups: groups ?? [],
+        identities[node] = PeerIdentity(node: node, directoryID: directoryID, incarnation: incarnation)
+        var recovered = RecoveredDirectory(
+            directoryID: directoryID, incarnation: incarnation, isFresh: groups == nil, mayVote: true,
+            groups: groups ?? [],
             removedGroups: [])
         recovered.previousIncarnation = Incarnation(incarnation.rawValue - 1)
         recovered.lastFrame = UInt64(groups == nil ? 0 : records[node]?.count ?? 0)
@@ -108,12 +109,12 @@ final class ToyNodes {
     /// A cluster whose nodes all know the newest features and are registered.
     static func registered(_ configuration: ShardConfiguration = ShardConfiguration(), zones: [String] = []) -> ToyNodes
     {
-        let toys = ToyNodes(configuration, zones: zones)
-        for node in nodes { toys.levels[node] = .newest }
-        toys.found()
-        toys.advance(milliseconds: 50)
-        toys.register()
-        return toys
+        let cluster = ToyNodes(configuration, zones: zones)
+        for node in nodes { cluster.levels[node] = .newest }
+        cluster.found()
+        cluster.advance(milliseconds: 50)
+        cluster.register()
+        return cluster
     }
 
     func register() {
@@ -121,7 +122,7 @@ final class ToyNodes {
             _ = self[1].propose(
                 .registerNode(
                     NodeRecord(
-                        id: node, name: "", store: ToyNodes.store(node), peerAddress: "", clientAddress: "",
+                        id: node, name: "", directoryID: ToyNodes.directoryID(node), peerAddress: "", clientAddress: "",
                         managementAddress: "")), now: now)
         }
     }
@@ -129,35 +130,36 @@ final class ToyNodes {
     /// Disconnects the node and restarts it on an empty data directory.
     func loseDisk(of node: NodeID, newStore: StoreID) {
         cut(node)
-        unsynced[node] = nil
+        unsyncedWrites[node] = nil
         records[node] = nil
         let incarnation = Incarnation((identities[node]?.incarnation.rawValue ?? 0) + 1)
         shards[Int(node.rawValue) - 1] = makeShard(node, newStore, incarnation)
-        self[node.rawValue].found(members: ToyNodes.members, now: now)
+        self[node.rawValue].createMetadataGroup(members: ToyNodes.members, now: now)
     }
 
-    /// Crashes all nodes at once and restarts them from their disks. Disk reads wait for `readAll`.
+    /// Crashes all nodes at once and restarts them from their disks. Disk reads wait for `completeDelayedReads`.
     func restart() {
         delaysReads = true
-        unsynced = [:]
+        unsyncedWrites = [:]
         for node in ToyNodes.nodes { cut(node) }
         for node in ToyNodes.nodes {
             let incarnation = Incarnation((identities[node]?.incarnation.rawValue ?? 0) + 1)
-            shards[Int(node.rawValue) - 1] = makeShard(node, ToyNodes.store(node), incarnation, recovered(of: node))
+            shards[Int(node.rawValue) - 1] = makeShard(
+                node, ToyNodes.directoryID(node), incarnation, recovered(of: node))
         }
         for node in ToyNodes.nodes { heal(node) }
     }
 
     /// Restarts a disconnected node from its disk.
     func restart(_ node: NodeID) {
-        unsynced[node] = nil
+        unsyncedWrites[node] = nil
         let incarnation = Incarnation((identities[node]?.incarnation.rawValue ?? 0) + 1)
         var groups = recovered(of: node)
         if let (group, index) = damaged[node], let position = groups.firstIndex(where: { $0.group == group }) {
             groups[position].damaged = [index]
             groups[position].mayLead = false
         }
-        shards[Int(node.rawValue) - 1] = makeShard(node, ToyNodes.store(node), incarnation, groups)
+        shards[Int(node.rawValue) - 1] = makeShard(node, ToyNodes.directoryID(node), incarnation, groups)
     }
 
     /// Rebuilds a node's groups from the records that it wrote. Supports only snapshots of one chunk.
@@ -192,7 +194,7 @@ final class ToyNodes {
     }
 
     /// Completes the delayed disk reads. Later reads complete at once.
-    func readAll() {
+    func completeDelayedReads() {
         delaysReads = false
         let reads = heldReads
         heldReads = []
@@ -203,16 +205,17 @@ final class ToyNodes {
     /// Admits a new node with the next free ID and connects it to all others.
     func addNode() -> NodeID {
         let node = NodeID(UInt16(shards.count) + 1)
-        let shard = makeShard(node, ToyNodes.store(node), Incarnation(1))
+        let shard = makeShard(node, ToyNodes.directoryID(node), Incarnation(1))
         shards.append(shard)
-        shard.found(members: ToyNodes.members, now: now)
+        shard.createMetadataGroup(members: ToyNodes.members, now: now)
         let record = NodeRecord(
-            id: node, name: "", store: ToyNodes.store(node), peerAddress: "", clientAddress: "", managementAddress: "")
+            id: node, name: "", directoryID: ToyNodes.directoryID(node), peerAddress: "", clientAddress: "",
+            managementAddress: "")
         _ = self[1].propose(.admitNode(record), now: now)
         runUntilIdle()
         for other in shards where other.node != node {
-            join(other, to: node)
-            join(shard, to: other.node)
+            reportPeerUp(other, to: node)
+            reportPeerUp(shard, to: other.node)
         }
         runUntilIdle()
         return node
@@ -222,9 +225,9 @@ final class ToyNodes {
 
     /// Bootstraps the cluster and connects all nodes except `absent`.
     func found(without absent: NodeID? = nil) {
-        for shard in shards { shard.found(members: ToyNodes.members, now: now) }
+        for shard in shards { shard.createMetadataGroup(members: ToyNodes.members, now: now) }
         for shard in shards where shard.node != absent {
-            for peer in ToyNodes.nodes where peer != shard.node && peer != absent { join(shard, to: peer) }
+            for peer in ToyNodes.nodes where peer != shard.node && peer != absent { reportPeerUp(shard, to: peer) }
         }
         runUntilIdle()
     }
@@ -244,7 +247,7 @@ final class ToyNodes {
         return self[1].topology.queue(name, vhost: vhost)
     }
 
-    private func join(_ shard: Shard, to peer: NodeID) {
+    private func reportPeerUp(_ shard: Shard, to peer: NodeID) {
         guard let identity = identities[peer] else { return }
         var level = levels[peer] ?? .first
         // Histories are exchanged only if both releases know them.
@@ -272,8 +275,8 @@ final class ToyNodes {
     func heal(_ node: NodeID) {
         cut.remove(node)
         for peer in shards.map(\.node) where peer != node {
-            join(self[peer.rawValue], to: node)
-            join(self[node.rawValue], to: peer)
+            reportPeerUp(self[peer.rawValue], to: node)
+            reportPeerUp(self[node.rawValue], to: peer)
         }
         runUntilIdle()
     }
@@ -292,14 +295,16 @@ final class ToyNodes {
     func link(_ a: NodeID, _ b: NodeID) {
         cutLinks.remove([a, b])
         cut.subtract([a, b])
-        join(self[a.rawValue], to: b)
-        join(self[b.rawValue], to: a)
+        reportPeerUp(self[a.rawValue], to: b)
+        reportPeerUp(self[b.rawValue], to: a)
         runUntilIdle()
     }
 
     func deliverDelayed() {
-        for payload in delayed { _ = self[delayedLink[1].rawValue].receive(payload, from: delayedLink[0], now: now) }
-        (delayed, delayedLink) = ([], [])
+        for payload in delayedPayloads {
+            _ = self[delayedLink[1].rawValue].receive(payload, from: delayedLink[0], now: now)
+        }
+        (delayedPayloads, delayedLink) = ([], [])
         runUntilIdle()
     }
 
@@ -309,7 +314,7 @@ final class ToyNodes {
         while isBusy {
             isBusy = false
             for shard in shards {
-                let wall = WallTime(milliseconds: clockStart + now.nanoseconds / 1_000_000)
+                let wall = WallTime(milliseconds: wallClockOffset + now.nanoseconds / 1_000_000)
                 let output = shard.flush(now: now, wall: wall)
                 let queueOutput = shard.queues.takeOutput()
                 guard !output.isEmpty || !queueOutput.isEmpty || shard.hasPostponedWork else { continue }
@@ -319,10 +324,10 @@ final class ToyNodes {
         }
     }
 
-    private func part(_ range: Range<Int>, at location: EntryLocation, of shard: Shard) -> Bytes? {
+    private func readRange(_ range: Range<Int>, at location: EntryLocation, of shard: Shard) -> Bytes? {
         if let damage = damaged[shard.node], damage == (location.group, location.index) { return nil }
         guard var bytes = entry(location, of: shard)?.bytes[range].toArray() else { return nil }
-        if let offset = flippedInPartialReads, range.contains(offset) { bytes[offset - range.lowerBound] ^= 1 }
+        if let offset = corruptOffsetInPartialReads, range.contains(offset) { bytes[offset - range.lowerBound] ^= 1 }
         bytesRead.partial += range.count
         return Bytes(bytes)
     }
@@ -333,7 +338,7 @@ final class ToyNodes {
         for request in output.reads {
             let read = { [self] in
                 if let bodies = request.bodies {
-                    let outcome = bodies.run { part($1, at: $0, of: shard) }
+                    let outcome = bodies.run { readRange($1, at: $0, of: shard) }
                     return shard.entryLoader.bodiesRead(request.id, outcome, now: now)
                 }
                 bytesRead.whole += request.byteCount
@@ -350,12 +355,12 @@ final class ToyNodes {
         if !output.records.isEmpty {
             var locations = output.records.compactMap(ToyNodes.location)
             for index in locations.indices { locations[index].segment = activeSegment }
-            unsynced[shard.node, default: []].append(LogCompletion(ticket: output.ticket, locations: locations))
+            unsyncedWrites[shard.node, default: []].append(LogCompletion(ticket: output.ticket, locations: locations))
         }
         for (to, payload) in output.payloads where !cut.contains(to) && !cut.contains(shard.node) {
             guard !cutLinks.contains([to, shard.node]) else { continue }
             guard delayedLink != [shard.node, to] else {
-                delayed.append(payload)
+                delayedPayloads.append(payload)
                 continue
             }
             bytesReceived[to, default: 0] += payload.count
@@ -386,7 +391,9 @@ final class ToyNodes {
     }
 
     private func completeWrites(of shard: Shard) {
-        guard !stalled.contains(shard.node), let completions = unsynced.removeValue(forKey: shard.node) else { return }
+        guard !stalled.contains(shard.node), let completions = unsyncedWrites.removeValue(forKey: shard.node) else {
+            return
+        }
         // Each record counts as a frame.
         shard.startHistories.noteDurable(frame: UInt64(records[shard.node]?.count ?? 0))
         shard.logCompleted(completions, now: now)
@@ -394,7 +401,7 @@ final class ToyNodes {
 
     /// Bytes of entries that wait for a stalled disk.
     func heldBytes(of node: NodeID) -> Int {
-        unsynced[node, default: []].flatMap(\.locations).reduce(0) { $0 + Int($1.length) }
+        unsyncedWrites[node, default: []].flatMap(\.locations).reduce(0) { $0 + Int($1.length) }
     }
 
     /// Ends the stall of a node's disk and completes its pending writes.

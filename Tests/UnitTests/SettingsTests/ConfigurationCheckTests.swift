@@ -43,11 +43,11 @@ import Testing
     }
 
     @Test func listsEffectiveSettingsInFileFormat() throws {
-        let made = try settings([
+        let parsedSettings = try settings([
             "heartbeat = 10", "net_ticktime = 60", "default_pass = geheim", "cluster.secret_file = /s",
             "cluster_name = 'a # b'", "heartbeat = 20", "quorum_queue.initial_cluster_size = 5",
         ])
-        let lines = ServerConfiguration.effective(made).map(\.line)
+        let lines = ServerConfiguration.effective(parsedSettings).map(\.line)
         #expect(
             lines == [
                 "default_pass = ********  # w.conf:3", "cluster.secret_file = /s  # w.conf:4",
@@ -58,9 +58,11 @@ import Testing
     }
 
     @Test func listsValuesAsTheyAreRead() throws {
-        let made = try settings(["loopback_users = \"none\"", "loopback_users.guest = true", "heartbeat = \"10\""])
+        let parsedSettings = try settings([
+            "loopback_users = \"none\"", "loopback_users.guest = true", "heartbeat = \"10\"",
+        ])
         let lines = ["loopback_users = none  # w.conf:1", "heartbeat = 10  # w.conf:3"]
-        #expect(ServerConfiguration.effective(made).map(\.line) == lines)
+        #expect(ServerConfiguration.effective(parsedSettings).map(\.line) == lines)
     }
 
     // MARK: RabbitMQ's files
@@ -89,8 +91,8 @@ import Testing
         ("ssl_options.crl_check = true", "revocation lists are not checked"),
     ])
     func refusesSettingsThatAreUnsafeToIgnore(line: String, message: String) throws {
-        let found = try problems(line)
-        #expect(found.count == 1 && found.first?.contains(message) == true, "\(found)")
+        let foundProblems = try problems(line)
+        #expect(foundProblems.count == 1 && foundProblems.first?.contains(message) == true, "\(foundProblems)")
     }
 
     @Test func readsLogDestinations() throws {

@@ -45,9 +45,9 @@ import Testing
         let quoted = try load("default_pass = \"abc\"")
         #expect(quoted.firstUser.password == "\"abc\"")
         #expect(quoted.warnings.first?.hasPrefix("w.conf:1: default_pass: double quotes are part of the value") == true)
-        let cut = try load("default_pass = abc#1")
-        #expect(cut.firstUser.password == "abc")
-        #expect(cut.warnings.first?.hasPrefix("w.conf:1: default_pass: a '#' ends the value") == true)
+        let cutAtComment = try load("default_pass = abc#1")
+        #expect(cutAtComment.firstUser.password == "abc")
+        #expect(cutAtComment.warnings.first?.hasPrefix("w.conf:1: default_pass: a '#' ends the value") == true)
         #expect(try load("default_pass = 'abc#1'  # mine").warnings == [])
         #expect(try load("heartbeat = 60#seconds").warnings == [])
     }
@@ -74,13 +74,13 @@ import Testing
         text.utf16.flatMap { isBigEndian ? [UInt8($0 >> 8), UInt8($0 & 255)] : [UInt8($0 & 255), UInt8($0 >> 8)] }
     }
 
-    private static let saved: [[UInt8]] = [
+    private static let fileEncodings: [[UInt8]] = [
         Array(text.utf8), [0xEF, 0xBB, 0xBF] + text.utf8, [0xFF, 0xFE] + utf16(false), [0xFE, 0xFF] + utf16(true),
         utf16(false), utf16(true), Array(text.utf8).map { $0 == 10 ? 13 : $0 },
         Array(text.utf8).flatMap { $0 == 10 ? [32, 9, 13, 10] : [$0] },
     ]
 
-    @Test(arguments: saved)
+    @Test(arguments: fileEncodings)
     func readsByteOrderMarksUTF16AndAllLineEndings(bytes: [UInt8]) {
         var problems: [ConfigurationError] = []
         let entries = ConfigurationFile.entries(bytes, name: "w.conf", problems: &problems)

@@ -1,13 +1,13 @@
 /// The keys of RabbitMQ 4.3's configuration.
 enum ConfigurationKeys {
     /// Each key once. `1` stands for a number, and `x` for a user-chosen name.
-    static let all = families.split(separator: "\n").flatMap { family in
-        let parts = family.split(separator: ":", maxSplits: 1).map { $0.split(separator: " ") }
+    static let all = keyTable.split(separator: "\n").flatMap { tableLine in
+        let parts = tableLine.split(separator: ":", maxSplits: 1).map { $0.split(separator: " ") }
         return parts[0].flatMap { prefix in parts[1].map { prefix == "-" ? String($0) : "\(prefix).\($0)" } }
     }
 
     /// Each line has key prefixes, a colon, and the suffixes that those prefixes take.
-    private static let families = """
+    private static let keyTable = """
         -: anonymous_login_pass anonymous_login_user background_gc_enabled background_gc_target_interval \
             channel_max_per_node channel_tx_message_max cluster_exchange_limit cluster_keepalive_interval cluster_name \
             cluster_partition_handling cluster_queue_limit collect_statistics collect_statistics_interval \

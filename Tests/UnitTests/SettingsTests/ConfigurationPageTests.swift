@@ -25,17 +25,17 @@ import Testing
         for section in Self.webSections + Self.tlsSections where !page.contains("`\(section)`") {
             Issue.record("\(section) is missing in \(Self.path)")
         }
-        var found: [Row] = []
+        var parsedRows: [Row] = []
         for line in page.components(separatedBy: "\n") {
             let cells = line.split(separator: "|", omittingEmptySubsequences: false).map {
                 $0.trimmingCharacters(in: .whitespaces)
             }
             guard cells.count == 5 else { continue }
             for key in cells[1].components(separatedBy: ", ").compactMap(code) {
-                found += expanded(Row(key: key, defaultValue: code(cells[2])))
+                parsedRows += expanded(Row(key: key, defaultValue: code(cells[2])))
             }
         }
-        return found
+        return parsedRows
     }
 
     /// Repeats a row for each section that it describes.
@@ -45,8 +45,8 @@ import Testing
             return Self.webSections.map { Row(key: $0 + suffix, defaultValue: row.defaultValue) }
         }
         guard row.key.hasPrefix("ssl_options.") else { return [row] }
-        let inherited: [Row] = Self.tlsSections.map { Row(key: $0 + suffix, defaultValue: nil) }
-        return [row] + inherited
+        let inheritedRows: [Row] = Self.tlsSections.map { Row(key: $0 + suffix, defaultValue: nil) }
+        return [row] + inheritedRows
     }
 
     /// The text between the backticks, if the cell is a single code span.
@@ -73,9 +73,9 @@ import Testing
     private func text(_ value: Any) -> String {
         let mirror = Mirror(reflecting: value)
         guard !mirror.children.isEmpty else { return "\(value)" }
-        var seen: Set<String> = []
+        var seenKeys: Set<String> = []
         let parts = mirror.children.filter { holdsValue($0.label ?? "") }
-            .map { "\($0.label ?? ""): \(text($0.value))" }.filter { seen.insert($0).inserted }
+            .map { "\($0.label ?? ""): \(text($0.value))" }.filter { seenKeys.insert($0).inserted }
         return "(\((mirror.displayStyle == .set ? parts.sorted() : parts).joined(separator: ", ")))"
     }
 
@@ -91,11 +91,15 @@ import Testing
     }
 
     @Test func everyKeyIsOnThePageOnce() throws {
-        let listed = try rows().map(\.key)
-        let known = Set(ServerConfiguration.keys.map(documentedForm))
-        for key in known.subtracting(listed).sorted() { Issue.record("\(key) is missing in \(Self.path)") }
-        for key in Set(listed).subtracting(known).sorted() { Issue.record("\(key) of \(Self.path) is no key") }
-        #expect(Set(listed).count == listed.count)
+        let documentedKeys = try rows().map(\.key)
+        let implementedKeys = Set(ServerConfiguration.keys.map(documentedForm))
+        for key in implementedKeys.subtracting(documentedKeys).sorted() {
+            Issue.record("\(key) is missing in \(Self.path)")
+        }
+        for key in Set(documentedKeys).subtracting(implementedKeys).sorted() {
+            Issue.record("\(key) of \(Self.path) is no key")
+        }
+        #expect(Set(documentedKeys).count == documentedKeys.count)
     }
 
     @Test func documentedDefaultsMatchTheCode() throws {
@@ -107,8 +111,8 @@ import Testing
         #expect(settings.count > 30)
         for setting in settings {
             let configuration = try ServerConfiguration([setting])
-            let changed = text(ofFields: configuration).filter { !without.contains($0) }
-            #expect(changed == [], "\(setting.key) = \(setting.value) is not the default")
+            let changedFields = text(ofFields: configuration).filter { !without.contains($0) }
+            #expect(changedFields == [], "\(setting.key) = \(setting.value) is not the default")
         }
     }
 }

@@ -34,8 +34,8 @@ import Testing
     func acceptsValidRabbitMQSettings(line: String) throws { #expect(try load(line).warnings == []) }
 
     @Test func invalidNodeTagsAreOnlyWarnings() throws {
-        let tagged = try load("node_tags.az = eu-1a", "node_tags.rack = 4")
-        #expect(tagged.shard.zone == "eu-1a" && tagged.warnings.count == 1)
+        let withNodeTags = try load("node_tags.az = eu-1a", "node_tags.rack = 4")
+        #expect(withNodeTags.shard.zone == "eu-1a" && withNodeTags.warnings.count == 1)
         for value in ["", String(repeating: "z", count: 256)] {
             let invalid = try ServerConfiguration([Setting(key: "node_tags.az", value: value, origin: "w.conf:1")])
             #expect(invalid.shard.zone == nil && invalid.warnings.count == 1)

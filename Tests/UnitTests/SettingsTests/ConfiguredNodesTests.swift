@@ -12,7 +12,7 @@ import Testing
         \(nodes)3 = rabbit@10.0.0.3
         """
 
-    private func own(_ text: String, on machine: Machine) throws -> NodeID {
+    private func ownNodeID(_ text: String, on machine: Machine) throws -> NodeID {
         try ServerConfiguration(ConfigurationFile.parse(text, name: "w.conf"), on: machine).ownNode().id
     }
 
@@ -23,28 +23,28 @@ import Testing
     @Test(arguments: ["", "\nnode.name = rabbit"])
     func nodeIsIdentifiedByHostNameOrAddress(line: String) throws {
         let text = ConfiguredNodesTests.file + line
-        #expect(try own(text, on: machine("host1.example.com")) == NodeID(1))
-        #expect(try own(text, on: machine("HOST2", addresses: "10.0.0.3")) == NodeID(2))
-        #expect(try own(text, on: machine("other", addresses: "10.0.0.3")) == NodeID(3))
+        #expect(try ownNodeID(text, on: machine("host1.example.com")) == NodeID(1))
+        #expect(try ownNodeID(text, on: machine("HOST2", addresses: "10.0.0.3")) == NodeID(2))
+        #expect(try ownNodeID(text, on: machine("other", addresses: "10.0.0.3")) == NodeID(3))
     }
 
     @Test func nodeIsIdentifiedByItsFullName() throws {
         let text = ConfiguredNodesTests.file + "\nnode.name = rabbit@"
-        #expect(try own(text + "host2", on: Machine()) == NodeID(2))
-        #expect(try own(text + "10.0.0.3", on: machine("host1")) == NodeID(3))
-        #expect(try own(ConfiguredNodesTests.file, on: machine("other", "rabbit@host1")) == NodeID(1))
+        #expect(try ownNodeID(text + "host2", on: Machine()) == NodeID(2))
+        #expect(try ownNodeID(text + "10.0.0.3", on: machine("host1")) == NodeID(3))
+        #expect(try ownNodeID(ConfiguredNodesTests.file, on: machine("other", "rabbit@host1")) == NodeID(1))
     }
 
     @Test func reportsWhyTheNodeCannotBeIdentified() {
         let error = #expect(throws: ConfigurationError.self) {
-            try own("node.name = rabbit\n" + ConfiguredNodesTests.file, on: machine("other"))
+            try ownNodeID("node.name = rabbit\n" + ConfiguredNodesTests.file, on: machine("other"))
         }
         #expect(
             error?.description == "w.conf:1: node.name = rabbit: this machine, other, matches none of "
                 + "nodes.1 = rabbit@host1:25672, nodes.2 = rabbit@host2.example.com:25672, nodes.3 = "
                 + "rabbit@10.0.0.3:25672: identify this node, for example with node.name = rabbit@host1")
         let sameHost = "\(ConfiguredNodesTests.nodes)1 = rabbit@h:1\n\(ConfiguredNodesTests.nodes)2 = rabbit@h:2"
-        let other = #expect(throws: ConfigurationError.self) { try own(sameHost, on: machine("h")) }
+        let other = #expect(throws: ConfigurationError.self) { try ownNodeID(sameHost, on: machine("h")) }
         #expect(other?.description.hasSuffix("nodes on the same host need different names") == true)
     }
 }

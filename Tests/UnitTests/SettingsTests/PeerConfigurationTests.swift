@@ -70,9 +70,9 @@ import Testing
             "ssl_options.password = hunter2", "ssl_options.certfile = c.pem",
         ])
         #expect("\(configuration.tls)" == "ssl_options: c.pem")
-        var dumped = "\(configuration) \(String(reflecting: [configuration]))"
-        dump(configuration, to: &dumped)
-        dump(configuration.tls, to: &dumped)
-        #expect(!dumped.contains("hunter2"))
+        var dumpText = "\(configuration) \(String(reflecting: [configuration]))"
+        dump(configuration, to: &dumpText)
+        dump(configuration.tls, to: &dumpText)
+        #expect(!dumpText.contains("hunter2"))
     }
 }

@@ -11,36 +11,41 @@ import Testing
     }
 
     /// The listeners besides AMQP's own.
-    private func enabled(_ configuration: ServerConfiguration) -> [String] {
+    private func enabledProtocols(_ configuration: ServerConfiguration) -> [String] {
         configuration.clientListeners.filter { !$0.isRequired }.map {
             "\($0.webSocket == nil ? "" : "web ")\($0.clientProtocol) \($0.address.port)\($0.tls == nil ? "" : " tls")"
         }
     }
 
     @Test func portOpensOnlyWhenAListenerIsConfigured() throws {
-        #expect(enabled(try load("stomp.default_user = ann", "web_stomp.ws_path = /s", "mqtt.vhost = v")) == [])
+        #expect(
+            enabledProtocols(try load("stomp.default_user = ann", "web_stomp.ws_path = /s", "mqtt.vhost = v")) == [])
         let all = try load("stomp.listeners.tcp.1 = 1", "web_stomp.tcp.port = 2", "web_amqp.tcp.listener = [::1]:3")
-        #expect(enabled(all) == ["stomp 1", "web stomp 2", "web amqp091 3"] && all.warnings.isEmpty)
+        #expect(enabledProtocols(all) == ["stomp 1", "web stomp 2", "web amqp091 3"] && all.warnings.isEmpty)
     }
 
     @Test func pluginsOpenRabbitMQsPorts() throws {
         let plugins = "\u{FEFF}% rabbitmq_web_amqp\r\n['rabbitmq_management',\r\n rabbitmq_web_stomp].\r\n"
-        #expect(enabled(try load(plugins: plugins)) == ["stomp 61613", "web stomp 15674"])
+        #expect(enabledProtocols(try load(plugins: plugins)) == ["stomp 61613", "web stomp 15674"])
         #expect(
-            enabled(try load("stomp.listeners.tcp = none", "web_stomp.port = 9", plugins: plugins)) == ["web stomp 9"])
-        #expect(enabled(try load("web_stomp.tcp.listener = none", plugins: plugins)) == ["stomp 61613"])
+            enabledProtocols(try load("stomp.listeners.tcp = none", "web_stomp.port = 9", plugins: plugins)) == [
+                "web stomp 9"
+            ])
+        #expect(enabledProtocols(try load("web_stomp.tcp.listener = none", plugins: plugins)) == ["stomp 61613"])
     }
 
     @Test func theStreamProtocolHasItsOwnListenersAndKeys() throws {
-        #expect(enabled(try load("stream.advertised_host = lb")) == [])
-        #expect(enabled(try load(plugins: "[rabbitmq_stream_management].")) == ["stream 5552"])
+        #expect(enabledProtocols(try load("stream.advertised_host = lb")) == [])
+        #expect(enabledProtocols(try load(plugins: "[rabbitmq_stream_management].")) == ["stream 5552"])
         let configuration = try load(
             "stream.listeners.tcp.1 = 1", "stream.listeners.ssl.1 = 2", "ssl_options.certfile = c",
             "ssl_options.keyfile = k", "stream.advertised_tls_port = 443", "stream.frame_max = 0")
-        #expect(enabled(configuration) == ["stream 1", "stream 2 tls"] && configuration.warnings.isEmpty)
+        #expect(enabledProtocols(configuration) == ["stream 1", "stream 2 tls"] && configuration.warnings.isEmpty)
         #expect(configuration.broker.stream.advertisedTLS.port == 443 && configuration.broker.stream.frameMax == 0)
         let invalid = try load("stream.frame_max = 5", plugins: "[rabbitmq_stream].")
-        #expect(enabled(invalid) == [] && invalid.warnings.contains { $0.hasSuffix("the stream protocol stays off") })
+        #expect(
+            enabledProtocols(invalid) == []
+                && invalid.warnings.contains { $0.hasSuffix("the stream protocol stays off") })
     }
 
     @Test func webListenersInheritTheTLSSettings() throws {
@@ -48,7 +53,7 @@ import Testing
             "web_stomp.ssl.certfile = own", "web_stomp.ssl.port = 2", "stomp.listeners.ssl.1 = 1",
             "ssl_options.certfile = c",
             "ssl_options.keyfile = k")
-        #expect(enabled(configuration) == ["stomp 1 tls", "web stomp 2 tls"])
+        #expect(enabledProtocols(configuration) == ["stomp 1 tls", "web stomp 2 tls"])
         #expect(
             configuration.clientListeners.compactMap(\.tls).map { [$0.certificateFile, $0.keyFile] } == [
                 ["c", "k"], ["own", "k"],
@@ -71,7 +76,7 @@ import Testing
     ])
     func invalidSettingWarnsAndClosesDependentListeners(line: String, open: [String], warning: String) throws {
         let configuration = try load(line, plugins: "[rabbitmq_web_stomp].")
-        #expect(enabled(configuration) == open)
+        #expect(enabledProtocols(configuration) == open)
         #expect(configuration.warnings.map { $0.contains(warning) } == [true], "\(configuration.warnings)")
     }
 }
@@ -80,13 +85,16 @@ import Testing
 
 extension ProtocolListenerTests {
     @Test func mqttHasRabbitMQsPortsAndListenerKeys() throws {
-        #expect(enabled(try load(plugins: "[rabbitmq_mqtt].")) == ["mqtt 1883"])
-        #expect(enabled(try load(plugins: "[rabbitmq_web_mqtt].")) == ["mqtt 1883", "web mqtt 15675"])
-        #expect(enabled(try load("mqtt.listeners.tcp = none", plugins: "[rabbitmq_web_mqtt].")) == ["web mqtt 15675"])
+        #expect(enabledProtocols(try load(plugins: "[rabbitmq_mqtt].")) == ["mqtt 1883"])
+        #expect(enabledProtocols(try load(plugins: "[rabbitmq_web_mqtt].")) == ["mqtt 1883", "web mqtt 15675"])
+        #expect(
+            enabledProtocols(try load("mqtt.listeners.tcp = none", plugins: "[rabbitmq_web_mqtt].")) == [
+                "web mqtt 15675"
+            ])
         let all = try load(
             "mqtt.listeners.tcp.1 = 1", "mqtt.listeners.ssl.1 = 2", "web_mqtt.ssl.port = 3", "ssl_options.certfile = c",
             "ssl_options.keyfile = k")
-        #expect(enabled(all) == ["mqtt 1", "mqtt 2 tls", "web mqtt 3 tls"] && all.warnings.isEmpty)
+        #expect(enabledProtocols(all) == ["mqtt 1", "mqtt 2 tls", "web mqtt 3 tls"] && all.warnings.isEmpty)
     }
 
     @Test func eachMQTTKeySetsItsOption() throws {
@@ -136,7 +144,7 @@ extension ProtocolListenerTests {
     ])
     func invalidMQTTSettingWarnsAndClosesDependentListeners(line: String, open: [String], warning: String) throws {
         let configuration = try load(line, plugins: "[rabbitmq_web_mqtt].")
-        #expect(enabled(configuration) == open)
+        #expect(enabledProtocols(configuration) == open)
         #expect(configuration.warnings.map { $0.contains(warning) } == [true], "\(configuration.warnings)")
     }
 }

@@ -6,7 +6,7 @@ final class CrashingDisk: Disk, @unchecked Sendable {
         var bytes: [UInt8] = []
         var durable: [UInt8] = []
         /// The ranges that the next sync makes durable. A failed sync forgets them, as Linux does.
-        var dirty: [Range<Int>] = []
+        var dirtyRanges: [Range<Int>] = []
         var isUnreadable = false
 
         func persist(_ range: Range<Int>) {
@@ -17,7 +17,7 @@ final class CrashingDisk: Disk, @unchecked Sendable {
 
     private(set) var files: [String: File] = [:]
     /// The directory at its last sync and after each later change.
-    private var directories: [[String: File]] = [[:]]
+    private var directoryVersions: [[String: File]] = [[:]]
     var failsNextSync = false
     var countsLinks = true
     /// The number of writes that succeed before one stores half of its bytes and fails.
@@ -42,7 +42,7 @@ final class CrashingDisk: Disk, @unchecked Sendable {
     func create(_ name: String) throws(DiskFailure) -> File {
         guard files[name] == nil else { throw .system(errno: 17, operation: "create", file: name) }
         files[name] = File()
-        directories.append(files)
+        directoryVersions.append(files)
         return try open(name)
     }
 
@@ -64,20 +64,20 @@ final class CrashingDisk: Disk, @unchecked Sendable {
         if fails { bytes.removeLast(bytes.count / 2) }
         file.bytes += [UInt8](repeating: 0, count: max(0, offset + bytes.count - file.bytes.count))
         file.bytes.replaceSubrange(offset..<offset + bytes.count, with: bytes)
-        file.dirty.append(offset..<offset + bytes.count)
+        file.dirtyRanges.append(offset..<offset + bytes.count)
         if fails { throw .noSpace }
     }
 
     func sync(_ file: File) throws(DiskFailure) {
-        defer { (file.dirty, failsNextSync) = ([], false) }
+        defer { (file.dirtyRanges, failsNextSync) = ([], false) }
         guard !failsNextSync else { throw .system(errno: 5, operation: "fdatasync", file: "") }
-        for range in file.dirty { file.persist(range) }
+        for range in file.dirtyRanges { file.persist(range) }
     }
 
     func rename(_ name: String, to newName: String) throws(DiskFailure) {
         guard let file = files.removeValue(forKey: name) else { throw .notFound(name) }
         files[newName] = file
-        directories.append(files)
+        directoryVersions.append(files)
     }
 
     func exchange(_ name: String, _ other: String) throws(DiskFailure) { try rename(name, to: other) }
@@ -85,7 +85,7 @@ final class CrashingDisk: Disk, @unchecked Sendable {
     func link(_ name: String, as newName: String) throws(DiskFailure) {
         guard let file = files[name] else { throw .notFound(name) }
         files[newName] = file
-        directories.append(files)
+        directoryVersions.append(files)
     }
 
     func linkCount(of name: String) throws(DiskFailure) -> Int {
@@ -95,10 +95,10 @@ final class CrashingDisk: Disk, @unchecked Sendable {
 
     func remove(_ name: String) throws(DiskFailure) {
         guard files.removeValue(forKey: name) != nil else { throw .notFound(name) }
-        directories.append(files)
+        directoryVersions.append(files)
     }
 
-    func syncDirectory() { directories = [files] }
+    func syncDirectory() { directoryVersions = [files] }
 
     /// Makes everything durable, as the kernel's writeback eventually does.
     func writeBack() {
@@ -108,11 +108,11 @@ final class CrashingDisk: Disk, @unchecked Sendable {
 
     /// Keeps a prefix of the directory's changes, and keeps, tears or loses each unsynced write.
     func crash(_ random: inout SeededRandom) {
-        files = directories[Int(random.next(below: UInt64(directories.count)))]
-        directories = [files]
+        files = directoryVersions[Int(random.next(below: UInt64(directoryVersions.count)))]
+        directoryVersions = [files]
         for (_, file) in files.sorted(by: { $0.key < $1.key }) {
-            for range in file.dirty { file.persist(range.prefix(range.count * Int(random.next(below: 3)) / 2)) }
-            (file.bytes, file.dirty) = (file.durable, [])
+            for range in file.dirtyRanges { file.persist(range.prefix(range.count * Int(random.next(below: 3)) / 2)) }
+            (file.bytes, file.dirtyRanges) = (file.durable, [])
         }
     }
 

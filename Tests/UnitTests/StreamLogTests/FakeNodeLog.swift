@@ -15,13 +15,13 @@ final class FakeNodeLog {
     }
 
     /// - Parameter padding: the bytes of other records before the data.
-    func write(_ chunk: StreamChunk, padding: Int = 8) throws -> LogPlace {
+    func write(_ chunk: StreamChunk, padding: Int = 8) throws -> LogDataPosition {
         let active = if let file, end < segmentSize { file } else { try beginSegment() }
         let position = end + padding
         end = position + chunk.data.count
         try disk.write(active, at: position, [chunk.data])
         try disk.sync(active)
-        return LogPlace(segment: segment, position: position)
+        return LogDataPosition(segment: segment, position: position)
     }
 
     private func beginSegment() throws -> CrashingDisk.File {
@@ -49,7 +49,7 @@ extension SharingPolicy {
         policy.smallestChunk = 100
         policy.initialBytes = 0
         policy.bytesPerLink = 0
-        policy.percentToShare = 0
+        policy.minPercentToLink = 0
         policy.graceSteps = 0
         policy.prefersCompression = false
         return policy

@@ -46,7 +46,7 @@ private final class Node {
         store = StreamStore(disk: disk, policy: .eager)
     }
 
-    func holdsAll(of group: GroupID = first) throws -> Bool {
+    func hasAllChunks(of group: GroupID = first) throws -> Bool {
         try store.read(group, from: 0, byteLimit: .max) == chunks[group]
     }
 }
@@ -58,11 +58,11 @@ private final class Node {
         try node.log.retireAll()
         node.disk.syncDirectory()
         node.losePower()
-        #expect(try node.holdsAll())
+        #expect(try node.hasAllChunks())
         #expect(try node.store.scrub(byteLimit: .max).isEmpty)
         #expect(node.links == ["stream-1-1-0-1.shared", "stream-1-2-10-2.shared", "stream-1-3-20-3.shared"])
-        let own = node.disk.segmentNames.compactMap { node.disk.files[$0]?.bytes.count }.reduce(0, +)
-        #expect(own < 3_000)
+        let ownSegments = node.disk.segmentNames.compactMap { node.disk.files[$0]?.bytes.count }.reduce(0, +)
+        #expect(ownSegments < 3_000)
         #expect(try (120_000...125_000).contains(node.store.inventory(of: first).diskBytes))
         try node.store.trim(first, before: 20)
         #expect(node.links == ["stream-1-3-20-3.shared"])
@@ -73,14 +73,14 @@ private final class Node {
     @Test func smallSparseAndCompressibleStreamsAreCopied() throws {
         let small = Node { $0.initialBytes = 80_000 }
         try small.publish(20)
-        let thin = Node { ($0.bytesPerLink, $0.percentToShare) = (8_000, 50) }
+        let thin = Node { ($0.bytesPerLink, $0.minPercentToLink) = (8_000, 50) }
         try thin.publish(20, padding: 10_000)
         let compressible = Node { $0.prefersCompression = true }
         try compressible.publish(20, isCompressible: true)
         for node in [small, thin, compressible] {
-            #expect(try node.holdsAll() && node.links.isEmpty)
+            #expect(try node.hasAllChunks() && node.links.isEmpty)
             try node.publish(30)
-            #expect(try node.holdsAll() && !node.links.isEmpty)
+            #expect(try node.hasAllChunks() && !node.links.isEmpty)
         }
     }
 
@@ -91,14 +91,14 @@ private final class Node {
         let place = try node.log.write(chunk)
         if isDeleted { try node.log.retireAll() } else { node.disk.flipByte(of: LogSegmentName.name(of: 1), at: 100) }
         try node.store.append([chunk], at: [place], to: first, limits: limits)
-        #expect(try node.holdsAll() && node.links.isEmpty)
+        #expect(try node.hasAllChunks() && node.links.isEmpty)
     }
 
     @Test func dataIsCopiedIfTheLogCannotSeeTheLink() throws {
         let node = Node()
         node.disk.countsLinks = false
         try node.publish(15)
-        #expect(try node.holdsAll() && node.links.isEmpty)
+        #expect(try node.hasAllChunks() && node.links.isEmpty)
     }
 
     @Test func sharedFileIsFreedAfterMainUserIsRemovedAndCopySucceeds() throws {
@@ -116,7 +116,7 @@ private final class Node {
         _ = try node.store.scrub(byteLimit: 1)
         #expect(node.links.isEmpty)
         node.losePower()
-        #expect(try node.holdsAll())
+        #expect(try node.hasAllChunks())
     }
 
     @Test func diskAlarmFreesFileBelowNormalWasteThreshold() throws {
@@ -128,7 +128,7 @@ private final class Node {
         _ = try node.store.scrub(byteLimit: 1)
         #expect(node.links.count == 1)
         #expect(node.store.freeSpace() == .unfinished && node.store.freeSpace() == .finished)
-        #expect(try node.holdsAll() && node.links.isEmpty)
+        #expect(try node.hasAllChunks() && node.links.isEmpty)
     }
 
     @Test func anAlarmFreesAFileThatHasGrownSinceItWasLinked() throws {
@@ -139,19 +139,19 @@ private final class Node {
         node.disk.close(link)
         try node.log.retireAll()
         #expect(node.store.freeSpace() == .unfinished)
-        #expect(try node.holdsAll() && node.links.isEmpty)
+        #expect(try node.hasAllChunks() && node.links.isEmpty)
     }
 
     @Test func interleavedStreamsAreCopiedInsteadOfLinked() throws {
-        let node = Node { ($0.bytesPerLink, $0.percentToShare) = (8_000, SharingPolicy().percentToShare) }
+        let node = Node { ($0.bytesPerLink, $0.minPercentToLink) = (8_000, SharingPolicy().minPercentToLink) }
         for turn in 0..<40 { try node.publish(1, to: turn % 2 == 0 ? first : second) }
-        #expect(try node.holdsAll() && node.links.isEmpty)
+        #expect(try node.hasAllChunks() && node.links.isEmpty)
     }
 
     @Test func sparseFilesDoNotPileUpBetweenScrubSteps() throws {
         let node = Node()
         try node.publish(20, padding: 40_000)
-        #expect(try node.holdsAll() && node.links.count == 6)
+        #expect(try node.hasAllChunks() && node.links.count == 6)
     }
 
     @Test func aDamagedFileIsReportedAndStaysUntilItIsRepaired() throws {
@@ -163,7 +163,7 @@ private final class Node {
         #expect(try node.store.inventory(of: first).ranges.isEmpty && node.links.count == 1)
         try node.store.insert(node.chunks[first] ?? [], into: first, limits: limits)
         _ = try node.store.scrub(byteLimit: .max)
-        #expect(try node.holdsAll() && node.links.isEmpty)
+        #expect(try node.hasAllChunks() && node.links.isEmpty)
     }
 
     @Test func unscannableFileIsFreedOnceAllItsOffsetsAreRepaired() throws {
@@ -178,7 +178,7 @@ private final class Node {
         #expect(node.links.count == 1)
         try node.store.insert(unreadable, into: first, limits: limits)
         _ = node.store.freeSpace()
-        #expect(try node.holdsAll() && node.links.isEmpty)
+        #expect(try node.hasAllChunks() && node.links.isEmpty)
     }
 
     @Test func aLostLinkIsNoticedWithoutReadingTheBlocks() throws {

@@ -2,7 +2,7 @@ import Primitives
 import StreamLog
 import Testing
 
-private func copied(_ offset: UInt64, time: UInt64 = 0) -> [UInt8] {
+private func copiedChunkBytes(_ offset: UInt64, time: UInt64 = 0) -> [UInt8] {
     var chunk = StreamChunk(envelopes: Bytes([UInt8(offset)]), lengths: [1])
     (chunk.firstOffset, chunk.time) = (offset, WallTime(milliseconds: time))
     return RestoredChunk.body(of: chunk, from: .copy).toArray()
@@ -28,18 +28,18 @@ private func gap(_ offsets: Range<UInt64>) -> [UInt8] {
     }
 
     @Test mutating func offsetsAreKeptAndRepeatsAreIgnored() throws {
-        replica.publish([gap(0..<5), copied(5, time: 1), gap(6..<7)])
+        replica.publish([gap(0..<5), copiedChunkBytes(5, time: 1), gap(6..<7)])
         replica.state = try restored(replica.state)
-        replica.publish([gap(0..<5), copied(5), gap(6..<9), copied(9), copied(11)])
+        replica.publish([gap(0..<5), copiedChunkBytes(5), gap(6..<9), copiedChunkBytes(9), copiedChunkBytes(11)])
         #expect(messages == [[5, 5], [9, 9]] && replica.state.firstOffset == 5)
         let reached = [10, 11].map { replica.state.apply(.copy(.check(offset: $0)), from: nil) }
         #expect(reached == [true, false])
     }
 
     @Test mutating func clientMessageGetsOffsetBeyondSourceRange() throws {
-        replica.publish([copied(0), [77], copied(1)])
+        replica.publish([copiedChunkBytes(0), [77], copiedChunkBytes(1)])
         replica.state = try restored(replica.state)
-        replica.publish([copied(1), gap(2..<4), copied(4), [78]])
+        replica.publish([copiedChunkBytes(1), gap(2..<4), copiedChunkBytes(4), [78]])
         #expect(messages == [[0, 0], [reserve + 1, 77], [reserve + 2, 1], [reserve + 3, 4], [reserve + 4, 78]])
         #expect(replica.state.messageCount == 5)
     }
@@ -55,7 +55,7 @@ private func gap(_ offsets: Range<UInt64>) -> [UInt8] {
 
     @Test mutating func wideGapsLeaveRoomForSumsOfMessageCounts() {
         let width: UInt64 = 1 << 61
-        replica.publish([copied(0), gap(1..<width), gap(width..<2 * width), gap(2 * width..<3 * width)])
+        replica.publish([copiedChunkBytes(0), gap(1..<width), gap(width..<2 * width), gap(2 * width..<3 * width)])
         #expect(replica.state.nextOffset == 3 * width && replica.state.messageCount <= 1 << 40)
     }
 
@@ -65,22 +65,22 @@ private func gap(_ offsets: Range<UInt64>) -> [UInt8] {
     }
 
     @Test mutating func aClosedCopyIsContinuedWithoutAGap() {
-        replica.publish([copied(0)])
+        replica.publish([copiedChunkBytes(0)])
         replica.apply(.copy(.begin(isOpen: false)))
         replica.publish([[77]])
         replica.apply(.copy(.begin(isOpen: true)))
         replica.apply(.copy(.storeOffset(name: "late", offset: 1)))
-        replica.publish([copied(1)])
+        replica.publish([copiedChunkBytes(1)])
         #expect(messages == [[0, 0], [1, 77], [2, 1]] && replica.state.storedOffsets.count == 0)
     }
 
     @Test func nonEmptyStreamRejectsCopy() {
-        var used = Replica()
-        used.publish([[77]])
-        used.apply(.copy(.begin(isOpen: true)))
-        used.publish([copied(0), copied(1)])
-        let isAccepted = used.state.apply(.copy(.check(offset: 0)), from: nil)
-        #expect(!isAccepted && used.state.nextOffset == 1)
+        var usedReplica = Replica()
+        usedReplica.publish([[77]])
+        usedReplica.apply(.copy(.begin(isOpen: true)))
+        usedReplica.publish([copiedChunkBytes(0), copiedChunkBytes(1)])
+        let isAccepted = usedReplica.state.apply(.copy(.check(offset: 0)), from: nil)
+        #expect(!isAccepted && usedReplica.state.nextOffset == 1)
     }
 
     @Test mutating func copyDoesNotOverwriteOffsetStoredByClient() throws {
@@ -92,7 +92,7 @@ private func gap(_ offsets: Range<UInt64>) -> [UInt8] {
     }
 
     @Test(arguments: [false, true]) mutating func aSequenceNeverCoversAMissingMessage(isRead: Bool) {
-        replica.publish([copied(0)])
+        replica.publish([copiedChunkBytes(0)])
         replica.apply(.copy(.raiseSequence(reference: "p", id: 1, at: 1)))
         replica.apply(.copy(.raiseSequence(reference: "p", id: 2, at: 2)))
         if isRead { replica.apply(.copy(.freezeSequences)) } else { replica.publish([[77]]) }

@@ -11,28 +11,29 @@ import Testing
         return builder.take()
     }
 
-    private func wants(_ value: String, unfiltered: Bool = false) -> StreamFilter {
+    private func consumerFilter(_ value: String, unfiltered: Bool = false) -> StreamFilter {
         StreamFilter(values: [Bytes(value)], matchesUnfiltered: unfiltered)
     }
 
     @Test(arguments: [16, 255])
     func aFilterMatchesItsValuesAndFewOthers(size: Int) {
         let filter = chunkFilter((0..<10).map { "value-\($0)" }, size: size)
-        let matches = (0..<1_000).filter { wants("value-\($0)").mayMatch(filter) }
+        let matches = (0..<1_000).filter { consumerFilter("value-\($0)").mayMatch(filter) }
         #expect(filter.count == size && matches.starts(with: 0..<10) && matches.count < 60)
     }
 
     @Test func anEmptyValueCountsAsNone() {
         let filter = chunkFilter(["", "red"])
-        #expect(wants("blue", unfiltered: true).mayMatch(filter) && !wants("blue").mayMatch(filter))
-        #expect(wants("").mayMatch(filter))
+        #expect(consumerFilter("blue", unfiltered: true).mayMatch(filter) && !consumerFilter("blue").mayMatch(filter))
+        #expect(consumerFilter("").mayMatch(filter))
     }
 
     @Test func entriesWithoutAValueMatchOnlyOnRequest() {
         #expect(chunkFilter([nil]).isEmpty)
         for filter in [chunkFilter([nil]), chunkFilter([nil, "red"]), chunkFilter(["red", nil])] {
-            #expect(wants("blue", unfiltered: true).mayMatch(filter) && !wants("blue").mayMatch(filter))
+            #expect(
+                consumerFilter("blue", unfiltered: true).mayMatch(filter) && !consumerFilter("blue").mayMatch(filter))
         }
-        #expect(!wants("blue", unfiltered: true).mayMatch(chunkFilter(["red"])))
+        #expect(!consumerFilter("blue", unfiltered: true).mayMatch(chunkFilter(["red"])))
     }
 }

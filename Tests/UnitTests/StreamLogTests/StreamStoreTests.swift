@@ -54,17 +54,17 @@ private struct Model {
     }
 
     var end: UInt64 { chunks.last?.endOffset ?? 0 }
-    var kept: [StreamChunk] { chunks.filter { $0.endOffset > trimmed } }
+    var retainedChunks: [StreamChunk] { chunks.filter { $0.endOffset > trimmed } }
 
-    mutating func draw(_ bound: Int) -> Int { Int(random.next(below: UInt64(bound))) }
+    mutating func randomInt(_ bound: Int) -> Int { Int(random.next(below: UInt64(bound))) }
 
     mutating func step() throws {
-        switch draw(16) {
+        switch randomInt(16) {
         case 0:
-            let candidates = kept.map(\.firstOffset).filter { $0 >= trimmed }
+            let candidates = retainedChunks.map(\.firstOffset).filter { $0 >= trimmed }
             guard !candidates.isEmpty else { return }
-            let cut = candidates[draw(candidates.count)]
-            chunks.removeAll { $0.firstOffset >= cut }
+            let truncationPoint = candidates[randomInt(candidates.count)]
+            chunks.removeAll { $0.firstOffset >= truncationPoint }
             try append()
             try sync()
         case 1, 2: try sync()
@@ -85,12 +85,14 @@ private struct Model {
 
     mutating func append() throws {
         let start = chunks.count
-        for _ in 0...draw(5) { chunks.append(makeChunk(at: end, size: draw(200), records: 1 + draw(3), &random)) }
-        var places: [LogPlace?] = []
-        if let log {
-            for chunk in chunks[start...] { places.append(try log.write(chunk, padding: draw(300))) }
+        for _ in 0...randomInt(5) {
+            chunks.append(makeChunk(at: end, size: randomInt(200), records: 1 + randomInt(3), &random))
         }
-        if draw(8) == 0 { disk.writesBeforeFailure = draw(3) }
+        var places: [LogDataPosition?] = []
+        if let log {
+            for chunk in chunks[start...] { places.append(try log.write(chunk, padding: randomInt(300))) }
+        }
+        if randomInt(8) == 0 { disk.writesBeforeFailure = randomInt(3) }
         do {
             try store.append(Array(chunks[start...]), at: places, to: group, limits: limits)
         } catch {
@@ -100,12 +102,12 @@ private struct Model {
     }
 
     mutating func sync() throws {
-        disk.failsNextSync = draw(4) == 0
+        disk.failsNextSync = randomInt(4) == 0
         do {
             try store.sync(group)
         } catch {
             // The next process has to cope with the failed sync too.
-            if draw(2) == 0 { try restart() }
+            if randomInt(2) == 0 { try restart() }
             try repair()
             try store.sync(group)
         }
@@ -124,14 +126,14 @@ private struct Model {
         try sync()
         let names = disk.list()
         guard !names.isEmpty else { return }
-        let name = names[draw(names.count)]
-        if let size = disk.files[name]?.bytes.count, size > 0, draw(3) > 0 {
-            disk.flipByte(of: name, at: draw(size))
+        let name = names[randomInt(names.count)]
+        if let size = disk.files[name]?.bytes.count, size > 0, randomInt(3) > 0 {
+            disk.flipByte(of: name, at: randomInt(size))
         } else {
             try disk.remove(name)
         }
         disk.writeBack()
-        if draw(2) == 0 { try restart() }
+        if randomInt(2) == 0 { try restart() }
         let before = try store.inventory(of: group).ranges
         let reported = try store.scrub(byteLimit: .max)
         try #require(try reported == (store.inventory(of: group).ranges == before ? [] : [group]))
@@ -146,28 +148,28 @@ private struct Model {
     mutating func repair() throws {
         try #require(try Set(contents(of: store)).isSubset(of: chunks))
         while let gap = try store.inventory(of: group).firstGap(in: trimmed..<end) {
-            let (lower, upper) = (gap.lowerBound - min(gap.lowerBound, UInt64(draw(4))), gap.upperBound)
+            let (lower, upper) = (gap.lowerBound - min(gap.lowerBound, UInt64(randomInt(4))), gap.upperBound)
             try store.insert(
                 chunks.filter { $0.endOffset > lower && $0.firstOffset < upper }, into: group, limits: limits)
         }
     }
 
     mutating func check() throws {
-        let (kept, inventory) = (kept, try store.inventory(of: group))
+        let (retainedChunks, inventory) = (retainedChunks, try store.inventory(of: group))
         try #require(inventory.ranges == (trimmed < end ? [trimmed..<end] : []))
-        try #require(inventory.dataBytes == UInt64(kept.reduce(0) { $0 + $1.data.count }))
-        try #require(inventory.firstTime == kept.first?.time)
-        try #require(try contents(of: store) == kept)
+        try #require(inventory.dataBytes == UInt64(retainedChunks.reduce(0) { $0 + $1.data.count }))
+        try #require(inventory.firstTime == retainedChunks.first?.time)
+        try #require(try contents(of: store) == retainedChunks)
         let time = WallTime(milliseconds: random.next(below: end * 3 + 1))
-        let expected = kept.first { $0.time >= time }.map { max($0.firstOffset, trimmed) }
+        let expected = retainedChunks.first { $0.time >= time }.map { max($0.firstOffset, trimmed) }
         try #require(try store.offset(in: group, atOrAfter: time) == expected)
-        let limit = draw(Int(inventory.dataBytes) + 100)
+        let limit = randomInt(Int(inventory.dataBytes) + 100)
         var rest = Int(inventory.dataBytes)
-        let oldest = kept.first { chunk in
+        let oldest = retainedChunks.first { chunk in
             defer { rest -= chunk.data.count }
             return rest <= limit
         }
-        let lowest = (oldest ?? kept.last).map { max($0.firstOffset, trimmed) }
+        let lowest = (oldest ?? retainedChunks.last).map { max($0.firstOffset, trimmed) }
         try #require(try store.offset(in: group, keepingBytes: UInt64(limit)) == lowest)
     }
 }

@@ -27,7 +27,7 @@ enum Arrows {
         .reduce(into: [:]) { $0[$1.name] = Layer(path: $1.path) }
 
     /// The only modules of ours that each client may import. Their layer alone would also allow the state machines.
-    static let restricted: [String: Set<String>] = [
+    static let clientImports: [String: Set<String>] = [
         "Networking": ["Primitives"],
         "AMQPClient": ["Primitives", "AMQP", "Networking"],
         "ManagementClient": ["Networking", "Primitives", "StreamLog", "Topology", "ManagementFormat"],
@@ -52,7 +52,7 @@ enum Arrows {
 
     /// Imports that the layers allow, but that would tie consensus to one state machine, or a state machine to its
     /// client.
-    static let forbidden: [String: Set<String>] = [
+    static let forbiddenImports: [String: Set<String>] = [
         "Raft": ["QuorumQueue", "QueueClient", "MQTTStore", "StreamLog", "Topology"],
         "Replication": ["QuorumQueue", "QueueClient"],
         "QuorumQueue": ["QueueClient"],
@@ -128,14 +128,14 @@ enum Arrows {
 
     static func allows(_ imported: String, in file: SourceFile) -> Bool {
         guard let layer = Layer(path: file.path) else { return false }
-        if forbidden[file.module]?.contains(imported) ?? false { return false }
+        if forbiddenImports[file.module]?.contains(imported) ?? false { return false }
         if let other = layers[imported] {
             // Both depend on BoringSSL, which the broker's core and the adapters build without.
             let bringsTLS = ["Networking", "Authentication"].contains(imported)
             if bringsTLS, layer <= .adapters, file.module != "Authentication" { return false }
             if file.module == "GatewayHost" { return other <= layer }
             if imported == "GatewayHost", layer <= .adapters { return false }
-            return restricted[file.module]?.contains(imported) ?? layer.mayImport(other)
+            return clientImports[file.module]?.contains(imported) ?? layer.mayImport(other)
         }
         if libraries[file.module]?.contains(imported) ?? false { return true }
         return file.isShell && shellLibraries[file.module]?.contains(imported) ?? false

@@ -54,9 +54,9 @@ struct Page {
         while let index = rest.utf8.firstIndex(where: { $0 == 0x60 || $0 == 0x5d || $0 == 0x3c }) {  // ` ] <
             rest = rest[index...]
             if rest.hasPrefix("`") {
-                let ticks = rest.prefix { $0 == "`" }.count
-                rest = rest.dropFirst(ticks)
-                guard let code = takeCode(from: &rest, closedBy: ticks), ticks == 2 else { continue }
+                let backtickCount = rest.prefix { $0 == "`" }.count
+                rest = rest.dropFirst(backtickCount)
+                guard let code = takeCode(from: &rest, closedBy: backtickCount), backtickCount == 2 else { continue }
                 links.append(.symbol(String(code)))
             } else if rest.hasPrefix("](") || rest.hasPrefix("<doc:") {
                 let target = rest.dropFirst(rest.hasPrefix("<") ? 1 : 2).prefix { !")> ".contains($0) }
@@ -70,12 +70,12 @@ struct Page {
     }
 
     /// A code span ends at a run of as many backticks as opened it.
-    private static func takeCode(from rest: inout Substring, closedBy ticks: Int) -> Substring? {
+    private static func takeCode(from rest: inout Substring, closedBy backtickCount: Int) -> Substring? {
         var search = rest
         while let index = search.firstIndex(of: "`") {
             let run = search[index...].prefix { $0 == "`" }
             search = search[run.endIndex...]
-            guard run.count == ticks else { continue }
+            guard run.count == backtickCount else { continue }
             defer { rest = search }
             return rest[..<index]
         }
@@ -108,10 +108,10 @@ struct LinkTargets {
         case .symbol(let target):
             // DocC disambiguates overloads with a suffix after a hyphen.
             let name = String(target.drop { $0 == "/" }.prefix { $0 != "-" })
-            let own = (page.module ?? "") + "/"
-            if symbols.contains(name) || symbols.contains(own + name) { return nil }
+            let modulePrefix = (page.module ?? "") + "/"
+            if symbols.contains(name) || symbols.contains(modulePrefix + name) { return nil }
             // A doc comment may name a sibling member without its type.
-            if page.isComments, symbols.contains(where: { $0.hasPrefix(own) && $0.hasSuffix("/" + name) }) {
+            if page.isComments, symbols.contains(where: { $0.hasPrefix(modulePrefix) && $0.hasSuffix("/" + name) }) {
                 return nil
             }
             let stem = "/" + name.prefix { $0 != "(" }

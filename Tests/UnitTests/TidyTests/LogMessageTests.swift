@@ -37,16 +37,16 @@ import Testing
     /// The string literals with their quotes. Those that continue after a `+` or a backslash are joined.
     private func literals(in source: String) -> [String] {
         let tokens = Tokens(source)
-        var found: [String] = []
+        var foundLiterals: [String] = []
         for index in tokens.all.indices {
             var literal = tokens[index]
             guard literal.hasSuffix("\"") || literal.hasSuffix("\"#") else { continue }
             if literal.hasPrefix("\"\"\"") { literal.replace(#/\\\n\s*/#, with: "") }
             if tokens[index - 1] == "+" && tokens[index - 2].hasSuffix("\"") {
-                literal = String(found.removeLast().dropLast() + literal.dropFirst())
+                literal = String(foundLiterals.removeLast().dropLast() + literal.dropFirst())
             }
-            found.append(literal)
+            foundLiterals.append(literal)
         }
-        return found
+        return foundLiterals
     }
 }

@@ -32,7 +32,7 @@ import Testing
         ("Sources/Unknown/Unknown/X.swift", "import Primitives"),
     ])
     func reportsForbiddenImports(_ path: String, _ text: String) {
-        #expect(Rules.arrows(file(path, text)).count == 1)
+        #expect(Rules.allowedImports(file(path, text)).count == 1)
     }
 
     @Test(arguments: [
@@ -45,7 +45,7 @@ import Testing
         ("Sources/Broker/GatewayHost/X.swift", "import Gateway\nimport Replication"),
     ])
     func acceptsAllowedImports(_ path: String, _ text: String) {
-        #expect(Rules.arrows(file(path, text)) == [])
+        #expect(Rules.allowedImports(file(path, text)) == [])
     }
 
     @Test func reportsImpureNamesInPureModules() {
@@ -68,9 +68,9 @@ import Testing
             let c = QueueDeclareOk.id
             let d: [FrameType] = []
             """
-        #expect(Rules.neutrality(file("Sources/Broker/Gateway/X.swift", text)).map(\.line) == [1, 3, 4])
-        #expect(Rules.neutrality(file("Sources/Server/Management/X.swift", text)).count == 3)
-        #expect(Rules.neutrality(file("Sources/Adapters/AMQPServer/X.swift", text)) == [])
+        #expect(Rules.protocolNeutrality(file("Sources/Broker/Gateway/X.swift", text)).map(\.line) == [1, 3, 4])
+        #expect(Rules.protocolNeutrality(file("Sources/Server/Management/X.swift", text)).count == 3)
+        #expect(Rules.protocolNeutrality(file("Sources/Adapters/AMQPServer/X.swift", text)) == [])
     }
 
     @Test func reportsForcedTriesAndCasts() {

@@ -11,14 +11,14 @@ struct Finding: Hashable, CustomStringConvertible {
 
 /// Rules that check a single file. Each returns the file's violations.
 enum Rules {
-    static func arrows(_ file: SourceFile) -> [Finding] {
+    static func allowedImports(_ file: SourceFile) -> [Finding] {
         file.imports.filter { !Arrows.allows($0.module, in: file) }.map {
             Finding(path: file.path, line: $0.line, reason: "\(file.module) may not import \($0.module) here")
         }
     }
 
     /// Names that bring a clock, randomness or a thread into pure code without an import.
-    private static let impure = [
+    private static let impureNames = [
         "SystemRandomNumberGenerator", ".randomElement()", ".shuffled()", ".shuffle()", "ContinuousClock",
         "SuspendingClock", "Task.", "Task {", "Task(", "Thread(", "DispatchQueue", "DispatchTime", "clock_gettime",
     ]
@@ -26,7 +26,7 @@ enum Rules {
     static func purity(_ file: SourceFile) -> [Finding] {
         guard Arrows.isPure(file) else { return [] }
         return findings(file) { code in
-            if let name = first(of: impure, in: code) { return "\(name) in pure code" }
+            if let name = first(of: impureNames, in: code) { return "\(name) in pure code" }
             if code.contains(".random("), !code.contains("using:") { return "unseeded randomness in pure code" }
             return nil
         }
@@ -52,7 +52,7 @@ enum Rules {
     }
 
     /// Code that all protocol adapters share must not use the wire types of AMQP 0-9-1.
-    static func neutrality(_ file: SourceFile) -> [Finding] {
+    static func protocolNeutrality(_ file: SourceFile) -> [Finding] {
         guard ["Gateway", "Management"].contains(file.module) else { return [] }
         return findings(file) { code in
             // Ignore members of other types, such as `HTTPRequest.Method`.

@@ -18,9 +18,9 @@ import Testing
         }
     }
 
-    @Test func importsFollowTheLayering() throws { try check(["Sources"], Rules.arrows) }
+    @Test func importsFollowTheLayering() throws { try check(["Sources"], Rules.allowedImports) }
     @Test func pureCodeUsesNoClockRandomnessOrThreads() throws { try check(["Sources"], Rules.purity) }
-    @Test func gatewayIsProtocolNeutral() throws { try check(["Sources"], Rules.neutrality) }
+    @Test func gatewayIsProtocolNeutral() throws { try check(["Sources"], Rules.protocolNeutrality) }
     @Test func sourcesHaveNoForcedTriesOrCasts() throws { try check(["Sources"], Rules.force) }
     @Test func testHooksAreConditional() throws { try check(["Sources"], Rules.testHooks) }
     @Test func linesFitIn120Columns() throws { try check(["Sources", "Tests"], Rules.width) }
@@ -29,8 +29,8 @@ import Testing
     @Test func documentationLinksAreValid() throws {
         let pages = try Repository.this.pages()
         #expect(pages.flatMap(\.links).count > 100, "no links were found")
-        let declared = try TidyTests.declarations.get()["Sources"]?.flatMap(\.symbols) ?? []
-        let symbols = Set(declared + Arrows.layers.keys)
+        let declaredSymbols = try TidyTests.declarations.get()["Sources"]?.flatMap(\.symbols) ?? []
+        let symbols = Set(declaredSymbols + Arrows.layers.keys)
         let targets = LinkTargets(pages: pages, symbols: symbols, exists: Repository.this.exists)
         for page in try pages + files(in: "Sources").map(Page.init(commentsOf:)) {
             for finding in Rules.links(page, to: targets) { Issue.record("\(finding)") }
@@ -57,10 +57,10 @@ import Testing
     }
 
     @Test func repositoryRootHasOnlyKnownEntries() throws {
-        let known: Set = [
+        let allowedNames: Set = [
             "Package.swift", "Package.resolved", "README.md", "Sources", "Tests", "Cluster", "Chaos", "docs",
         ]
-        for name in try Repository.this.topLevel() where !known.contains(name) && !name.hasPrefix(".") {
+        for name in try Repository.this.topLevel() where !allowedNames.contains(name) && !name.hasPrefix(".") {
             Issue.record("\(name) has no place at the top of the repository")
         }
     }

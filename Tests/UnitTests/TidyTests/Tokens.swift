@@ -54,11 +54,11 @@ private struct Scanner {
     private let less = UInt8(ascii: "<")
     private let greater = UInt8(ascii: ">")
 
-    private enum Kind: UInt8 { case sign, letter, opens, closes }
+    private enum Kind: UInt8 { case punctuation, letter, opens, closes }
     private static let kinds: [Kind] = (0...255).map { (byte: UInt8) in
         let character = Character(Unicode.Scalar(byte))
         if byte > 127 || character.isLetter || character.isNumber || "_`$".contains(character) { return .letter }
-        return "([{".contains(character) ? .opens : ")]}".contains(character) ? .closes : .sign
+        return "([{".contains(character) ? .opens : ")]}".contains(character) ? .closes : .punctuation
     }
 
     private let bytes: UnsafePointer<UInt8>
@@ -94,8 +94,8 @@ private struct Scanner {
             case .closes:
                 at += 1
                 while open.last?.isGeneric == true { open.removeLast() }
-                if let partner = open.popLast() { tokens[partner.index].next = index + 1 }
-            case .sign:
+                if let openingBracket = open.popLast() { tokens[openingBracket.index].next = index + 1 }
+            case .punctuation:
                 if skipLiteral() { break }
                 at += 1
                 // The formatter puts a space before a comparison operator, but not before a generic clause.
@@ -119,19 +119,19 @@ private struct Scanner {
     private mutating func skipLiteral() -> Bool {
         var hashes = 0
         while bytes[at + hashes] == hash { hashes += 1 }
-        let mark = bytes[at + hashes]
-        guard mark == quote || (mark == slash && hashes > 0) else { return false }
-        let marks = has(3, quote, at: at + hashes) && bytes[at + hashes + 3] == lineEnd ? 3 : 1
-        at += hashes + marks
-        while at < end && !(has(marks, mark, at: at) && has(hashes, hash, at: at + marks)) {
+        let delimiter = bytes[at + hashes]
+        guard delimiter == quote || (delimiter == slash && hashes > 0) else { return false }
+        let delimiterCount = has(3, quote, at: at + hashes) && bytes[at + hashes + 3] == lineEnd ? 3 : 1
+        at += hashes + delimiterCount
+        while at < end && !(has(delimiterCount, delimiter, at: at) && has(hashes, hash, at: at + delimiterCount)) {
             if bytes[at] == backslash && has(hashes, hash, at: at + 1) {
                 at += 1 + hashes
-                if mark == quote && bytes[at] == opening { skipInterpolation() } else { step() }
+                if delimiter == quote && bytes[at] == opening { skipInterpolation() } else { step() }
             } else {
                 step()
             }
         }
-        at = min(end, at + marks + hashes)
+        at = min(end, at + delimiterCount + hashes)
         return true
     }
 

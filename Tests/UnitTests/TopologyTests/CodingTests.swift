@@ -30,7 +30,7 @@ import Topology
         .connectionClosed(ConnectionOwner(node: NodeID(3), incarnation: Incarnation(2), connection: 1)),
         .registerNode(
             NodeRecord(
-                id: NodeID(3), name: "n", store: StoreID(high: 1, low: 2), peerAddress: "p", clientAddress: "c",
+                id: NodeID(3), name: "n", directoryID: StoreID(high: 1, low: 2), peerAddress: "p", clientAddress: "c",
                 managementAddress: "m")),
         .replaceStore(NodeID(3), StoreID(high: 1, low: 2), by: StoreID(high: 3, low: 4)),
         .nodeIncarnation(NodeID(3), Incarnation(4)), .nodeLost(NodeID(3), Incarnation(4)),
@@ -95,7 +95,7 @@ import Topology
 
     @Test func corruptCommandsNeverTrap() {
         var random = SeededRandom(seed: 3)
-        var refused = 0
+        var refusedCount = 0
         for _ in 0..<4_000 {
             var writer = ByteWriter()
             let command = CodingTests.commands[Int(random.next(below: UInt64(CodingTests.commands.count)))]
@@ -105,13 +105,13 @@ import Topology
                 bytes[Int(random.next(below: UInt64(bytes.count)))] = UInt8(truncatingIfNeeded: random.next())
             }
             bytes.withUnsafeBytes { buffer in
-                do { _ = try TopologyRequest.validate(buffer) } catch { refused += 1 }
+                do { _ = try TopologyRequest.validate(buffer) } catch { refusedCount += 1 }
             }
             var harness = Harness.bootstrapped()
             _ = harness.append(headers: Bytes(bytes))
             #expect(harness.topology.lastApplied == LogIndex(2))
         }
-        #expect(refused > 1_000)
+        #expect(refusedCount > 1_000)
     }
 
     @Test func nestedConditionsAreRefused() {

@@ -21,12 +21,12 @@ import Topology
     }
 
     @Test func settingsMayBeStrings() throws {
-        let found = try rule([
+        let effectiveRule = try rule([
             "x-message-deduplication": .string("true"), "x-cache-ttl": .string("50"), "x-cache-size": .int(.max),
         ])
-        #expect(found.isActive && found.ignored.isEmpty)
-        #expect(found.cacheTTL == 50)
-        #expect(found.cacheSize == UInt32.max)
+        #expect(effectiveRule.isActive && effectiveRule.ignored.isEmpty)
+        #expect(effectiveRule.cacheTTL == 50)
+        #expect(effectiveRule.cacheSize == UInt32.max)
     }
 
     @Test func aPolicyInEitherSpellingOverridesTheArguments() throws {
@@ -50,7 +50,7 @@ import Topology
             try rule(["x-deduplication-action": .string("replace")]),
             try rule(unique, level: ClusterFeature.streams.level),
         ]
-        for found in inactive { #expect(!found.isActive && found.ignored.count == 1) }
+        for effectiveRule in inactive { #expect(!effectiveRule.isActive && effectiveRule.ignored.count == 1) }
         #expect(try !rule(unique.setting("x-queue-type", to: .string("stream"))).isActive)
     }
 

@@ -129,13 +129,13 @@ import Topology
         for count in 0..<bytes.count {
             #expect(throws: DecodingFailure.self) { try Topology(snapshot: bytes[0..<count]) }
         }
-        var refused = 0
+        var refusedCount = 0
         for _ in 0..<2_000 {
-            var damaged = bytes.toArray()
-            damaged[Int(random.next(below: UInt64(damaged.count)))] ^= UInt8(1 << random.next(below: 8))
-            if (try? Topology(snapshot: Bytes(damaged))) == nil { refused += 1 }
+            var damagedBytes = bytes.toArray()
+            damagedBytes[Int(random.next(below: UInt64(damagedBytes.count)))] ^= UInt8(1 << random.next(below: 8))
+            if (try? Topology(snapshot: Bytes(damagedBytes))) == nil { refusedCount += 1 }
         }
-        #expect(refused > 100)
+        #expect(refusedCount > 100)
     }
 
     @Test func aSnapshotReportsAnMQTTStoreThatListingsHide() throws {

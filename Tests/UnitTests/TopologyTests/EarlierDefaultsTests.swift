@@ -11,17 +11,17 @@ import Topology
         var harness = Harness.bootstrapped()
         for feature in past { harness.apply(.raiseFeatureLevel(feature.level)) }
         harness.apply(.raiseFeatureLevel(.newest))
-        #expect(try harness.restored().hasEarlierDefaults == keeps)
+        #expect(try harness.restored().hasLegacyDefaults == keeps)
     }
 
     @Test func onlyPreexistingGroupedQueuesKeepNarrowGroupIDs() throws {
         var harness = Harness.bootstrapped()
-        let grouped: TopologyArguments = ["x-group-by": .string("routing-key")]
+        let groupingArguments: TopologyArguments = ["x-group-by": .string("routing-key")]
         harness.apply(.raiseFeatureLevel(ClusterFeature.workQueues.level))
-        harness.apply(.declareQueue(.quorum("old", arguments: grouped)))
+        harness.apply(.declareQueue(.quorum("old", arguments: groupingArguments)))
         harness.declareQueue("plain")
         harness.apply(.raiseFeatureLevel(.newest))
-        harness.apply(.declareQueue(.quorum("new", arguments: grouped)))
+        harness.apply(.declareQueue(.quorum("new", arguments: groupingArguments)))
         let restored = try harness.restored()
         #expect(
             ["old", "plain", "new"].map { restored.queue($0, vhost: "/")?.hasNarrowGroups } == [true, false, false])

@@ -75,11 +75,12 @@ import Topology
     }
 
     @Test func unnamedClustersHaveDifferentNames() {
-        func cluster(_ store: UInt64) -> Harness {
+        func cluster(_ directoryID: UInt64) -> Harness {
             var harness = Harness.bootstrapped()
             harness.apply(.raiseFeatureLevel(.newest))
             let node = NodeRecord(
-                id: NodeID(1), name: "n", store: StoreID(high: 7, low: store), peerAddress: "", clientAddress: "",
+                id: NodeID(1), name: "n", directoryID: StoreID(high: 7, low: directoryID), peerAddress: "",
+                clientAddress: "",
                 managementAddress: "")
             harness.apply(.registerNode(node))
             return harness

@@ -53,15 +53,15 @@ import Topology
                 let index = Int(random.next(below: UInt64(harness.entries.count)))
                 _ = harness.append(headers: harness.entries[index].headers)
             } else if level > 13 && random.oneIn(4) {
-                harness.apply(spools(&random, harness))
+                harness.apply(spoolCommand(&random, harness))
             } else if level > 11 && random.oneIn(4) {
                 harness.apply(untypedQueue(&random))
             } else if level > 9 && random.oneIn(4) {
-                harness.apply(conditional(&random, harness))
+                harness.apply(conditionalCommand(&random, harness))
             } else if level > 4 && random.oneIn(4) {
-                harness.apply(stores(&random, harness))
+                harness.apply(storeCommand(&random, harness))
             } else {
-                harness.apply(isOfLevel ? membership(&random, harness) : DeterminismTests.command(&random))
+                harness.apply(isOfLevel ? membershipCommand(&random, harness) : DeterminismTests.command(&random))
             }
         }
         var topology = Topology()
@@ -72,7 +72,7 @@ import Topology
     }
 
     /// Commands added in level 14: spools (hinted handoff) that share chunks.
-    private static func spools(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
+    private static func spoolCommand(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let (node, incarnation) = (NodeID(1), Incarnation(1_000))
         guard harness.topology.incarnation(of: node) == incarnation else { return .nodeIncarnation(node, incarnation) }
         guard let queue = harness.topology.queue("spooled", vhost: "/") else {
@@ -101,7 +101,7 @@ import Topology
     }
 
     /// Commands added in level 10.
-    private static func conditional(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
+    private static func conditionalCommand(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let isOld = random.oneIn(3)
         let queues = harness.topology.queues.filter { !$0.isTransient }
         switch random.next(below: queues.isEmpty ? 2 : 3) {
@@ -111,8 +111,8 @@ import Topology
             return .ifUnchanged(.parameter(name: "g", isOld ? .void : value), .setParameter(name: "g", new))
         case 1:
             let record = VirtualHostRecord(name: "v1", text: "\(random.next(below: 9))")
-            let known = isOld ? record : harness.topology.virtualHost("v1")
-            return .ifUnchanged(.virtualHost(name: "v1", known), .putVirtualHost(record))
+            let knownRecord = isOld ? record : harness.topology.virtualHost("v1")
+            return .ifUnchanged(.virtualHost(name: "v1", knownRecord), .putVirtualHost(record))
         default:
             let queue = queues[Int(random.next(below: UInt64(queues.count)))]
             let revision = queue.membershipRevision + (isOld ? 1 : 0)
@@ -124,37 +124,41 @@ import Topology
     }
 
     /// Commands added in level 5.
-    private static func stores(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
+    private static func storeCommand(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let node = NodeID(UInt16(1 + random.next(below: 5)))
-        let stores = harness.topology.stores(of: node).map(\.store)
-        let store = stores.last ?? StoreID(high: 1, low: random.next(below: 20))
+        let dataDirectories = harness.topology.dataDirectories(of: node).map(\.directoryID)
+        let directoryID = dataDirectories.last ?? StoreID(high: 1, low: random.next(below: 20))
         switch random.next(below: 3) {
         case 0:
-            let isReturn = stores.count > 1 && random.oneIn(2)
+            let isReturn = dataDirectories.count > 1 && random.oneIn(2)
             return .replaceStore(
-                node, store, by: isReturn ? stores[stores.count - 2] : StoreID(high: 2, low: random.next(below: 1_000)))
+                node, directoryID,
+                by: isReturn
+                    ? dataDirectories[dataDirectories.count - 2] : StoreID(high: 2, low: random.next(below: 1_000)))
         case 1:
             let queues = harness.topology.queues.filter { _ in random.oneIn(2) }.map(\.id)
-            return .storeLeft(stores.dropLast().last ?? store, queues: queues)
+            return .storeLeft(dataDirectories.dropLast().last ?? directoryID, queues: queues)
         default:
             let incarnation = Incarnation(UInt32(random.next(below: 9)))
             return .storesReached([
-                StoreHighWaterMark(node: node, store: store, incarnation: incarnation, frame: random.next(below: 1_000))
+                LogHighWaterMark(
+                    node: node, directoryID: directoryID, incarnation: incarnation, frame: random.next(below: 1_000))
             ])
         }
     }
 
     /// Commands added in level 2.
-    private static func membership(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
+    private static func membershipCommand(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let node = NodeID(UInt16(1 + random.next(below: 5)))
-        let store = StoreID(high: 1, low: random.next(below: 20))
+        let directoryID = StoreID(high: 1, low: random.next(below: 20))
         let queues = harness.topology.queues.filter { !$0.isTransient }
         switch random.next(below: queues.isEmpty ? 3 : 8) {
         case 0:
             return .admitNode(
                 NodeRecord(
-                    id: node, name: "n", store: store, peerAddress: "h:1", clientAddress: "", managementAddress: ""))
-        case 1: return .forgetNode(node, harness.topology.store(of: node) ?? store)
+                    id: node, name: "n", directoryID: directoryID, peerAddress: "h:1", clientAddress: "",
+                    managementAddress: ""))
+        case 1: return .forgetNode(node, harness.topology.directoryID(of: node) ?? directoryID)
         case 2:
             // RabbitMQ's MD5 hash of the password test12.
             return .putUser(UserRecord(name: "u", passwordHash: PasswordHash(base64: "kI3GChNpte2FApYFXScl+0dIluk=")))

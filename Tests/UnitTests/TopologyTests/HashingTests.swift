@@ -87,8 +87,8 @@ import Topology
         #expect(Set(HashingTests.spread(modulus)).count == 5)
         #expect(modulus.route("x", "k") == modulus.route("x", "k"))
         let random = HashingTests.harness(.random, weights)
-        let reached = (0..<100).map { random.route("x", "k", seed: $0) }
-        #expect(Set(reached).count == 5 && reached.allSatisfy { $0?.count == 1 })
+        let reachedQueues = (0..<100).map { random.route("x", "k", seed: $0) }
+        #expect(Set(reachedQueues).count == 5 && reachedQueues.allSatisfy { $0?.count == 1 })
         #expect(HashingTests.harness(.random, []).route("x", "k") == [])
     }
 }

@@ -26,18 +26,18 @@ import Topology
             harness.apply(.declareQueue(.exclusive(queue, node: node, connection: 7)))
             #expect(harness.bind("x", .queue(queue)) == .done)
         }
-        func reached(_ node: UInt16) -> Set<[String]?> {
+        func reachedQueues(_ node: UInt16) -> Set<[String]?> {
             Set((0..<50).map { harness.route("x", "key", seed: $0, at: NodeID(node)) })
         }
-        #expect(reached(1) == [["a"], ["b"]])
-        #expect(reached(2) == [["c"]])
-        #expect(reached(3) == [[]])
+        #expect(reachedQueues(1) == [["a"], ["b"]])
+        #expect(reachedQueues(2) == [["c"]])
+        #expect(reachedQueues(3) == [[]])
         // The preferred leader of `d` is node 2.
         harness.declareQueue("d")
         harness.bind("x", .queue("d"))
-        #expect(reached(2) == [["c"], ["d"]])
+        #expect(reachedQueues(2) == [["c"], ["d"]])
         harness.topology = try harness.restored()
-        #expect(reached(2) == [["c"], ["d"]])
+        #expect(reachedQueues(2) == [["c"], ["d"]])
     }
 
     @Test func bindingsRequireAnEmptyKeyAndAClassicQueue() {

@@ -13,7 +13,7 @@ import Topology
     }
 
     /// The queue's arguments once `policies` are set.
-    private static func effective(
+    private static func effectiveArguments(
         _ arguments: TopologyArguments, _ policies: [PolicyRecord], name: String = "q"
     ) throws -> TopologyArguments {
         var harness = Harness.bootstrapped()
@@ -29,7 +29,7 @@ import Topology
             "other": .int(1),
         ]
         #expect(
-            try PolicyTests.effective(arguments, []) == [
+            try PolicyTests.effectiveArguments(arguments, []) == [
                 "message-ttl": .int(5), "single-active-consumer": .bool(true), "target-group-size": .int(5),
             ])
     }
@@ -44,7 +44,7 @@ import Topology
             "dead-letter-routing-key": .string("k"), "overflow": .string("reject-publish"), "delivery-limit": .int(7),
         ]
         #expect(
-            try PolicyTests.effective(arguments, [PolicyTests.policy(policy)]) == [
+            try PolicyTests.effectiveArguments(arguments, [PolicyTests.policy(policy)]) == [
                 "max-length": .int(3), "message-ttl": .int(5), "dead-letter-exchange": .string("own"),
                 "dead-letter-routing-key": .string("k"), "overflow": .string("reject-publish"),
                 "delivery-limit": .int(7),
@@ -58,7 +58,7 @@ import Topology
                 ["max-length": .int(6), "message-ttl": .int(4), "target-group-size": .int(5)], kind: .operator),
         ]
         #expect(
-            try PolicyTests.effective(["x-max-length": .int(7), "x-message-ttl": .int(9)], policies) == [
+            try PolicyTests.effectiveArguments(["x-max-length": .int(7), "x-message-ttl": .int(9)], policies) == [
                 "max-length": .int(6), "expires": .int(100), "message-ttl": .int(4), "target-group-size": .int(5),
             ])
     }
@@ -72,12 +72,12 @@ import Topology
             PolicyTests.policy(["max-length": .int(5)], name: "e", scope: .classicQueues, priority: 5),
             PolicyTests.policy(["max-length": .int(6), "queue-mode": .string("lazy")], name: "f", priority: 6),
         ]
-        #expect(try PolicyTests.effective([:], policies) == ["max-length": .int(2)])
-        #expect(try PolicyTests.effective([:], policies, name: "other") == ["max-length": .int(3)])
-        #expect(try PolicyTests.effective([:], policies.reversed()) == ["max-length": .int(2)])
+        #expect(try PolicyTests.effectiveArguments([:], policies) == ["max-length": .int(2)])
+        #expect(try PolicyTests.effectiveArguments([:], policies, name: "other") == ["max-length": .int(3)])
+        #expect(try PolicyTests.effectiveArguments([:], policies.reversed()) == ["max-length": .int(2)])
         let classic: TopologyArguments = ["x-queue-type": .string("classic")]
-        #expect(try PolicyTests.effective(classic, policies)["max-length"] == .int(6))
-        #expect(try PolicyTests.effective(classic, policies.dropLast())["max-length"] == .int(5))
+        #expect(try PolicyTests.effectiveArguments(classic, policies)["max-length"] == .int(6))
+        #expect(try PolicyTests.effectiveArguments(classic, policies.dropLast())["max-length"] == .int(5))
     }
 
     @Test func onlyEffectivePolicyCommandsReportChanges() {

@@ -70,15 +70,15 @@ import Topology
 
     @Test func exclusiveQueuesBelongToOneConnection() {
         var harness = Harness.bootstrapped()
-        let mine = QueueDeclaration.exclusive("q", connection: 4)
-        guard case .queue(let record, true) = harness.apply(.declareQueue(mine)) else {
+        let ownQueue = QueueDeclaration.exclusive("q", connection: 4)
+        guard case .queue(let record, true) = harness.apply(.declareQueue(ownQueue)) else {
             Issue.record("not created")
             return
         }
         #expect(record.isTransient && record.members == [NodeID(1)])
         #expect(record.exclusiveOwner?.connection == 4)
         let locked = TopologyOutcome.locked(.queue("q", vhost: "/"))
-        #expect(harness.apply(.declareQueue(mine)) == .queue(record, created: false))
+        #expect(harness.apply(.declareQueue(ownQueue)) == .queue(record, created: false))
         #expect(harness.apply(.declareQueue(.exclusive("q", connection: 5))) == locked)
         #expect(harness.apply(.declareQueue(.exclusive("q", connection: nil))) == locked)
         #expect(harness.apply(.declareQueue(.quorum("q"))) == locked)
@@ -146,7 +146,7 @@ import Topology
     @Test func nodeCannotRegisterWithADifferentDataDirectory() {
         var harness = Harness.bootstrapped()
         var node = NodeRecord(
-            id: NodeID(2), name: "b", store: StoreID(high: 1, low: 2), peerAddress: "127.0.0.2:25672",
+            id: NodeID(2), name: "b", directoryID: StoreID(high: 1, low: 2), peerAddress: "127.0.0.2:25672",
             clientAddress: "127.0.0.2:5672", managementAddress: "127.0.0.2:15672")
         #expect(harness.changes(.registerNode(node)) == [.nodeRegistered(node)])
         #expect(harness.changes(.registerNode(node)) == [])
@@ -154,7 +154,7 @@ import Topology
         #expect(harness.apply(.registerNode(node)) == .done)
         #expect(harness.topology.nodes == [node])
         var other = node
-        other.store = StoreID(high: 9, low: 9)
+        other.directoryID = StoreID(high: 9, low: 9)
         guard case .invalid = harness.apply(.registerNode(other)) else {
             Issue.record("another disk was taken for the same member")
             return
@@ -169,7 +169,7 @@ import Topology
         let node = NodeID(2)
         var harness = Harness.bootstrapped()
         let record = NodeRecord(
-            id: node, name: "b", store: first, peerAddress: "", clientAddress: "", managementAddress: "")
+            id: node, name: "b", directoryID: first, peerAddress: "", clientAddress: "", managementAddress: "")
         #expect(harness.apply(.registerNode(record)) == .done)
         let before = harness.declareQueue("before")
         #expect(harness.changes(.replaceStore(node, first, by: second)) == [.storeReplaced(node, by: second)])
@@ -190,11 +190,11 @@ import Topology
         #expect(harness.apply(.replaceStore(node, second, by: third)) == .done)
         let after = harness.declareQueue("after")
         for topology in [harness.topology, try harness.restored()] {
-            #expect(topology.store(of: node) == third)
-            #expect(topology.node(node)?.store == third)
+            #expect(topology.directoryID(of: node) == third)
+            #expect(topology.node(node)?.directoryID == third)
             #expect([first, second, third].map { topology.isRetired($0, of: node) } == [true, true, false])
             let groups = [before, between, after].compactMap { $0 }
-            #expect(groups.map { topology.store(of: node, at: $0) } == [first, second, third])
+            #expect(groups.map { topology.directoryID(of: node, at: $0) } == [first, second, third])
         }
     }
 
@@ -202,9 +202,9 @@ import Topology
         let first = StoreID(high: 1, low: 2)
         let second = StoreID(high: 3, low: 4)
         var harness = Harness.bootstrapped()
-        #expect(harness.topology.store(of: NodeID(2)) == nil)
+        #expect(harness.topology.directoryID(of: NodeID(2)) == nil)
         #expect(harness.apply(.replaceStore(NodeID(2), first, by: second)) == .done)
-        #expect(harness.topology.store(of: NodeID(2)) == second)
-        #expect(harness.topology.store(of: NodeID(2), at: GroupID(1)) == first)
+        #expect(harness.topology.directoryID(of: NodeID(2)) == second)
+        #expect(harness.topology.directoryID(of: NodeID(2), at: GroupID(1)) == first)
     }
 }

@@ -43,28 +43,28 @@ import Topology
         func withClassicDefaults() -> [String] {
             harness.topology.queues.filter { harness.topology.hasClassicDefaults($0) }.map(\.name)
         }
-        var untyped = QueueDeclaration.quorum("new", arguments: ["x-max-length": .int(1)])
-        untyped.wantsClassicDefaults = true
-        harness.apply(.declareQueue(untyped))
+        var untypedDeclaration = QueueDeclaration.quorum("new", arguments: ["x-max-length": .int(1)])
+        untypedDeclaration.wantsClassicDefaults = true
+        harness.apply(.declareQueue(untypedDeclaration))
         declare("old", nil, in: &harness)
         #expect(withClassicDefaults().isEmpty)
         harness.apply(.raiseFeatureLevel(ClusterFeature.untypedQueueDefaults.level))
-        var again = QueueDeclaration.quorum("old")
-        again.wantsClassicDefaults = true
-        harness.apply(.declareQueue(again))
+        var redeclaration = QueueDeclaration.quorum("old")
+        redeclaration.wantsClassicDefaults = true
+        harness.apply(.declareQueue(redeclaration))
         #expect(withClassicDefaults() == ["new"])
 
         var writer = ByteWriter()
         harness.topology.encodeSnapshot(into: &writer)
         let restored = try Topology(snapshot: writer.take())
-        #expect(restored.queue("new", vhost: "/")?.declaration == untyped)
+        #expect(restored.queue("new", vhost: "/")?.declaration == untypedDeclaration)
 
         // This declaration lacks the length limit, and is refused.
         declare("new", "quorum", in: &harness)
         #expect(withClassicDefaults() == ["new"])
-        let arguments = untyped.arguments.setting("x-queue-type", to: .string("quorum"))
+        let arguments = untypedDeclaration.arguments.setting("x-queue-type", to: .string("quorum"))
         harness.apply(.declareQueue(.quorum("new", arguments: arguments)))
-        harness.apply(.declareQueue(untyped))
+        harness.apply(.declareQueue(untypedDeclaration))
         #expect(withClassicDefaults().isEmpty)
     }
 

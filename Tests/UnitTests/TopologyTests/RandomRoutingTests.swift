@@ -10,11 +10,11 @@ import Topology
         var queues: Set<String> = []
 
         func route(_ exchange: String, _ key: String, _ harness: Harness) -> Set<String> {
-            var seen: Set<String> = []
-            var reached: Set<String> = []
+            var visitedExchanges: Set<String> = []
+            var reachedQueues: Set<String> = []
             var pending = [exchange]
             while let name = pending.popLast() {
-                guard seen.insert(name).inserted, let record = harness.topology.exchange(name, vhost: "/")
+                guard visitedExchanges.insert(name).inserted, let record = harness.topology.exchange(name, vhost: "/")
                 else { continue }
                 var isRouted = false
                 for binding in bindings where binding.source == name {
@@ -31,13 +31,13 @@ import Topology
                     guard isMatch else { continue }
                     isRouted = true
                     switch binding.destination {
-                    case .queue(let queue): reached.insert(queue)
+                    case .queue(let queue): reachedQueues.insert(queue)
                     case .exchange(let next): pending.append(next)
                     }
                 }
                 if !isRouted, let alternate = record.alternate { pending.append(alternate) }
             }
-            return reached
+            return reachedQueues
         }
     }
 

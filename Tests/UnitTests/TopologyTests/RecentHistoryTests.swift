@@ -13,7 +13,8 @@ import Topology
             harness.apply(
                 .registerNode(
                     NodeRecord(
-                        id: NodeID(node), name: "n\(node)", store: StoreID(high: 1, low: UInt64(node)), peerAddress: "",
+                        id: NodeID(node), name: "n\(node)", directoryID: StoreID(high: 1, low: UInt64(node)),
+                        peerAddress: "",
                         clientAddress: "", managementAddress: "")))
         }
         harness.declareExchange("x", .recentHistory, autoDelete: autoDelete, arguments: arguments)

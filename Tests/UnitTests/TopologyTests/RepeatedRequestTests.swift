@@ -29,8 +29,8 @@ import Topology
         let deletion = RepeatedRequestTests.id(1)
         #expect(RepeatedRequestTests.apply(.deleteVirtualHost("v"), deletion, to: &harness)?.changes.isEmpty == false)
         harness.apply(.putVirtualHost(host))
-        let again = RepeatedRequestTests.apply(.deleteVirtualHost("v"), deletion, to: &harness)
-        #expect(again?.changes == [] && again?.outcome == .stale)
+        let repeatedResult = RepeatedRequestTests.apply(.deleteVirtualHost("v"), deletion, to: &harness)
+        #expect(repeatedResult?.changes == [] && repeatedResult?.outcome == .stale)
         #expect(harness.topology.virtualHost("v") != nil)
     }
 
@@ -38,9 +38,9 @@ import Topology
     @Test func requestsMayArriveOutOfOrder() {
         var harness = RepeatedRequestTests.harness()
         for (counter, name) in [(3, "c"), (1, "a"), (2, "b")] as [(UInt64, String)] {
-            let made = RepeatedRequestTests.apply(
+            let firstResult = RepeatedRequestTests.apply(
                 .putVirtualHost(VirtualHostRecord(name: name)), RepeatedRequestTests.id(counter), to: &harness)
-            #expect(made?.changes == [.virtualHostCreated(name)])
+            #expect(firstResult?.changes == [.virtualHostCreated(name)])
         }
         for counter in 1...3 as ClosedRange<UInt64> {
             #expect(harness.topology.hasApplied(RepeatedRequestTests.id(counter)))
@@ -53,9 +53,9 @@ import Topology
         let newest = Topology.requestWindow + 10
         for counter in [newest, 11, 10] {
             let name = "v\(counter)"
-            let made = RepeatedRequestTests.apply(
+            let firstResult = RepeatedRequestTests.apply(
                 .putVirtualHost(VirtualHostRecord(name: name)), RepeatedRequestTests.id(counter), to: &harness)
-            #expect(made?.changes == (counter == 10 ? [] : [.virtualHostCreated(name)]))
+            #expect(firstResult?.changes == (counter == 10 ? [] : [.virtualHostCreated(name)]))
         }
     }
 
@@ -65,9 +65,9 @@ import Topology
         #expect(
             RepeatedRequestTests.apply(host, RepeatedRequestTests.id(1, incarnation: 6), to: &harness)?.outcome == .done
         )
-        let late = RepeatedRequestTests.apply(
+        let lateResult = RepeatedRequestTests.apply(
             .deleteVirtualHost("v"), RepeatedRequestTests.id(9, incarnation: 5), to: &harness)
-        #expect(late?.outcome == .stale && harness.topology.virtualHost("v") != nil)
+        #expect(lateResult?.outcome == .stale && harness.topology.virtualHost("v") != nil)
     }
 
     @Test func snapshotPreservesAppliedRequests() throws {

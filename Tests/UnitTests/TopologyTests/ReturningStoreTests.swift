@@ -9,22 +9,23 @@ import Topology
     private static let new = StoreID(high: 9, low: 2)
 
     /// Three nodes, each with its data directory.
-    private static func registered() -> Harness {
+    private static func registeredCluster() -> Harness {
         var harness = Harness.bootstrapped()
         harness.apply(.raiseFeatureLevel(.newest))
         for node in UInt16(1)...3 {
             harness.apply(
                 .registerNode(
                     NodeRecord(
-                        id: NodeID(node), name: "n\(node)", store: StoreID(high: 1, low: UInt64(node)), peerAddress: "",
+                        id: NodeID(node), name: "n\(node)", directoryID: StoreID(high: 1, low: UInt64(node)),
+                        peerAddress: "",
                         clientAddress: "", managementAddress: "")))
         }
         return harness
     }
 
     /// Three nodes and two queues, after node 2's data directory has been replaced.
-    private static func replaced() throws -> (harness: Harness, queues: [UInt64]) {
-        var harness = registered()
+    private static func clusterWithReplacedDisk() throws -> (harness: Harness, queues: [UInt64]) {
+        var harness = registeredCluster()
         let groups = ["a", "b"].map { harness.declareQueue($0) }
         let queues = try groups.map { try #require($0).rawValue }
         #expect(harness.apply(.replaceStore(node, old, by: new)) == .done)
@@ -32,11 +33,11 @@ import Topology
     }
 
     @Test func directoryIsRetiredWhenNoQueueDependsOnIt() throws {
-        var (harness, queues) = try ReturningStoreTests.replaced()
+        var (harness, queues) = try ReturningStoreTests.clusterWithReplacedDisk()
         let node = ReturningStoreTests.node
         let old = ReturningStoreTests.old
         #expect(harness.topology.isReplaced(old, of: node) && !harness.topology.isRetired(old, of: node))
-        #expect(harness.topology.isDependedOn(old))
+        #expect(harness.topology.hasDependentQueues(old))
         #expect(harness.changes(.storeLeft(old, queues: [queues[0]])) == [])
         #expect(harness.changes(.storeLeft(old, queues: queues)) == [.storeRetired(node, old)])
         #expect(harness.topology.isRetired(old, of: node) && harness.topology.returningStores.isEmpty)
@@ -45,26 +46,26 @@ import Topology
     }
 
     @Test func directoryCanReturnBeforeItIsRetired() throws {
-        var (harness, queues) = try ReturningStoreTests.replaced()
+        var (harness, queues) = try ReturningStoreTests.clusterWithReplacedDisk()
         let node = ReturningStoreTests.node
         let old = ReturningStoreTests.old
         let new = ReturningStoreTests.new
         harness.apply(.storeLeft(old, queues: [queues[0]]))
         #expect(harness.changes(.replaceStore(node, new, by: old)) == [.storeReplaced(node, by: old)])
-        #expect(harness.topology.store(of: node) == old && !harness.topology.isReplaced(old, of: node))
+        #expect(harness.topology.directoryID(of: node) == old && !harness.topology.isReplaced(old, of: node))
         // Queues may now depend on the directory that had replaced it.
-        #expect(harness.topology.isReplaced(new, of: node) && harness.topology.isDependedOn(new))
+        #expect(harness.topology.isReplaced(new, of: node) && harness.topology.hasDependentQueues(new))
         #expect(try harness.restored().stateHash() == harness.topology.stateHash())
     }
 
     @Test func deletedQueuesDoNotDependOnTheDirectory() throws {
-        var (harness, _) = try ReturningStoreTests.replaced()
+        var (harness, _) = try ReturningStoreTests.clusterWithReplacedDisk()
         for name in ["a", "b"] { harness.apply(.deleteQueue(vhost: "/", name: name, expected: nil)) }
         #expect(harness.topology.isRetired(ReturningStoreTests.old, of: ReturningStoreTests.node))
     }
 
     @Test func directoriesAreRetiredWhenAnOperatorReplacesTheNode() throws {
-        var (harness, _) = try ReturningStoreTests.replaced()
+        var (harness, _) = try ReturningStoreTests.clusterWithReplacedDisk()
         let node = ReturningStoreTests.node
         let new = ReturningStoreTests.new
         harness.apply(.replaceStore(node, new, by: new.awaited))
@@ -74,19 +75,19 @@ import Topology
 
     /// If its other replicas are not a majority, a queue has no leader to report that it has left the directory.
     @Test func queueWithoutAnotherMajorityDoesNotCountAsDependent() throws {
-        var harness = ReturningStoreTests.registered()
+        var harness = ReturningStoreTests.registeredCluster()
         var pair = QueueDeclaration.quorum("pair")
         pair.placement = .quorum(members: [NodeID(1), NodeID(2)], preferredLeader: NodeID(1))
         harness.apply(.declareQueue(pair))
         let node = ReturningStoreTests.node
         let old = ReturningStoreTests.old
         harness.apply(.replaceStore(node, old, by: ReturningStoreTests.new))
-        #expect(!harness.topology.isRetired(old, of: node) && !harness.topology.isDependedOn(old))
+        #expect(!harness.topology.isRetired(old, of: node) && !harness.topology.hasDependentQueues(old))
     }
 
     /// This happens when two lines of a node list are swapped.
     @Test func directoryOfOneNodeIsRefusedForAnother() throws {
-        var (harness, _) = try ReturningStoreTests.replaced()
+        var (harness, _) = try ReturningStoreTests.clusterWithReplacedDisk()
         let third = StoreID(high: 1, low: 3)
         guard case .invalid(let reason) = harness.apply(.replaceStore(NodeID(1), StoreID(high: 1, low: 1), by: third))
         else {

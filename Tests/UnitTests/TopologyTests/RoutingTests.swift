@@ -48,20 +48,20 @@ import Topology
             harness.declareQueue(queue)
             harness.bind("x", .queue(queue), key)
         }
-        func reached(_ key: String) -> [Int] {
+        func reachedQueues(_ key: String) -> [Int] {
             (harness.route("x", key) ?? []).compactMap { Int($0.dropFirst()) }
         }
-        #expect(reached("a.b.c") == [1, 2, 5, 6, 10, 11, 12, 18, 20, 21, 22, 23, 24, 26])
-        #expect(reached("a.b") == [3, 5, 6, 7, 8, 9, 11, 12, 15, 21, 22, 23, 24, 26])
-        #expect(reached("a.b.b") == [3, 5, 6, 7, 11, 12, 14, 18, 21, 22, 23, 24, 26])
-        #expect(reached("") == [5, 6, 17, 24])
-        #expect(reached("b.c.c") == [5, 6, 18, 21, 22, 23, 24, 26])
-        #expect(reached("a.a.a.a.a") == [5, 6, 11, 12, 21, 22, 23, 24])
-        #expect(reached("vodka.gin") == [5, 6, 8, 21, 22, 23, 24])
-        #expect(reached("vodka.martini") == [5, 6, 8, 19, 21, 22, 23, 24])
-        #expect(reached("b.b.c") == [5, 6, 10, 13, 18, 21, 22, 23, 24, 26])
-        #expect(reached("nothing.here.at.all") == [5, 6, 21, 22, 23, 24])
-        #expect(reached("oneword") == [5, 6, 21, 22, 23, 24, 25])
+        #expect(reachedQueues("a.b.c") == [1, 2, 5, 6, 10, 11, 12, 18, 20, 21, 22, 23, 24, 26])
+        #expect(reachedQueues("a.b") == [3, 5, 6, 7, 8, 9, 11, 12, 15, 21, 22, 23, 24, 26])
+        #expect(reachedQueues("a.b.b") == [3, 5, 6, 7, 11, 12, 14, 18, 21, 22, 23, 24, 26])
+        #expect(reachedQueues("") == [5, 6, 17, 24])
+        #expect(reachedQueues("b.c.c") == [5, 6, 18, 21, 22, 23, 24, 26])
+        #expect(reachedQueues("a.a.a.a.a") == [5, 6, 11, 12, 21, 22, 23, 24])
+        #expect(reachedQueues("vodka.gin") == [5, 6, 8, 21, 22, 23, 24])
+        #expect(reachedQueues("vodka.martini") == [5, 6, 8, 19, 21, 22, 23, 24])
+        #expect(reachedQueues("b.b.c") == [5, 6, 10, 13, 18, 21, 22, 23, 24, 26])
+        #expect(reachedQueues("nothing.here.at.all") == [5, 6, 21, 22, 23, 24])
+        #expect(reachedQueues("oneword") == [5, 6, 21, 22, 23, 24, 25])
     }
 
     @Test func hostilePatternsAreMatchedInBoundedSteps() {

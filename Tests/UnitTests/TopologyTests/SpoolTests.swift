@@ -52,14 +52,15 @@ import Topology
 
     @Test mutating func spoolsShareIdenticalChunks() throws {
         let chunks = (0..<200).map { Bytes([UInt8](repeating: $0, count: 10_000)) }
-        let whole = Bytes(chunks.flatMap { $0.toArray() })
+        let joinedChunks = Bytes(chunks.flatMap { $0.toArray() })
         let ids = appendToNewSpools(chunks)
         for topology in [harness.topology, try harness.restored()] {
-            #expect(topology.spools.size < whole.count * 5 / 4 && topology.spools.contents(of: id) == Bytes("ab"))
+            #expect(
+                topology.spools.size < joinedChunks.count * 5 / 4 && topology.spools.contents(of: id) == Bytes("ab"))
             #expect(topology.stateHash() == harness.topology.stateHash())
         }
         for other in ids.dropLast() { harness.apply(.endSpool(other, isDelivered: true)) }
-        #expect(try harness.restored().spools.contents(of: ids[99]) == whole)
+        #expect(try harness.restored().spools.contents(of: ids[99]) == joinedChunks)
         harness.apply(.deleteQueue(vhost: "/", name: "q", expected: nil))
         #expect(harness.topology.spools.size == 0)
     }

@@ -13,7 +13,9 @@ import Topology
         PolicyRecord(kind: kind, vhost: "/", name: "p", pattern: "", scope: scope, definition: definition)
     }
 
-    private func effective(_ arguments: TopologyArguments, _ policies: PolicyRecord...) throws -> TopologyArguments {
+    private func effectiveArguments(_ arguments: TopologyArguments, _ policies: PolicyRecord...) throws
+        -> TopologyArguments
+    {
         var harness = Harness.bootstrapped()
         harness.apply(.raiseFeatureLevel(.newest))
         harness.apply(.declareQueue(.quorum("q", arguments: arguments)))
@@ -24,21 +26,23 @@ import Topology
     @Test(arguments: ["all", "queues", "streams"]) func thePolicyWinsOverTheArgument(scope: String) throws {
         let larger = policy(
             ["max-length-bytes": .int(20), "max-age": .string("7D")], try #require(.init(rawValue: scope)))
-        let settings = try effective(stream, larger)
+        let settings = try effectiveArguments(stream, larger)
         #expect(settings["max-length-bytes"] == .int(20) && settings["max-age"] == .string("7D"))
         let limit = policy(["max-length-bytes": .int(15)], kind: .operator)
-        #expect(try effective(stream, larger, limit)["max-length-bytes"] == .int(15))
+        #expect(try effectiveArguments(stream, larger, limit)["max-length-bytes"] == .int(15))
     }
 
     @Test func policiesForOtherTypesDoNotApply() throws {
         let bytes: TopologyArguments = ["max-length-bytes": .int(5)]
-        let mixed: TopologyArguments = ["max-length-bytes": .int(5), "message-ttl": .int(1)]
-        for other in [policy(mixed), policy(bytes, .quorumQueues), policy(bytes, .classicQueues)] {
-            #expect(try effective(stream, other)["max-length-bytes"] == .int(10))
+        let mixedArguments: TopologyArguments = ["max-length-bytes": .int(5), "message-ttl": .int(1)]
+        for other in [policy(mixedArguments), policy(bytes, .quorumQueues), policy(bytes, .classicQueues)] {
+            #expect(try effectiveArguments(stream, other)["max-length-bytes"] == .int(10))
         }
-        #expect(try effective([:], policy(bytes, .streams)).isEmpty)
+        #expect(try effectiveArguments([:], policy(bytes, .streams)).isEmpty)
         #expect(
-            policy(mixed, .streams).warnings == ["message-ttl prevents the whole policy from applying to any stream"])
+            policy(mixedArguments, .streams).warnings == [
+                "message-ttl prevents the whole policy from applying to any stream"
+            ])
     }
 
     @Test func agesAndHistoryLimitsAreValidated() {
@@ -53,14 +57,14 @@ import Topology
     @Test func anInvalidAgeThatEarlierReleasesAcceptedHasNoEffect() throws {
         let old = policy(["max-age": .string("7d")], .streams)
         #expect(old.problem == nil && old.warnings.count == 1)
-        #expect(try effective(stream, old)["max-age"] == .string("1h"))
+        #expect(try effectiveArguments(stream, old)["max-age"] == .string("1h"))
     }
 
     @Test func operatorPolicyCapsHistoryMaxAge() throws {
         let limit = policy(["history-max-age": .string("2h")], kind: .operator)
         for (age, expected) in [("90m", "90m"), ("1D", "2h")] {
             let own = policy(["history-max-age": .string(age)])
-            #expect(try effective([:], own, limit)["history-max-age"] == .string(expected))
+            #expect(try effectiveArguments([:], own, limit)["history-max-age"] == .string(expected))
         }
     }
 

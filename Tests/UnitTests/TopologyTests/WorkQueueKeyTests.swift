@@ -7,7 +7,7 @@ import Topology
         PolicyRecord(kind: kind, vhost: "/", name: "p", pattern: "", definition: definition)
     }
 
-    private func effective(
+    private func effectiveArguments(
         _ arguments: TopologyArguments, _ policies: PolicyRecord..., level: FeatureLevel = .newest
     ) throws -> TopologyArguments {
         var harness = Harness.bootstrapped()
@@ -23,33 +23,34 @@ import Topology
         ("property:correlationId", "property:correlation_id"), ("property:group-id", "property:app_id"),
     ])
     func groupBySourceIsNormalized(written: String, meant: String) throws {
-        #expect(try effective(["x-group-by": .string(written)])["group-by"] == .string(meant))
+        #expect(try effectiveArguments(["x-group-by": .string(written)])["group-by"] == .string(meant))
     }
 
     @Test func ratesAreComparedWithTheirIntervals() throws {
         let perMinute: TopologyArguments = ["delivery-rate": .int(90), "delivery-rate-interval": .int(60_000)]
         let perSecond: TopologyArguments = ["delivery-rate": .int(1)]
-        #expect(try effective(["x-delivery-rate": .int(2)], policy(perMinute)) == perMinute)
-        #expect(try effective([:], policy(perMinute), policy(perSecond, .operator)) == perSecond)
-        #expect(try effective(["x-delivery-rate-interval": .int(1)], policy(perSecond, .operator)) == perSecond)
-        let both = try effective(["x-group-delivery-rate": .int(1)], policy(perMinute))
+        #expect(try effectiveArguments(["x-delivery-rate": .int(2)], policy(perMinute)) == perMinute)
+        #expect(try effectiveArguments([:], policy(perMinute), policy(perSecond, .operator)) == perSecond)
+        #expect(
+            try effectiveArguments(["x-delivery-rate-interval": .int(1)], policy(perSecond, .operator)) == perSecond)
+        let both = try effectiveArguments(["x-group-delivery-rate": .int(1)], policy(perMinute))
         #expect(both == perMinute.setting("group-delivery-rate", to: .int(60)))
     }
 
     @Test func operatorPolicyOnlyLowersGroupConcurrency() throws {
-        let grouped: TopologyArguments = ["x-group-by": .string("routing-key")]
-        let ceiling = policy(["group-concurrency": .int(5)], .operator)
-        #expect(try effective(grouped, ceiling)["group-concurrency"] == nil)
-        let unlimited = policy(["group-concurrency": .int(-1)])
-        #expect(try effective(grouped, unlimited, ceiling)["group-concurrency"] == .int(5))
+        let groupingArguments: TopologyArguments = ["x-group-by": .string("routing-key")]
+        let limitPolicy = policy(["group-concurrency": .int(5)], .operator)
+        #expect(try effectiveArguments(groupingArguments, limitPolicy)["group-concurrency"] == nil)
+        let unlimitedPolicy = policy(["group-concurrency": .int(-1)])
+        #expect(try effectiveArguments(groupingArguments, unlimitedPolicy, limitPolicy)["group-concurrency"] == .int(5))
     }
 
     @Test func settingsAreIgnoredIfInvalidOnStreamsOrBelowTheirLevel() throws {
-        let stored: TopologyArguments = ["x-group-by": .string("tenant"), "x-max-unacknowledged": .int(0)]
+        let storedArguments: TopologyArguments = ["x-group-by": .string("tenant"), "x-max-unacknowledged": .int(0)]
         let limit: TopologyArguments = ["max-unacknowledged": .int(3)]
-        #expect(try effective(stored, policy(limit)) == limit)
-        #expect(try effective([:], policy(limit), level: ClusterFeature.streams.level).isEmpty)
-        #expect(try effective(["x-queue-type": .string("stream")], policy(limit))["max-unacknowledged"] == nil)
+        #expect(try effectiveArguments(storedArguments, policy(limit)) == limit)
+        #expect(try effectiveArguments([:], policy(limit), level: ClusterFeature.streams.level).isEmpty)
+        #expect(try effectiveArguments(["x-queue-type": .string("stream")], policy(limit))["max-unacknowledged"] == nil)
     }
 
     @Test func anInvalidPolicyIsRefusedButCanBeImported() {

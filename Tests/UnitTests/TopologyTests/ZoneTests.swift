@@ -159,21 +159,21 @@ import Topology
         func zoneCount(_ node: NodeID, _ members: [NodeID]) -> Int {
             members.count { $0 == node || before.zone(of: $0) != nil && before.zone(of: $0) == before.zone(of: node) }
         }
-        func largest(_ members: [NodeID]) -> Int { members.map { zoneCount($0, members) }.max() ?? 0 }
+        func largestZoneCount(_ members: [NodeID]) -> Int { members.map { zoneCount($0, members) }.max() ?? 0 }
         for (old, new) in zip(before.queues.map(\.members), queues.map(\.members)) {
             #expect(new.count == old.count)
-            #expect(largest(new) <= largest(old))
+            #expect(largestZoneCount(new) <= largestZoneCount(old))
             #expect(down.intersection(new).isSubset(of: old))
             for unused in nodes where !new.contains(unused) && !down.contains(unused) {
-                #expect(zoneCount(unused, new) + 1 >= largest(new))
+                #expect(zoneCount(unused, new) + 1 >= largestZoneCount(new))
             }
         }
         for node in nodes {
-            let held = queues.count { $0.members.contains(node) }
-            #expect(harness.topology.replicaCount(on: node) == held)
+            let replicaCount = queues.count { $0.members.contains(node) }
+            #expect(harness.topology.replicaCount(on: node) == replicaCount)
         }
-        let exposed = queues.count { !before.criticalZones(of: $0.members).isEmpty }
-        #expect(harness.topology.zoneExposure(examples: 0).count == exposed)
+        let atRiskCount = queues.count { !before.criticalZones(of: $0.members).isEmpty }
+        #expect(harness.topology.zoneExposure(examples: 0).count == atRiskCount)
         spread = QueueRebalancer(queues, over: eligible, zones: before.zonesByNode)
         let further = spread.moves()
         #expect(further.isEmpty)
@@ -193,7 +193,7 @@ extension Harness {
 
     fileprivate mutating func admit(_ number: Int) {
         let record = NodeRecord(
-            id: NodeID(UInt16(number)), name: "n\(number)", store: StoreID(high: 1, low: UInt64(number)),
+            id: NodeID(UInt16(number)), name: "n\(number)", directoryID: StoreID(high: 1, low: UInt64(number)),
             peerAddress: "", clientAddress: "", managementAddress: "")
         apply(.admitNode(record))
     }

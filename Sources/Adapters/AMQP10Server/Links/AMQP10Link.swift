@@ -20,9 +20,9 @@ class AMQP10Link {
     /// When the pending operation began; nil if there is none.
     private var pendingSince: Instant?
     /// Distinguishes the pending operation from earlier ones that have timed out.
-    private var operationCount = 0
+    private var operationSerial = 0
     /// The exclusive queue that is deleted with the link.
-    private var ownQueue: String?
+    private var temporaryQueue: String?
 
     required init(_ request: Performative.Attach, in session: Session) {
         self.request = request
@@ -86,10 +86,10 @@ class AMQP10Link {
         _ operation: (Operations, @escaping Operations.Answer<Value>) -> Void,
         _ done: @escaping Operations.Answer<Value>
     ) {
-        operationCount += 1
+        operationSerial += 1
         pendingSince = session.gateway.now
         session.connection.gatewayConnection.markDirty()
-        let isAwaited = { [self, serial = operationCount] in !session.hasEnded && serial == operationCount }
+        let isAwaited = { [self, serial = operationSerial] in !session.hasEnded && serial == operationSerial }
         operation(Operations(on: session.channel, age: session.frameAge, while: isAwaited)) { [self] result in
             guard isAwaited() else { return }
             pendingSince = nil
@@ -112,19 +112,19 @@ class AMQP10Link {
     func tick(now: Instant) {
         guard let since = pendingSince, now - since > session.gateway.configuration.operationTimeout else { return }
         pendingSince = nil
-        operationCount += 1
+        operationSerial += 1
         operationTimedOut(
             .unavailable("the queue or the metadata has no leader, or the leader did not respond in time"))
     }
 
     /// Declares an exclusive queue that is deleted with the link, and passes its name on.
-    func declareOwnQueue(arguments: FieldTable = [:], then next: @escaping (String) -> Void) {
+    func declareTemporaryQueue(arguments: FieldTable = [:], then next: @escaping (String) -> Void) {
         let queue = QueueRequest("", durable: false, exclusive: true, arguments: arguments)
         let declare = { [self] (_: Operations, answer: @escaping Operations.Answer<DeclaredQueue>) in
             connectionOperations.declare(queue) { [self] result in
-                ownQueue = try? result.get().record.name
+                temporaryQueue = try? result.get().record.name
                 // The link or its session may have ended in the meantime.
-                if hasEnded { deleteOwnQueue() }
+                if hasEnded { deleteTemporaryQueue() }
                 answer(result)
             }
         }
@@ -139,8 +139,8 @@ class AMQP10Link {
     }
 
     /// If this fails, the queue is deleted with its connection.
-    private func deleteOwnQueue() {
-        if let name = ownQueue.take() { connectionOperations.deleteQueue(name, [], isCounted: false) { _ in } }
+    private func deleteTemporaryQueue() {
+        if let name = temporaryQueue.take() { connectionOperations.deleteQueue(name, [], isCounted: false) { _ in } }
     }
 
     /// Declares a durable queue for a version 1 address, unless the queue exists.
@@ -220,15 +220,15 @@ class AMQP10Link {
         let isClosedByClient = isAttached && isClosed && error == nil
         guard isAttached || answer(refusal) else { return }
         session.remove(self, awaitsClient: error != nil)
-        end(deletesOwnQueue: true)
+        end(deletesTemporaryQueue: true)
         guard isClosedByClient else { return session.send(.detach(handle: handle, isClosed: isClosed, error)) }
         didClose { [self] in session.send(.detach(handle: handle, isClosed: true, $0)) }
     }
 
-    func end(deletesOwnQueue: Bool) {
+    func end(deletesTemporaryQueue: Bool) {
         if isPending { session.abandonedOperations += 1 }
         hasEnded = true
         didEnd()
-        if deletesOwnQueue { deleteOwnQueue() }
+        if deletesTemporaryQueue { deleteTemporaryQueue() }
     }
 }

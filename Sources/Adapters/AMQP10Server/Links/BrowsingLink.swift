@@ -12,9 +12,9 @@ final class BrowsingLink: BufferedLink {
 
     private var queue = ""
     private var selector: MessageSelector?
-    private var shownCount = 0
+    private var browsedCount = 0
     /// The size of the largest message so far. The sizes of the next ones are not known beforehand.
-    private var largest: Int?
+    private var largestMessageSize: Int?
     /// Whether the link is paused until the client has read the connection's pending output.
     private var isThrottled = false
 
@@ -24,11 +24,13 @@ final class BrowsingLink: BufferedLink {
         try filters.refuseMessageFilter()
         selector = filters.selector
         guard let source = request.source else { throw AMQP10Error(.notFound, "the link has no source") }
-        var inForce = SourceTerminus(source.terminus)
-        inForce.distributionMode = "copy"
-        inForce.filters = filters.jmsFilters
-        let check = { [self, inForce] in
-            require({ $0.browse(queue, skipping: 0, count: 0, $1) }) { [self] _ in accept(inForce, isSettled: true) }
+        var effectiveSource = SourceTerminus(source.terminus)
+        effectiveSource.distributionMode = "copy"
+        effectiveSource.filters = filters.jmsFilters
+        let check = { [self, effectiveSource] in
+            require({ $0.browse(queue, skipping: 0, count: 0, $1) }) { [self] _ in
+                accept(effectiveSource, isSettled: true)
+            }
         }
         switch try parse(source.terminus) {
         case .queue(let name)?:
@@ -41,7 +43,7 @@ final class BrowsingLink: BufferedLink {
         }
     }
 
-    override func wantsMore() {
+    override func fetchMore() {
         guard !isPending, !isThrottled else { return }
         let output: ConnectionOutput = session.connection.gatewayConnection.output
         guard output.waitingBytes + output.waitingForCredit < BrowsingLink.pageBytes else {
@@ -51,14 +53,14 @@ final class BrowsingLink: BufferedLink {
                 if !hasEnded { resume() }
             }
         }
-        let fitting = largest.map { max(1, BrowsingLink.pageBytes / $0) } ?? 1
-        let count = min(Int(allowance.remaining), fitting, BrowsingLink.pageMessages)
-        require({ $0.browse(queue, skipping: shownCount, count: count, $1) }) { [self] page in
+        let messagesPerPage = largestMessageSize.map { max(1, BrowsingLink.pageBytes / $0) } ?? 1
+        let count = min(Int(allowance.remaining), messagesPerPage, BrowsingLink.pageMessages)
+        require({ $0.browse(queue, skipping: browsedCount, count: count, $1) }) { [self] page in
             guard !page.isEmpty else { return drains ? finishDrain(available: 0) : () }
             for peeked in page {
-                largest = max(largest ?? 1, peeked.message.count)
-                guard show(peeked) else { break }
-                shownCount += 1
+                largestMessageSize = max(largestMessageSize ?? 1, peeked.message.count)
+                guard enqueueBrowsed(peeked) else { break }
+                browsedCount += 1
             }
             resume()
         }
@@ -66,11 +68,12 @@ final class BrowsingLink: BufferedLink {
 
     /// Queues a browsed message for the client, or skips it if it is unreadable or the selector excludes it. Returns
     /// false if the message has to be fetched again.
-    private func show(_ peeked: PeekedMessage) -> Bool {
+    private func enqueueBrowsed(_ peeked: PeekedMessage) -> Bool {
         var message = ByteWriter(capacity: peeked.message.count + 256)
         peeked.message.withUnsafeBytes {
             try? MessageView($0).appendAMQP10(
-                isFirstDelivery: !peeked.history.redelivered, failures: peeked.history.unsuccessfulCount, to: &message)
+                isFirstDelivery: !peeked.deliveryRecord.redelivered, failures: peeked.deliveryRecord.unsuccessfulCount,
+                to: &message)
         }
         if let selector, message.withUnsafeBytes({ selector.matches(SelectorFields(sections: $0)) }) == false {
             return true

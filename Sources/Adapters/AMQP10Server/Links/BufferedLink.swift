@@ -6,13 +6,13 @@ import Primitives
 class BufferedLink: OutgoingLink {
     /// The bytes of messages that may wait for a connection's credit or for its socket.
     private static let backlogLimit = 16 << 20
-    private static let shortSize = 4 << 10
+    private static let shortMessageSize = 4 << 10
 
     private var messages = Ring<Bytes>()
     private var output: ConnectionOutput { session.connection.gatewayConnection.output }
 
     /// Called when the client has credit and no message is waiting.
-    func wantsMore() { if drains { finishDrain(available: 0) } }
+    func fetchMore() { if drains { finishDrain(available: 0) } }
 
     /// Sends a message as soon as that is possible.
     ///
@@ -21,7 +21,7 @@ class BufferedLink: OutgoingLink {
     final func enqueue(_ message: Bytes) -> Bool {
         // Accept one short message even if the backlog is full, so that management requests are still answered.
         let isFull = output.waitingForCredit + output.waitingBytes >= BufferedLink.backlogLimit
-        guard !isFull || (messages.isEmpty && message.count <= BufferedLink.shortSize) else { return false }
+        guard !isFull || (messages.isEmpty && message.count <= BufferedLink.shortMessageSize) else { return false }
         messages.append(message)
         output.waitingForCredit += message.count
         sendWaiting()
@@ -33,7 +33,7 @@ class BufferedLink: OutgoingLink {
     final override func resume() {
         sendWaiting()
         guard allowance.remaining > 0 else { return drains ? finishDrain(available: UInt64(messages.count)) : () }
-        if messages.isEmpty { wantsMore() }
+        if messages.isEmpty { fetchMore() }
     }
 
     override func didEnd() {

@@ -20,7 +20,7 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         try filters.refuseNoLocal()
         guard var source = request.source else { throw AMQP10Error(.notFound, "the link has no source") }
         guard !source.terminus.isDynamic else {
-            return declareOwnQueue { [self] name in
+            return declareTemporaryQueue { [self] name in
                 source.terminus.address = AMQP10Address.text(ofQueue: name)
                 consume(name, source, filters)
             }
@@ -48,9 +48,9 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
     ) {
         let table = session.channel.subscriptions
         // Operators see the link's name as the consumer tag, where that is possible.
-        let isUsable = request.name.utf8.count <= 255 && table[request.name] == nil
+        let isNameValidTag = request.name.utf8.count <= 255 && table[request.name] == nil
         var options = SubscriptionOptions(
-            tag: isUsable ? request.name : "", acknowledgement: isSettled ? .automatic : .individual)
+            tag: isNameValidTag ? request.name : "", acknowledgement: isSettled ? .automatic : .individual)
         options.usesCredit = true
         options.readsAMQP10 = true
         options.supportsCancellation = true
@@ -62,8 +62,8 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         ] {
             options.arguments[argument] = request.extensions.properties[key: property].map { FieldValue(amqp10: $0) }
         }
-        if case .ulong(let known)? = request.extensions.properties[key: StreamStart.streamProperty] {
-            options.knownStream = known
+        if case .ulong(let knownStreamID)? = request.extensions.properties[key: StreamStart.streamProperty] {
+            options.knownStream = knownStreamID
         }
         if case .long(let link)? = request.extensions.properties[key: StreamStart.linkProperty] {
             options.link = UInt64(bitPattern: link)
@@ -71,7 +71,9 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         let subscribe = { [self, options] (operations: Operations, answer: @escaping Operations.Answer<Subscription>) in
             operations.subscribe(to: queue, options, for: self) { [self] result in
                 // The link may have ended while the queue's answer was on its way.
-                if hasEnded, !session.hasEnded, case .success(let late) = result { table.release(late, keeping: []) }
+                if hasEnded, !session.hasEnded, case .success(let lateSubscription) = result {
+                    table.release(lateSubscription, keeping: [])
+                }
                 answer(result)
             }
         }
@@ -92,12 +94,12 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
     /// - Parameter keepsMessages: whether other subscribers of the address get the link's messages too.
     final func accept(_ terminus: Terminus, _ filters: SourceFilters, keepsMessages: Bool) {
         let readsLog = subscription?.readsLog == true
-        var inForce = SourceTerminus(terminus)
-        inForce.defaultOutcome = .released
-        inForce.outcomes = ConsumingLink.outcomes
-        inForce.distributionMode = readsLog || keepsMessages ? "copy" : "move"
-        inForce.filters = filters.jmsFilters + (readsLog ? filters.streamFilters : [])
-        accept(inForce, isSettled: isSettled, properties: subscription?.streamStart?.linkProperties ?? [])
+        var effectiveSource = SourceTerminus(terminus)
+        effectiveSource.defaultOutcome = .released
+        effectiveSource.outcomes = ConsumingLink.outcomes
+        effectiveSource.distributionMode = readsLog || keepsMessages ? "copy" : "move"
+        effectiveSource.filters = filters.jmsFilters + (readsLog ? filters.streamFilters : [])
+        accept(effectiveSource, isSettled: isSettled, properties: subscription?.streamStart?.linkProperties ?? [])
     }
 
     override func didEnd() {
@@ -132,8 +134,8 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
 
     final func deliver(_ run: inout DeliveryRun) {
         let writer = session.connection.writer
-        let isFirst = !run.history.redelivered
-        let failures = run.history.unsuccessfulCount
+        let isFirst = !run.deliveryRecord.redelivered
+        let failures = run.deliveryRecord.unsuccessfulCount
         let isSettled = isSettled
         let sizeLimit = request.maximumMessageSize == 0 ? Int.max : Int(clamping: request.maximumMessageSize)
         while true {

@@ -11,7 +11,7 @@ final class DirectReplyLink: BufferedLink {
 
     /// The routing key of the link's replies.
     private var name = ""
-    private var hasDropped = false
+    private var hasLoggedDrop = false
 
     override func start() throws(AMQP10Error) {
         guard var terminus = request.source?.terminus, terminus.isDynamic else {
@@ -33,15 +33,15 @@ final class DirectReplyLink: BufferedLink {
         reply.appendAMQP10(isFirstDelivery: true, failures: 0, to: &message)
         let fits = request.maximumMessageSize == 0 || message.count <= request.maximumMessageSize
         guard fits, enqueue(message.take()) else {
-            if !hasDropped {
+            if !hasLoggedDrop {
                 session.connection.gatewayConnection.log(
                     "dropped a direct reply: it is too large for its link, or the link does not keep up",
                     level: .warning)
             }
-            hasDropped = true
+            hasLoggedDrop = true
             return
         }
-        session.channel.otherTraffic[.classic].toAutoAckConsumers &+= 1
+        session.channel.unattributedTraffic[.classic].toAutoAckConsumers &+= 1
     }
 
     override func didEnd() {

@@ -18,10 +18,10 @@ class IncomingLink: AMQP10Link {
     private var credit = 0
     /// Whether credit was ever withdrawn. A withdrawal can cross messages in flight, and go-amqp then computes a huge
     /// credit. Messages beyond the credit are therefore tolerated afterwards; the gateway still bounds them.
-    private var hasWithdrawn = false
+    private var hasWithdrawnCredit = false
     /// Only a link's first rejection is logged.
-    private var hasRejected = false
-    private var partial: (delivery: IncomingDelivery, transaction: Bytes?)?
+    private var hasLoggedRejection = false
+    private var partialDelivery: (delivery: IncomingDelivery, transaction: Bytes?)?
     private var partialBytes = ByteWriter()
 
     /// The most messages that the client may have unconfirmed or credit for.
@@ -50,12 +50,13 @@ class IncomingLink: AMQP10Link {
     func updateCredit() {
         guard isAttached, !hasEnded else { return }
         let window = window
-        let wanted = max(0, window - unconfirmed)
-        guard wanted > credit ? 4 * (wanted - credit) >= window || credit == 0 : window == 0 && credit > 0 else {
+        let targetCredit = max(0, window - unconfirmed)
+        guard targetCredit > credit ? 4 * (targetCredit - credit) >= window || credit == 0 : window == 0 && credit > 0
+        else {
             return
         }
-        credit = wanted
-        hasWithdrawn = hasWithdrawn || wanted == 0
+        credit = targetCredit
+        hasWithdrawnCredit = hasWithdrawnCredit || targetCredit == 0
         sendFlow()
     }
 
@@ -72,13 +73,14 @@ class IncomingLink: AMQP10Link {
     // MARK: Transfers
 
     final func receive(_ transfer: Transfer, _ payload: UnsafeRawBufferPointer) {
-        if case .transactional(let id, _)? = transfer.state, id != partial?.transaction, self is PublishingLink {
+        if case .transactional(let id, _)? = transfer.state, id != partialDelivery?.transaction, self is PublishingLink
+        {
             session.transactions.expectMessage(in: id)
         }
         do throws(AMQP10Error) {
-            var (delivery, transaction) = if let partial { partial } else { try begin(transfer) }
+            var (delivery, transaction) = if let partialDelivery { partialDelivery } else { try begin(transfer) }
             if transfer.isSettled { delivery.isSettled = true }
-            guard partial != nil || transfer.hasMore || transfer.isAborted else {
+            guard partialDelivery != nil || transfer.hasMore || transfer.isAborted else {
                 try checkSize(payload.count)
                 return finish(payload, delivery, transaction: transaction)
             }
@@ -86,7 +88,7 @@ class IncomingLink: AMQP10Link {
             guard transfer.deliveryID ?? delivery.id == delivery.id else {
                 throw AMQP10Error(.invalidField, "a message begins before the previous one is complete")
             }
-            partial = (delivery, transaction)
+            partialDelivery = (delivery, transaction)
             if !transfer.isAborted { try append(payload) }
             guard transfer.isAborted || !transfer.hasMore else { return }
             let message = takePartial()
@@ -102,7 +104,9 @@ class IncomingLink: AMQP10Link {
     }
 
     private func begin(_ transfer: Transfer) throws(AMQP10Error) -> (delivery: IncomingDelivery, transaction: Bytes?) {
-        guard credit > 0 || hasWithdrawn else { throw AMQP10Error(.transferLimitExceeded, "the link has no credit") }
+        guard credit > 0 || hasWithdrawnCredit else {
+            throw AMQP10Error(.transferLimitExceeded, "the link has no credit")
+        }
         guard let id = transfer.deliveryID else { throw AMQP10Error(.invalidField, "a transfer has no delivery-id") }
         guard transfer.messageFormat ?? 0 == 0 else {
             throw AMQP10Error(.notImplemented, "only the message format 0 is supported")
@@ -139,8 +143,8 @@ class IncomingLink: AMQP10Link {
     }
 
     private func takePartial() -> Bytes {
-        if partial != nil { session.connection.partialMessages.remove(partialBytes.count, on: session.channel) }
-        partial = nil
+        if partialDelivery != nil { session.connection.partialMessages.remove(partialBytes.count, on: session.channel) }
+        partialDelivery = nil
         return partialBytes.take()
     }
 
@@ -162,8 +166,10 @@ class IncomingLink: AMQP10Link {
     final func reject(_ delivery: IncomingDelivery, _ error: AMQP10Error) {
         guard !delivery.isSettled else { return fail(error) }
         // Many clients do not show the error of an outcome.
-        if !hasRejected { session.connection.gatewayConnection.log("message rejected: \(error.text)", level: .warning) }
-        hasRejected = true
+        if !hasLoggedRejection {
+            session.connection.gatewayConnection.log("message rejected: \(error.text)", level: .warning)
+        }
+        hasLoggedRejection = true
         answer(delivery, .rejected(error))
     }
 }

@@ -8,7 +8,7 @@ class OutgoingLink: AMQP10Link {
     /// Whether the link is among those that wait for the session's window.
     var waitsForWindow = false
     /// A `flow` that waits for the `attach`, or for the rest of a message.
-    private var owedFlow: (isDrained: Bool, available: UInt32?)?
+    private var deferredFlow: (isDrained: Bool, available: UInt32?)?
 
     func creditChanged() {}
 
@@ -53,7 +53,7 @@ class OutgoingLink: AMQP10Link {
     final func sendFlow(isDrained: Bool = false, available: UInt32? = nil) {
         guard !hasEnded else { return }
         guard isAttached, !session.outbox.isSending(for: self) else {
-            owedFlow = (isDrained || owedFlow?.isDrained == true, available ?? owedFlow?.available)
+            deferredFlow = (isDrained || deferredFlow?.isDrained == true, available ?? deferredFlow?.available)
             return
         }
         var flow = Performative.Flow.Link(handle: handle)
@@ -65,7 +65,7 @@ class OutgoingLink: AMQP10Link {
 
     /// Sends the deferred `flow`, if there is one.
     final func messageWasSent() {
-        if let (isDrained, available) = owedFlow.take() { sendFlow(isDrained: isDrained, available: available) }
+        if let (isDrained, available) = deferredFlow.take() { sendFlow(isDrained: isDrained, available: available) }
     }
 
     override func didEnd() { session.outbox.remove(self) }

@@ -33,7 +33,7 @@ final class PublishingLink: IncomingLink {
             return accept(.node(target))
         }
         guard !target.isDynamic else {
-            return declareOwnQueue { [self] name in
+            return declareTemporaryQueue { [self] name in
                 route = ("", name)
                 target.address = AMQP10Address.text(ofQueue: name)
                 accept(.node(target))
@@ -63,7 +63,7 @@ final class PublishingLink: IncomingLink {
     override func receive(message: UnsafeRawBufferPointer, _ delivery: IncomingDelivery, transaction: Bytes?) {
         do throws(AMQP10Error) {
             var arrived = try decoding { () throws(DecodingFailure) in
-                try ArrivedMessage(message, now: session.gateway.node.wallTime)
+                try InboundAMQP10Message(message, now: session.gateway.node.wallTime)
             }
             if arrived.ignoresDelay { session.connection.gatewayConnection.noteIgnoredDelay() }
             // Another client that forwards a JMS message leaves the annotation of its former destination in it.
@@ -105,15 +105,15 @@ final class PublishingLink: IncomingLink {
         session.pause()
         relay.prepareQueue(in: session) { [self] result in
             session.unpause(after: {
-                relay.preparation = result
+                relay.prepareQueueResult = result
                 message.withUnsafeBytes { receive(message: $0, delivery, transaction: transaction) }
-                relay.preparation = nil
+                relay.prepareQueueResult = nil
             })
         }
     }
 
     @inline(__always)
-    private func address(of message: ArrivedMessage) throws(AMQP10Error) -> PublishAddress {
+    private func address(of message: InboundAMQP10Message) throws(AMQP10Error) -> PublishAddress {
         let (exchange, key) = if let route { route } else { try relay.route(of: message, in: session) }
         let isTopic = route == nil ? message.isForJMSTopic : isTopic
         if let key { return PublishAddress(exchange: exchange, key: key, isTopic: isTopic) }

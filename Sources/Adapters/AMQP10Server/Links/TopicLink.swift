@@ -34,21 +34,21 @@ final class TopicLink: ConsumingLink {
         guard let topic = try parse(source)?.topic(for: source) else {
             throw AMQP10Error(.invalidField, "the address of the source names no topic")
         }
-        var wanted = TopicSubscription(exchange: topic.exchange, key: topic.key)
-        wanted.selector = filters.selector?.text
-        wanted.isDurable = source.durability != 0 && source.expiryPolicy == "never"
-        wanted.isShared = source.capabilities.contains("shared")
-        if filters.isNoLocal { wanted.excludedClient = containerID }
-        guard wanted.isDurable || wanted.isShared else {
-            return declareOwnQueue(arguments: wanted.filterArguments) { [self] queue in
+        var requested = TopicSubscription(exchange: topic.exchange, key: topic.key)
+        requested.selector = filters.selector?.text
+        requested.isDurable = source.durability != 0 && source.expiryPolicy == "never"
+        requested.isShared = source.capabilities.contains("shared")
+        if filters.isNoLocal { requested.excludedClient = containerID }
+        guard requested.isDurable || requested.isShared else {
+            return declareTemporaryQueue(arguments: requested.filterArguments) { [self] queue in
                 subscribe(to: queue, filters) { [self] refusal in
-                    if let refusal { fail(AMQP10Error(refusal)) } else { bind(queue, wanted, source, filters) }
+                    if let refusal { fail(AMQP10Error(refusal)) } else { bind(queue, requested, source, filters) }
                 }
             }
         }
-        let isGlobal = wanted.isShared && source.capabilities.contains("global")
-        let queue = try queueName(isDurable: wanted.isDurable, isShared: wanted.isShared, isGlobal: isGlobal)
-        join(queue, wanted, source, filters, retries: TopicLink.retryLimit)
+        let isGlobal = requested.isShared && source.capabilities.contains("global")
+        let queue = try queueName(isDurable: requested.isDurable, isShared: requested.isShared, isGlobal: isGlobal)
+        join(queue, requested, source, filters, retries: TopicLink.retryLimit)
     }
 
     /// - Parameter isGlobal: the subscription belongs to no client ID.
@@ -71,16 +71,16 @@ final class TopicLink: ConsumingLink {
 
     /// Creates, replaces or finds a named subscription, and becomes its consumer.
     private func join(
-        _ queue: String, _ wanted: TopicSubscription, _ source: Terminus, _ filters: SourceFilters, retries: Int
+        _ queue: String, _ requested: TopicSubscription, _ source: Terminus, _ filters: SourceFilters, retries: Int
     ) {
-        let refused = { [self] (refusal: Refusal) in
+        let onRefusal = { [self] (refusal: Refusal) in
             retry(after: refusal, retries, giveUp: { [self] in fail($0) }) { [self] in
-                if !hasEnded { join(queue, wanted, source, filters, retries: retries - 1) }
+                if !hasEnded { join(queue, requested, source, filters, retries: retries - 1) }
             }
         }
-        perform({ NamedSubscription(queue: queue, $0).declare(wanted, $1) }) { [self] result in
-            if case .failure(let refusal) = result { return refused(refusal) }
-            consume(queue, wanted, source, filters, refused)
+        perform({ NamedSubscription(queue: queue, $0).declare(requested, $1) }) { [self] result in
+            if case .failure(let refusal) = result { return onRefusal(refusal) }
+            consume(queue, requested, source, filters, onRefusal)
         }
     }
 
@@ -102,29 +102,30 @@ final class TopicLink: ConsumingLink {
     /// Consumes first and binds last. A queue with a consumer cannot be replaced, and an unbound queue collects no
     /// messages if the link ends early.
     private func consume(
-        _ queue: String, _ wanted: TopicSubscription, _ source: Terminus, _ filters: SourceFilters,
-        _ refused: @escaping (Refusal) -> Void
+        _ queue: String, _ requested: TopicSubscription, _ source: Terminus, _ filters: SourceFilters,
+        _ onRefusal: @escaping (Refusal) -> Void
     ) {
-        subscribe(to: queue, filters, isExclusive: !wanted.isShared) { [self] refusal in
+        subscribe(to: queue, filters, isExclusive: !requested.isShared) { [self] refusal in
             let access = session.channel.access
             // The user has read permission, so the refusal must be due to another, exclusive consumer.
             if case .forbidden? = refusal, access.allows(.read, queue: queue) {
-                return refused(.locked("the subscription '\(queue)' is not shared, and has a consumer already"))
+                return onRefusal(.locked("the subscription '\(queue)' is not shared, and has a consumer already"))
             }
-            if let refusal { return refused(refusal) }
+            if let refusal { return onRefusal(refusal) }
             guard
                 session.gateway.node.topology.queue(queue, vhost: access.vhost).flatMap(TopicSubscription.init)
-                    == wanted
+                    == requested
             else {
                 return fail(AMQP10Error(.resourceLocked, "another client has just changed the subscription '\(queue)'"))
             }
-            if wanted.isDurable { durableQueue = queue }
-            bind(queue, wanted, source, filters)
+            if requested.isDurable { durableQueue = queue }
+            bind(queue, requested, source, filters)
         }
     }
 
-    private func bind(_ queue: String, _ wanted: TopicSubscription, _ source: Terminus, _ filters: SourceFilters) {
-        let binding = Binding(vhost: "", source: wanted.exchange, destination: .queue(queue), routingKey: wanted.key)
+    private func bind(_ queue: String, _ requested: TopicSubscription, _ source: Terminus, _ filters: SourceFilters) {
+        let binding = Binding(
+            vhost: "", source: requested.exchange, destination: .queue(queue), routingKey: requested.key)
         // A client must be able to delete a subscription whose exchange is gone.
         guard request.source != nil else { return accept(source, filters, keepsMessages: true) }
         require({ $0.bind(binding, $1) }) { [self] in
@@ -133,11 +134,11 @@ final class TopicLink: ConsumingLink {
     }
 
     private func retry(
-        after refusal: Refusal, _ retries: Int, giveUp: (AMQP10Error) -> Void, _ again: @escaping () -> Void
+        after refusal: Refusal, _ retries: Int, giveUp: (AMQP10Error) -> Void, _ attempt: @escaping () -> Void
     ) {
         switch refusal {
         case .locked where retries > 0, .notFound where retries > 0, .conflict where retries > 0:
-            session.gateway.node.schedule(after: TopicLink.retryPause, again)
+            session.gateway.node.schedule(after: TopicLink.retryPause, attempt)
         default: giveUp(AMQP10Error(refusal))
         }
     }

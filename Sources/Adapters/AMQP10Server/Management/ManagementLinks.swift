@@ -4,12 +4,12 @@ import Logging
 import Primitives
 
 /// The property with which both links of a pair are attached.
-private let paired = [AMQP10Value.Pair(.symbol("paired"), .boolean(true))]
+private let pairedProperties = [AMQP10Value.Pair(.symbol("paired"), .boolean(true))]
 
 /// The link on which the client receives the responses to the requests on the link of the same name.
 final class ManagementResponseLink: BufferedLink {
     override func start() throws(AMQP10Error) {
-        accept(request.source.map { SourceTerminus($0.terminus) }, isSettled: true, properties: paired)
+        accept(request.source.map { SourceTerminus($0.terminus) }, isSettled: true, properties: pairedProperties)
     }
 }
 
@@ -18,7 +18,7 @@ final class ManagementRequestLink: IncomingLink {
     /// The pending requests. The first is being executed.
     private var requests = Ring<ManagementRequest>()
 
-    override func start() throws(AMQP10Error) { accept(request.target, properties: paired) }
+    override func start() throws(AMQP10Error) { accept(request.target, properties: pairedProperties) }
 
     override func receive(message: UnsafeRawBufferPointer, _ delivery: IncomingDelivery, transaction: Bytes?) {
         do throws(AMQP10Error) {
@@ -51,18 +51,21 @@ final class ManagementRequestLink: IncomingLink {
     override func operationTimedOut(_ refusal: Refusal) { respond(ManagementResponse(refusal)) }
 
     private func respond(_ response: ManagementResponse) {
-        guard let answered = requests.popFirst() else { return }
+        guard let answeredRequest = requests.popFirst() else { return }
         // Log errors, because some clients show only the status. A 404 for GET is a normal existence check.
-        if response.status >= 400 && (response.status, answered.method) != (404, "GET") {
-            let asked = "\(answered.method.prefix(20)) \(answered.target.prefix(300))"
-            session.connection.gatewayConnection.log("\(asked) refused: \(response.body.text ?? "")", level: .warning)
+        if response.status >= 400 && (response.status, answeredRequest.method) != (404, "GET") {
+            let requestLine = "\(answeredRequest.method.prefix(20)) \(answeredRequest.target.prefix(300))"
+            session.connection.gatewayConnection.log(
+                "\(requestLine) refused: \(response.body.text ?? "")", level: .warning)
         }
-        let pair = session.links.values.compactMap { $0 as? ManagementResponseLink }.sorted { $0.handle < $1.handle }
-            .first { $0.request.name == request.name }
-        guard let pair else {
+        let responseLink = session.links.values.compactMap { $0 as? ManagementResponseLink }.sorted {
+            $0.handle < $1.handle
+        }
+        .first { $0.request.name == request.name }
+        guard let responseLink else {
             return fail(AMQP10Error(.preconditionFailed, "the link has no receiver of the same name for its responses"))
         }
-        guard pair.enqueue(response.encoded(answering: answered)) else {
+        guard responseLink.enqueue(response.encoded(answering: answeredRequest)) else {
             return fail(AMQP10Error(.resourceLimitExceeded, "the client does not receive its responses"))
         }
         unconfirmed -= 1

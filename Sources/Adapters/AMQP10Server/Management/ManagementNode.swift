@@ -17,8 +17,8 @@ struct ManagementNode {
     }
 
     private func dispatch(_ request: ManagementRequest) throws(Refusal) {
-        let halves = request.target.split(separator: "?", maxSplits: 1, omittingEmptySubsequences: false)
-        let path = halves[0].split(separator: "/", omittingEmptySubsequences: false).dropFirst().map(String.init)
+        let pathAndQuery = request.target.split(separator: "?", maxSplits: 1, omittingEmptySubsequences: false)
+        let path = pathAndQuery[0].split(separator: "/", omittingEmptySubsequences: false).dropFirst().map(String.init)
         switch (request.method, path.first, path.count) {
         case ("PUT", "queues", 2): try declareQueue(try name(path[1]), request)
         case ("GET", "queues", 2): findQueue(try name(path[1]))
@@ -35,7 +35,8 @@ struct ManagementNode {
             operations.declare(exchange, noContent)
         case ("DELETE", "exchanges", 2): operations.deleteExchange(try name(path[1]), ifUnused: false, noContent)
         case ("POST", "bindings", 1): try bind(request)
-        case ("GET", "bindings", 1): try listBindings(try parameters(halves.count > 1 ? halves[1] : "", separator: "&"))
+        case ("GET", "bindings", 1):
+            try listBindings(try parameters(pathAndQuery.count > 1 ? pathAndQuery[1] : "", separator: "&"))
         case ("DELETE", "bindings", 2): try unbind(try parameters(path[1][...], separator: ";"))
         case ("PUT", "auth", 2) where path[1] == "tokens": try renewToken(request.body)
         default: throw .invalid("unknown request '\(request.method.prefix(20)) \(request.target.prefix(200))'")
@@ -83,8 +84,8 @@ struct ManagementNode {
             return operations.findQueue(name, respond { ManagementResponse(200, describe($0)) })
         }
         // A responder checks whether its direct reply-to requester is still connected.
-        gatewayConnection.gateway.replies.findRequester(name) { isThere in
-            guard isThere else { return answer(.failure(.missing(.queue(name, vhost: gatewayConnection.vhost)))) }
+        gatewayConnection.gateway.replies.findRequester(name) { isConnected in
+            guard isConnected else { return answer(.failure(.missing(.queue(name, vhost: gatewayConnection.vhost)))) }
             let queue = AMQP10Value.object([
                 "name": .string(name), "vhost": .string(gatewayConnection.vhost), "durable": .boolean(false),
                 "auto_delete": .boolean(true), "exclusive": .boolean(true), "type": .string("volatile"),
@@ -99,17 +100,17 @@ struct ManagementNode {
         let node = gatewayConnection.gateway.node
         func name(_ id: NodeID) -> AMQP10Value? { node.topology.node(id).map { .string($0.name) } }
         // A new queue has no leader yet, so report its preferred leader.
-        let expected: NodeID =
+        let preferredLeader: NodeID =
             switch record.placement {
             case .quorum(_, let preferred): preferred
             case .transient(let owner, _, _): owner
             }
-        let replicas = record.isTransient ? [expected] : record.members
+        let replicas = record.isTransient ? [preferredLeader] : record.members
         return .object([
             "name": .string(record.name), "vhost": .string(record.vhost), "durable": .boolean(record.durable),
             "auto_delete": .boolean(record.autoDelete), "exclusive": .boolean(record.isExclusive),
             "type": .string(record.effectiveType.rawValue), "arguments": AMQP10Value(FieldTable(record.arguments)),
-            "leader": name(queue.leader ?? expected),
+            "leader": name(queue.leader ?? preferredLeader),
             "replicas": .array(replicas.compactMap(name)),
             "message_count": .ulong(queue.counts.ready),
             "consumer_count": .uint(UInt32(clamping: queue.counts.consumers)),
@@ -132,18 +133,20 @@ struct ManagementNode {
     }
 
     private func listBindings(_ parameters: [String: String]) throws(Refusal) {
-        let wanted = try binding(parameters)
+        let requestedBinding = try binding(parameters)
         operations.findBindings(
-            from: wanted.source, to: wanted.destination, key: wanted.routingKey,
-            respond { ManagementResponse(200, .list($0.map(\.described))) })
+            from: requestedBinding.source, to: requestedBinding.destination, key: requestedBinding.routingKey,
+            respond { ManagementResponse(200, .list($0.map(\.managementValue))) })
     }
 
     /// A binding that does not exist counts as removed.
     private func unbind(_ parameters: [String: String]) throws(Refusal) {
-        let wanted = try binding(parameters)
+        let requestedBinding = try binding(parameters)
         let digest = parameters["args"] ?? ""
-        guard !digest.isEmpty else { return operations.unbind(wanted, noContent) }
-        operations.findBindings(from: wanted.source, to: wanted.destination, key: wanted.routingKey) { result in
+        guard !digest.isEmpty else { return operations.unbind(requestedBinding, noContent) }
+        operations.findBindings(
+            from: requestedBinding.source, to: requestedBinding.destination, key: requestedBinding.routingKey
+        ) { result in
             guard let found = try? result.get().first(where: { $0.argumentsDigest == digest }) else {
                 return noContent(result.map { _ in })
             }
@@ -180,7 +183,7 @@ extension Binding {
         return String(writer.withUnsafeBytes { StableHash.hash($0) }, radix: 16)
     }
 
-    fileprivate var described: AMQP10Value {
+    fileprivate var managementValue: AMQP10Value {
         let isQueue = if case .queue = destination { true } else { false }
         let key = String(decoding: routingKey)
         let name = AMQP10Value.string(destination.name)

@@ -14,7 +14,7 @@ final class Handshake {
     private let options: MQTTOptions
     private let isIDAssigned: Bool
     /// The session expiry interval that the client asked for.
-    private let askedExpiry: UInt32
+    private let requestedExpiry: UInt32
     /// Whether the store is known to have a session of the same user for the client identifier.
     private var ownsStoredSession = false
 
@@ -24,7 +24,7 @@ final class Handshake {
         gatewayConnection = connection.gatewayConnection
         options = gatewayConnection.gateway.configuration.mqtt
         isIDAssigned = request.clientID.isEmpty
-        askedExpiry = request.sessionExpiry
+        requestedExpiry = request.sessionExpiry
     }
 
     private var topology: Topology { gatewayConnection.gateway.node.topology }
@@ -53,16 +53,16 @@ final class Handshake {
         {
             throw MQTTError(.invalidClientID, "the client identifier is not the subject of the client's certificate")
         }
-        let byPort = mappedHost("mqtt_port_to_vhost_mapping", String(gatewayConnection.endpoints.port))
+        let vhostOfPort = mappedVirtualHost("mqtt_port_to_vhost_mapping", String(gatewayConnection.endpoints.port))
         if options.logsInByCertificate, request.user == nil, let subject {
-            let vhost = mappedHost("mqtt_default_vhosts", subject.distinguishedName) ?? byPort
+            let vhost = mappedVirtualHost("mqtt_default_vhosts", subject.distinguishedName) ?? vhostOfPort
             gatewayConnection.mechanism = "EXTERNAL"
             connection.begin(limit: options.loginTimeout)
             return gatewayConnection.logInByCertificate { [self] in loggedIn($0, vhost: vhost) }
         }
         var user = options.anonymousUser ?? ""
         var password = Array(options.anonymousPassword.utf8)
-        var vhost = byPort
+        var vhost = vhostOfPort
         if let name = request.user, !name.isEmpty || request.password?.isEmpty == false {
             (user, password) = (name, request.password ?? [])
             if let colon = name.utf8.lastIndex(of: UInt8(ascii: ":")) {
@@ -83,7 +83,7 @@ final class Handshake {
     }
 
     /// Looks a name up in a global parameter that maps names to virtual hosts.
-    private func mappedHost(_ parameter: String, _ name: String) -> String? {
+    private func mappedVirtualHost(_ parameter: String, _ name: String) -> String? {
         guard case .table(let table)? = topology.parameter(parameter)?.value, case .string(let vhost)? = table[name]
         else {
             return nil
@@ -147,29 +147,29 @@ final class Handshake {
         selection.isExact = true
         session.host.store.ask(.sessions(selection)) { [self] answer in
             guard !connection.isClosed else { return }
-            guard case .sessions(let found, _) = answer, let stored = found.first else { return claim(session) }
-            ownsStoredSession = !stored.user.isEmpty && stored.user == Bytes(gatewayConnection.user)
+            guard case .sessions(let found, _) = answer, let storedSession = found.first else { return claim(session) }
+            ownsStoredSession = !storedSession.user.isEmpty && storedSession.user == Bytes(gatewayConnection.user)
             // An earlier connection may have ended before it had discarded the messages of a revoked subscription.
-            session.checksBacklog = !request.cleanStart && stored.queued > 0
+            session.checksBacklog = !request.cleanStart && storedSession.queued > 0
             session.hasForeignBacklog = session.checksBacklog && !ownsStoredSession
             require(
-                { [self] () throws(Refusal) in try checkTakeover(stored, for: session) },
+                { [self] () throws(Refusal) in try checkTakeover(storedSession, for: session) },
                 then: { [self] in claim(session) })
         }
     }
 
     /// Checks, before anything changes, that a user may discard or resume the session of another user.
-    private func checkTakeover(_ stored: SessionSummary, for session: MQTTSession) throws(Refusal) {
-        guard !ownsStoredSession, stored.queued > 0 || !stored.subscriptions.isEmpty else { return }
+    private func checkTakeover(_ storedSession: SessionSummary, for session: MQTTSession) throws(Refusal) {
+        guard !ownsStoredSession, storedSession.queued > 0 || !storedSession.subscriptions.isEmpty else { return }
         try gatewayConnection.access.check(
             request.cleanStart ? .configure : .read, queue: session.queueName(for: .atLeastOnce))
-        if !request.cleanStart { try session.checkPermissions(for: stored.subscriptions) }
+        if !request.cleanStart { try session.checkPermissions(for: storedSession.subscriptions) }
     }
 
     private func claim(_ session: MQTTSession) {
         connection.session = session
         session.host.claim(session)
-        session.host.router.mesh.whenKnown { [self] in findSession(session) }
+        session.host.router.mesh.afterBarrier { [self] in findSession(session) }
     }
 
     // MARK: The session
@@ -200,7 +200,7 @@ final class Handshake {
                 return acceptAfterWills(session, isPresent: isPresent)
             }
             checkSubscriptions(of: session) { [self] in
-                session.host.router.mesh.whenKnown { [self] in acceptAfterWills(session, isPresent: true) }
+                session.host.router.mesh.afterBarrier { [self] in acceptAfterWills(session, isPresent: true) }
             }
         }
     }
@@ -228,7 +228,7 @@ final class Handshake {
         }
         var connack = ByteWriter()
         connack.writeConnack(.success, isSessionPresent: isPresent, request.version) { properties in
-            if request.sessionExpiry != askedExpiry { properties.write(.sessionExpiry, request.sessionExpiry) }
+            if request.sessionExpiry != requestedExpiry { properties.write(.sessionExpiry, request.sessionExpiry) }
             if isIDAssigned { properties.write(.assignedClientID, session.clientID) }
             if keepAlive != request.keepAlive { properties.write(.serverKeepAlive, UInt32(keepAlive)) }
             properties.write(.receiveMaximum, UInt32(options.receiveMaximum))

@@ -6,7 +6,7 @@ import Primitives
 
 /// Handles the messages that one client publishes, and acknowledges them in the order of their arrival.
 final class Inbound {
-    private struct Answer {
+    private struct PendingAck {
         let type: PacketType
         let packetID: UInt16
         /// Nil until the outcome is known.
@@ -25,12 +25,12 @@ final class Inbound {
     private let retainsMessages: Bool
     private var aliases: [UInt16: Bytes] = [:]
     /// The route of the previous message, which also shows that the client may publish to its topic.
-    private var last: (topic: Bytes, route: PooledPublisher.Route)?
-    private var answers = Ring<Answer>()
-    /// How many answers have left `answers`.
-    private var answered = 0
+    private var lastRoute: (topic: Bytes, route: PooledPublisher.Route)?
+    private var pendingAcks = Ring<PendingAck>()
+    /// How many answers have left `pendingAcks`.
+    private var completedAckCount = 0
     /// The QoS 2 messages of this connection without PUBREL.
-    private var unreleased: Set<UInt16> = []
+    private var unreleasedPacketIDs: Set<UInt16> = []
     /// The result of the metadata check that the current message has waited for.
     private var isMetadataCurrent: Bool?
     private var hasLoggedRefusal = false
@@ -53,15 +53,15 @@ final class Inbound {
     /// - Returns: false if the packet must be executed again, after an operation that it has started.
     func publish(_ packet: Publish) throws(MQTTError) -> Bool {
         guard !connection.waitsForAlarm(), !waitsForWill(), hasCapacityOrWaits() else { return false }
-        if packet.qos == .exactlyOnce && unreleased.contains(packet.packetID) {
+        if packet.qos == .exactlyOnce && unreleasedPacketIDs.contains(packet.packetID) {
             let serial = expect(.pubrec, packet.packetID)
-            answers[serial - answered].isRetransmission = true
+            pendingAcks[serial - completedAckCount].isRetransmission = true
             hasRetransmissions = true
             complete(serial, .success)
             return true
         }
         // Some clients ignore the Receive Maximum. At QoS 1, `hasCapacityOrWaits` slows them down instead.
-        guard session.version != .v5 || packet.qos != .exactlyOnce || unreleased.count < receiveMaximum else {
+        guard session.version != .v5 || packet.qos != .exactlyOnce || unreleasedPacketIDs.count < receiveMaximum else {
             throw MQTTError(
                 .receiveMaximumExceeded, "the client has more than \(receiveMaximum) unacknowledged messages")
         }
@@ -75,7 +75,7 @@ final class Inbound {
         do {
             route = try self.route(message, targets)
         } catch {
-            guard !session.awaitsDecisions() else { return false }
+            guard !session.waitsForAuthorization() else { return false }
             guard !host.gateway.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
             return refuse(packet, error.isUnavailable ? .unspecifiedError : .notAuthorized, error.text)
         }
@@ -83,7 +83,7 @@ final class Inbound {
         let isUnroutable = targets.isEmpty && route.queueCount == 0
         // A message may go to the store although no subscriber is known. It must still not miss a newly bound queue.
         let lacksReceiver = !targets.hasSubscribers && route.queueCount == 0
-        if packet.qos != .atMostOnce && (lacksReceiver || mayLackRoutes) {
+        if packet.qos != .atMostOnce && (lacksReceiver || mayHaveStaleRoutes) {
             // A lease can lapse under load, and a refusal would disconnect an MQTT 3 client.
             if isMetadataCurrent == false && !lacksReceiver && mayRegainLease { isMetadataCurrent = nil }
             guard isMetadataCurrent != nil || isMetadataCurrentOrWaits() else { return false }
@@ -91,7 +91,7 @@ final class Inbound {
         }
         if isUnroutable { host.count { $0.dropped += 1 } }
         isMetadataCurrent = nil
-        count(packet, route, targets)
+        recordPublish(packet, route, targets)
         send(message, packet.packetID, targets, route)
         waitIfCongested(targets, route)
         return true
@@ -116,9 +116,11 @@ final class Inbound {
     }
 
     private func route(_ message: MQTTMessage, _ targets: MessageTargets) throws(Refusal) -> PooledPublisher.Route {
-        if let last, host.router.queues.isCurrent(last.route), last.topic == message.topic { return last.route }
+        if let lastRoute, host.router.queues.isCurrent(lastRoute.route), lastRoute.topic == message.topic {
+            return lastRoute.route
+        }
         let route = try host.route(message, targets, for: connection.gatewayConnection)
-        last = (message.topic.compacted(), route)
+        lastRoute = (message.topic.compacted(), route)
         return route
     }
 
@@ -127,7 +129,7 @@ final class Inbound {
             at: route.queues + [targets.needsStore ? host.store.group : nil].compactMap(\.self))
     }
 
-    private func count(_ packet: Publish, _ route: PooledPublisher.Route, _ targets: MessageTargets) {
+    private func recordPublish(_ packet: Publish, _ route: PooledPublisher.Route, _ targets: MessageTargets) {
         connection.gatewayConnection.notePublish(bodySize: packet.payload.count)
         host.router.queues.count(route, hasSubscribers: targets.hasSubscribers)
         host.count {
@@ -140,7 +142,7 @@ final class Inbound {
         _ message: MQTTMessage, _ packetID: UInt16, _ targets: MessageTargets, _ route: PooledPublisher.Route
     ) {
         guard message.qos != .atMostOnce else { return host.publish(message, to: targets, route, from: session, nil) }
-        let serial = expectAnswer(to: message.qos, packetID)
+        let serial = reserveAck(to: message.qos, packetID)
         guard message.qos == .exactlyOnce && session.isPersistent else {
             let confirmation = Confirmation { [self] in complete(serial, $0) }
             return host.publish(message, to: targets, route, from: session, confirmation)
@@ -172,7 +174,7 @@ final class Inbound {
         logRefusal(text)
         guard packet.qos != .atMostOnce else { return true }
         if session.version != .v5 && reason != .notAuthorized { awaitsResend = true }
-        complete(expectAnswer(to: packet.qos, packet.packetID), reason)
+        complete(reserveAck(to: packet.qos, packet.packetID), reason)
         return true
     }
 
@@ -187,21 +189,21 @@ final class Inbound {
     // MARK: Waiting
 
     private func waitsForWill() -> Bool {
-        guard session.isBehindWill else { return false }
-        connection.wait(in: host.router.turns) { [session] in !session.isBehindWill }
+        guard session.awaitsEarlierWill else { return false }
+        connection.wait(in: host.router.timeSlices) { [session] in !session.awaitsEarlierWill }
         return true
     }
 
     /// Slows the client down. Some clients ignore the Receive Maximum, and retransmissions do not count towards it.
     private func hasCapacityOrWaits() -> Bool {
-        guard answers.count >= 2 * receiveMaximum else { return true }
-        connection.wait(in: host.router.turns) { [self] in answers.count <= receiveMaximum }
+        guard pendingAcks.count >= 2 * receiveMaximum else { return true }
+        connection.wait(in: host.router.timeSlices) { [self] in pendingAcks.count <= receiveMaximum }
         return false
     }
 
     private var mayRegainLease: Bool { !host.gateway.lease.isHeld && !host.gateway.lease.isInMinority }
 
-    private var mayLackRoutes: Bool {
+    private var mayHaveStaleRoutes: Bool {
         !host.gateway.lease.isHeld || host.store.group == nil && host.router.mayLackStores
     }
 
@@ -221,13 +223,13 @@ final class Inbound {
     private func waitIfCongested(_ targets: MessageTargets, _ route: PooledPublisher.Route) {
         let router = host.router
         let store = host.store
-        let usesStore = targets.needsStore || !unreleased.isEmpty
+        let usesStore = targets.needsStore || !unreleasedPacketIDs.isEmpty
         let usesMesh = !targets.peers.isEmpty
         func isCongested() -> Bool {
             (usesStore && store.isCongested) || (usesMesh && router.mesh.isCongested) || router.queues.isBlocked(route)
         }
-        guard !connection.isClosed, router.turns.isSpent || isCongested() else { return }
-        connection.wait(in: router.turns) { !isCongested() }
+        guard !connection.isClosed, router.timeSlices.isSpent || isCongested() else { return }
+        connection.wait(in: router.timeSlices) { !isCongested() }
     }
 
     // MARK: PUBREL
@@ -235,7 +237,7 @@ final class Inbound {
     /// - Returns: false if the packet must be executed again later.
     func release(_ packetID: UInt16) -> Bool {
         guard hasCapacityOrWaits() else { return false }
-        unreleased.remove(packetID)
+        unreleasedPacketIDs.remove(packetID)
         let serial = expect(.pubcomp, packetID)
         guard session.isPersistent else {
             complete(serial, .success)
@@ -250,14 +252,14 @@ final class Inbound {
 
     // MARK: Answers
 
-    private func expectAnswer(to qos: QoS, _ packetID: UInt16) -> Int {
-        if qos == .exactlyOnce { unreleased.insert(packetID) }
+    private func reserveAck(to qos: QoS, _ packetID: UInt16) -> Int {
+        if qos == .exactlyOnce { unreleasedPacketIDs.insert(packetID) }
         return expect(qos == .atLeastOnce ? .puback : .pubrec, packetID)
     }
 
     private func expect(_ type: PacketType, _ packetID: UInt16) -> Int {
-        answers.append(Answer(type: type, packetID: packetID))
-        return answered + answers.count - 1
+        pendingAcks.append(PendingAck(type: type, packetID: packetID))
+        return completedAckCount + pendingAcks.count - 1
     }
 
     private func complete(_ serial: Int, _ outcome: PublishOutcome) {
@@ -265,7 +267,8 @@ final class Inbound {
         switch outcome {
         case .stored: complete(serial, .success)
         case .unroutable:
-            complete(serial, answers[serial - answered].type == .puback ? .noMatchingSubscribers : .success)
+            complete(
+                serial, pendingAcks[serial - completedAckCount].type == .puback ? .noMatchingSubscribers : .success)
         case .refused(.queueFull):
             logRefusal(
                 "a subscriber's session or queue is full, or there are too many retained messages; see 'warren mqtt "
@@ -278,10 +281,10 @@ final class Inbound {
     }
 
     private func complete(_ serial: Int, _ reason: ReasonCode) {
-        answers[serial - answered].reason = reason
-        while let first = answers.first, let reason = first.reason {
-            answers.popFirst()
-            answered += 1
+        pendingAcks[serial - completedAckCount].reason = reason
+        while let first = pendingAcks.first, let reason = first.reason {
+            pendingAcks.popFirst()
+            completedAckCount += 1
             if first.type == .pubrec && reason.isError { forget(first.packetID, reason) }
             // MQTT 3 has no negative acknowledgement. Without an acknowledgement, the client keeps the message.
             guard session.version == .v5 || !reason.isError || reason == .notAuthorized else {
@@ -290,15 +293,15 @@ final class Inbound {
             }
             connection.reply { $0.writeAcknowledgement(first.type, first.packetID, reason, session.version) }
         }
-        if answers.isEmpty { hasRetransmissions = false }
+        if pendingAcks.isEmpty { hasRetransmissions = false }
     }
 
     /// Forgets a QoS 2 message that has been refused, and refuses its retransmissions too.
     private func forget(_ packetID: UInt16, _ reason: ReasonCode) {
-        unreleased.remove(packetID)
-        for index in 0..<(hasRetransmissions ? answers.count : 0)
-        where answers[index].isRetransmission && answers[index].packetID == packetID {
-            answers[index].reason = reason
+        unreleasedPacketIDs.remove(packetID)
+        for index in 0..<(hasRetransmissions ? pendingAcks.count : 0)
+        where pendingAcks[index].isRetransmission && pendingAcks[index].packetID == packetID {
+            pendingAcks[index].reason = reason
         }
     }
 

@@ -16,8 +16,8 @@ package final class MQTTConnection: ProtocolAdapter {
 
     package static let clientProtocol = ClientProtocol.mqtt
     /// The size from which a packet counts against the node's memory budget for large messages.
-    private static let largePacket = 256 << 10
-    private static let shortWait = Interval.milliseconds(200)
+    private static let largePacketSize = 256 << 10
+    private static let maxReadPause = Interval.milliseconds(200)
 
     package let gatewayConnection: GatewayConnection
     let output: ConnectionOutput
@@ -34,15 +34,15 @@ package final class MQTTConnection: ProtocolAdapter {
     /// When the pending operation fails. An operation that waits for other clients has no deadline.
     private var deadline = Instant.distantFuture
     /// When reading was suspended because the connection's messages are backed up.
-    private var unreadSince: Instant?
+    private var readingPausedAt: Instant?
     /// When the latest input arrived.
-    private(set) var inputAge: MetadataAge
+    private(set) var inputAge: RequestArrival
 
     package init(_ gatewayConnection: GatewayConnection) {
         self.gatewayConnection = gatewayConnection
         output = gatewayConnection.output
         input = SerialInput(gatewayConnection)
-        inputAge = gatewayConnection.gateway.metadataAge
+        inputAge = gatewayConnection.gateway.currentArrival
         packetLimit = gatewayConnection.gateway.configuration.mqtt.maxPacketSizeBeforeLogin
         gatewayConnection.deadlines.handshake = gatewayConnection.gateway.configuration.mqtt.loginTimeout
     }
@@ -65,7 +65,7 @@ package final class MQTTConnection: ProtocolAdapter {
     }
 
     package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
-        inputAge = gatewayConnection.gateway.metadataAge
+        inputAge = gatewayConnection.gateway.currentArrival
         input.receive(buffer, parse)
         return buffer.count
     }
@@ -75,9 +75,9 @@ package final class MQTTConnection: ProtocolAdapter {
         guard output.hasLostSocket else { return }
         guard input.isDrained else {
             // Keep waiting only for a pure publisher that sent DISCONNECT. Others would delay a will, or lose messages.
-            let mayStay = waitingDisconnect != nil && session?.subscriptions.isEmpty == true
-            let mayWaitLong = gatewayConnection.heldInput.isWaiting || session?.isBehindWill == true
-            return mayWaitLong && !mayStay ? abandon() : ()
+            let mayKeepWaiting = waitingDisconnect != nil && session?.subscriptions.isEmpty == true
+            let mayWaitLong = gatewayConnection.heldInput.isWaiting || session?.awaitsEarlierWill == true
+            return mayWaitLong && !mayKeepWaiting ? abandon() : ()
         }
         if state == .open { gatewayConnection.log("client unexpectedly closed its socket", level: .warning) }
         close(publishesWill: true)
@@ -100,7 +100,7 @@ package final class MQTTConnection: ProtocolAdapter {
                     break
                 }
                 guard let size = try Packet.size(in: rest) else { break }
-                try admit(size: size)
+                try checkPacketSize(size: size)
                 guard size <= rest.count else { return (offset, size) }
                 input.frameIsComplete()
                 if try execute(try Packet(UnsafeRawBufferPointer(rebasing: rest[..<size]))) { offset += size }
@@ -111,11 +111,11 @@ package final class MQTTConnection: ProtocolAdapter {
         return (offset, 0)
     }
 
-    private func admit(size: Int) throws(MQTTError) {
+    private func checkPacketSize(size: Int) throws(MQTTError) {
         guard size <= packetLimit else {
             throw MQTTError(.packetTooLarge, "a packet of \(size) bytes is larger than the limit of \(packetLimit)")
         }
-        guard size >= MQTTConnection.largePacket, state == .open, input.channel == nil else { return }
+        guard size >= MQTTConnection.largePacketSize, state == .open, input.channel == nil else { return }
         do { input.channel = try gatewayConnection.openChannel() } catch { throw MQTTError(.quotaExceeded, error.text) }
     }
 
@@ -167,12 +167,12 @@ package final class MQTTConnection: ProtocolAdapter {
     }
 
     /// Stops executing packets until `isReady` holds. The wait is usually short, so reading stops too at first.
-    func wait(in turns: TurnScheduler, until isReady: @escaping () -> Bool) {
+    func wait(in timeSlices: TimeSliceScheduler, until isReady: @escaping () -> Bool) {
         begin(limit: nil)
         gatewayConnection.holdReading()
-        unreadSince = gatewayConnection.gateway.now
-        turns.wait(until: { [self] in isClosed || isReady() }) { [self] in
-            if unreadSince.take() != nil { gatewayConnection.releaseReading() }
+        readingPausedAt = gatewayConnection.gateway.now
+        timeSlices.wait(until: { [self] in isClosed || isReady() }) { [self] in
+            if readingPausedAt.take() != nil { gatewayConnection.releaseReading() }
             finish()
         }
     }
@@ -256,7 +256,7 @@ package final class MQTTConnection: ProtocolAdapter {
     func close(with reason: ReasonCode? = nil, publishesWill: Bool) {
         let previous = state
         if let reason, let version, !output.hasLostSocket {
-            if previous == .connecting { reply { $0.writeConnack(reason.asRefusal, version) } }
+            if previous == .connecting { reply { $0.writeConnack(reason.connackCode, version) } }
             if previous == .open && version == .v5 { reply { $0.writeDisconnect(reason, version) } }
         }
         state = .closed
@@ -290,8 +290,8 @@ package final class MQTTConnection: ProtocolAdapter {
         if now > deadline {
             fail(MQTTError(.unspecifiedError, "the MQTT store has no leader, or the leader did not respond in time"))
         }
-        if let since = unreadSince, now - since >= MQTTConnection.shortWait, input.isPaused {
-            unreadSince = nil
+        if let since = readingPausedAt, now - since >= MQTTConnection.maxReadPause, input.isPaused {
+            readingPausedAt = nil
             letAcknowledgementsPass()
             gatewayConnection.releaseReading()
             resume()
@@ -307,7 +307,7 @@ package final class MQTTConnection: ProtocolAdapter {
 
 extension ReasonCode {
     /// The code for a CONNACK packet, which does not allow all codes of a DISCONNECT packet.
-    fileprivate var asRefusal: ReasonCode {
+    fileprivate var connackCode: ReasonCode {
         switch self {
         case .serverShuttingDown, .sessionTakenOver, .administrativeAction, .useAnotherServer, .unspecifiedError:
             .serverUnavailable

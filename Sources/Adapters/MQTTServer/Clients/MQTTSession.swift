@@ -11,21 +11,21 @@ import Primitives
 /// its QoS 0 messages directly from gateways.
 final class MQTTSession {
     /// The client's limits for incoming messages.
-    struct Receiver {
+    struct ClientLimits {
         let receiveMaximum: UInt16
         let topicAliasMaximum: UInt16
         let maximumPacketSize: UInt32
         let isBridge: Bool
     }
 
-    private static let removalsPerTurn = 2_048
+    private static let removalsPerTimeSlice = 2_048
 
     /// The number of the session's connection.
     let id: UInt64
     let clientID: Bytes
-    let stamp: UInt64
+    let stamp: UInt64  // Orders the connections of one client ID: the highest takes over.
     let version: MQTTVersion
-    let receiver: Receiver
+    let receiver: ClientLimits
     let connection: MQTTConnection
     let host: VirtualHostRouter
     private(set) var isPersistent: Bool
@@ -45,15 +45,15 @@ final class MQTTSession {
     private(set) var isPaused = true
     // Created on first use, to keep idle clients small.
     private var inbound: Inbound?
-    private var deliveries: Outbox?
+    private var existingOutbox: Outbox?
     /// How often the current SUBSCRIBE packet has waited for the user's login backend.
-    private var decisionRounds: UInt8 = 0
+    private var authorizationRounds: UInt8 = 0
     /// Whether the session may hold messages that were queued for another user, and that this user may not read.
     var hasForeignBacklog = false
     /// Whether the queue may hold messages from removed subscriptions, which the user may not be allowed to read.
     var checksBacklog = false
     /// Whether the client's messages have to wait for the will of an earlier connection.
-    var isBehindWill = false
+    var awaitsEarlierWill = false
 
     init(_ request: Connect, _ connection: MQTTConnection, in host: VirtualHostRouter) {
         id = connection.gatewayConnection.id
@@ -63,7 +63,7 @@ final class MQTTSession {
         self.host = host
         version = request.version
         let options = host.gateway.configuration.mqtt
-        receiver = Receiver(
+        receiver = ClientLimits(
             receiveMaximum: request.receiveMaximum == .max ? options.prefetch : request.receiveMaximum,
             topicAliasMaximum: min(request.topicAliasMaximum, options.topicAliasMaximum),
             maximumPacketSize: request.maximumPacketSize ?? .max, isBridge: request.isBridge)
@@ -75,9 +75,9 @@ final class MQTTSession {
     }
 
     var outbox: Outbox {
-        if let deliveries { return deliveries }
+        if let existingOutbox { return existingOutbox }
         let outbox = Outbox(self)
-        if !connection.isClosed { deliveries = outbox }
+        if !connection.isClosed { existingOutbox = outbox }
         return outbox
     }
 
@@ -95,7 +95,7 @@ final class MQTTSession {
         snapshot.clientID = String(decoding: clientID)
         snapshot.isPersistent = isPersistent
         snapshot.subscriptions = subscriptions.count
-        deliveries?.describe(&snapshot)
+        existingOutbox?.describe(&snapshot)
         return snapshot
     }
 
@@ -110,7 +110,7 @@ final class MQTTSession {
         case .subscribe:
             var subscribe = try Subscribe(packet, version)
             if receiver.isBridge { subscribe.addBridgeOptions() }
-            guard !awaitsDecisions(on: subscribe) else { return false }
+            guard !waitsForAuthorization(on: subscribe) else { return false }
             SubscriptionChange(subscribe, self).subscribe()
         case .unsubscribe: SubscriptionChange(try Subscribe(packet, version), self).unsubscribe()
         case .pingreq:
@@ -146,10 +146,10 @@ final class MQTTSession {
 
     func resumeDeliveries() {
         isPaused = false
-        deliveries?.drain()
+        existingOutbox?.drain()
     }
 
-    func flush() { deliveries?.drain() }
+    func flush() { existingOutbox?.drain() }
 
     // MARK: Subscriptions
 
@@ -166,7 +166,7 @@ final class MQTTSession {
         let matches = message.withTopic { host.targets(of: $0, isKept: true) }.local
         if matches.contains(where: includesSession) { return true }
         // Shared subscriptions are not in the gateway's table.
-        host.router.turns.charge(subscriptions.count)
+        host.router.timeSlices.charge(subscriptions.count)
         return subscriptions.keys.contains {
             Topic.isShared($0)
                 && Topic.pattern(of: $0).withUnsafeBytes { filter in message.withTopic { Topic.matches(filter, $0) } }
@@ -218,11 +218,11 @@ final class MQTTSession {
 
     /// Whether the user may have any subscription, so that none needs to be checked.
     var mayReadEverything: Bool {
-        let everything = [QoS.atMostOnce, .atLeastOnce].map {
+        let wildcardSubscriptions = [QoS.atMostOnce, .atLeastOnce].map {
             MQTTSubscription(Bytes("#"), SubscriptionOptions(qos: $0))
         }
         return !connection.gatewayConnection.access.hasTopicPermissions(for: host.gateway.configuration.mqtt.exchange)
-            && (try? checkPermissions(for: everything)) != nil
+            && (try? checkPermissions(for: wildcardSubscriptions)) != nil
     }
 
     func checkAllPermissions() throws(Refusal) {
@@ -247,7 +247,7 @@ final class MQTTSession {
     /// Defers the next packets until the user's login backend has answered the undecided permission checks.
     ///
     /// - Returns: whether the current packet must be executed again afterwards.
-    func awaitsDecisions() -> Bool {
+    func waitsForAuthorization() -> Bool {
         guard connection.gatewayConnection.access.awaitDecisions({ [connection] in connection.finish() }) else {
             return false
         }
@@ -257,11 +257,11 @@ final class MQTTSession {
 
     /// Waits for a limited number of rounds, because a packet can need more answers than a connection caches. Filters
     /// that are still undecided after that are refused.
-    private func awaitsDecisions(on subscribe: Subscribe) -> Bool {
+    private func waitsForAuthorization(on subscribe: Subscribe) -> Bool {
         guard connection.gatewayConnection.principal.authorization != nil else { return false }
         try? checkPermissions(for: subscribe.subscriptions)
-        let waits = decisionRounds < 10 && awaitsDecisions()
-        decisionRounds = waits ? decisionRounds + 1 : 0
+        let waits = authorizationRounds < 10 && waitsForAuthorization()
+        authorizationRounds = waits ? authorizationRounds + 1 : 0
         return waits
     }
 
@@ -327,20 +327,20 @@ final class MQTTSession {
             host.store.submit(
                 .disconnect(
                     connection: id, expiry: finalExpiry, publishesWill: publishesWill && mayPublishWill,
-                    sentThrough: deliveries?.sentThrough ?? 0))
+                    sentThrough: existingOutbox?.sentThrough ?? 0))
         }
         removeSubscriptions()
         host.remove(self)
-        deliveries.take()?.end()
+        existingOutbox.take()?.end()
         inbound = nil
     }
 
-    /// Removes the subscriptions in batches, one per turn. Messages for the remaining ones are dropped.
+    /// Removes the subscriptions in batches, one per time slice. Messages for the remaining ones are dropped.
     private func removeSubscriptions() {
-        let filters: [Bytes] = subscriptions.keys.prefix(MQTTSession.removalsPerTurn).sorted { $0.precedes($1) }
+        let filters: [Bytes] = subscriptions.keys.prefix(MQTTSession.removalsPerTimeSlice).sorted { $0.precedes($1) }
         for filter in filters { set(nil, for: filter) }
-        host.router.turns.charge(TurnScheduler.filterChange * filters.count)
+        host.router.timeSlices.charge(TimeSliceScheduler.filterChangeCost * filters.count)
         guard !subscriptions.isEmpty else { return }
-        host.router.turns.wait { [self] in removeSubscriptions() }
+        host.router.timeSlices.wait { [self] in removeSubscriptions() }
     }
 }

@@ -40,14 +40,14 @@ final class Outbox: VolatileBacklog {
     /// The most bytes of waiting messages.
     private static let byteLimit = 64 << 20
     /// The size from which a waiting message is charged only once.
-    private static let sharedSize = 1 << 10
+    private static let minSharedSize = 1 << 10
 
     private let session: MQTTSession
     private let host: VirtualHostRouter
     private let output: ConnectionOutput
     private var waiting = Ring<Delivery>()
     /// The live messages that must not overtake the retained messages of a new subscription.
-    private var held = Ring<Delivery>()
+    private var heldBehindRetained = Ring<Delivery>()
     private var bytes = 0
     /// The bytes of the waiting live messages.
     private(set) var volatileBytes = 0
@@ -59,10 +59,10 @@ final class Outbox: VolatileBacklog {
     private(set) var sentThrough: UInt64 = 0
     /// The delivery number of the last retained message that the store has queued for a new subscription.
     private var retainedThrough: UInt64 = 0
-    private var unfetched = UnfetchedRetained()
+    private var unfetchedRetained = UnfetchedRetained()
     private var isFetching = false
-    private var awaitsTurn = false
-    private var awaitsBackend = false
+    private var awaitsTimeSlice = false
+    private var awaitsLoginBackend = false
     /// The value of `output.sentBytes` when the socket last had room.
     private var hadCapacityAt: UInt64?
     private var dropped: UInt64 = 0
@@ -75,29 +75,33 @@ final class Outbox: VolatileBacklog {
 
     func describe(_ snapshot: inout MQTTClientSnapshot) {
         snapshot.unacknowledged = inFlight.count
-        snapshot.waiting = waiting.count + held.count + unfetched.count
+        snapshot.waiting = waiting.count + heldBehindRetained.count + unfetchedRetained.count
         snapshot.dropped = dropped
     }
 
     func end() {
-        while let delivery = waiting.popFirst() ?? held.popFirst() { count(delivery, -1) }
+        while let delivery = waiting.popFirst() ?? heldBehindRetained.popFirst() { accountMemory(delivery, -1) }
         waiting = Ring()
-        held = Ring()
-        unfetched = UnfetchedRetained()
+        heldBehindRetained = Ring()
+        unfetchedRetained = UnfetchedRetained()
         output.backlog = nil
     }
 
     // MARK: Arriving messages
 
-    private var holdsLiveMessages: Bool { session.isPaused || !unfetched.isEmpty || receivedThrough < retainedThrough }
+    private var holdsLiveMessages: Bool {
+        session.isPaused || !unfetchedRetained.isEmpty || receivedThrough < retainedThrough
+    }
 
     /// Sends or queues a live message.
     func offer(_ message: MQTTMessage, _ header: PublishHeader) {
         let delivery = Delivery(message: message, header: header, arrival: host.gateway.now)
-        if waiting.isEmpty && held.isEmpty && !holdsLiveMessages && canSend(delivery) { return send(delivery) }
+        if waiting.isEmpty && heldBehindRetained.isEmpty && !holdsLiveMessages && canSend(delivery) {
+            return send(delivery)
+        }
         guard !session.connection.isClosed else { return }
         let options = host.gateway.configuration.mqtt
-        let count = waiting.count + held.count
+        let count = waiting.count + heldBehindRetained.count
         let isFull = count >= options.maxQueuedMessages || (count > 0 && bytes + delivery.size > Outbox.byteLimit)
         if isFull && header.qos != .atMostOnce && !options.dropsOverflow {
             return session.connection.fail(
@@ -108,24 +112,25 @@ final class Outbox: VolatileBacklog {
             dropped += 1
             return host.count { $0.overflowed += 1 }
         }
-        enqueue(delivery, isHeld: holdsLiveMessages || !held.isEmpty)
+        enqueue(delivery, isHeld: holdsLiveMessages || !heldBehindRetained.isEmpty)
     }
 
     /// Queues a stored message. The leader resends unfinished deliveries after each attachment, so duplicates occur.
-    func handle(_ stored: MQTTStoreDelivery, _ message: MQTTMessage?) {
-        guard stored.number > receivedThrough else { return }
-        receivedThrough = stored.number
-        var header = PublishHeader(qos: stored.item.qos)
-        header.retain = stored.item.retain
-        header.isDuplicate = stored.isDuplicate && stored.item.qos != .atMostOnce
-        if stored.item.subscriptionID != QueuedMessage.severalIDs {
-            header.add(subscriptionID: stored.item.subscriptionID)
+    func handle(_ storeDelivery: MQTTStoreDelivery, _ message: MQTTMessage?) {
+        guard storeDelivery.number > receivedThrough else { return }
+        receivedThrough = storeDelivery.number
+        var header = PublishHeader(qos: storeDelivery.item.qos)
+        header.retain = storeDelivery.item.retain
+        header.isDuplicate = storeDelivery.isDuplicate && storeDelivery.item.qos != .atMostOnce
+        if storeDelivery.item.subscriptionID != QueuedMessage.severalIDs {
+            header.add(subscriptionID: storeDelivery.item.subscriptionID)
         } else if let message {
             for id in subscriptionIDs(matching: message) { header.add(subscriptionID: id) }
         }
         enqueue(
             Delivery(
-                message: message, header: header, number: stored.number, age: stored.age, arrival: host.gateway.now)
+                message: message, header: header, number: storeDelivery.number, age: storeDelivery.age,
+                arrival: host.gateway.now)
         )
         drain()
     }
@@ -146,20 +151,20 @@ final class Outbox: VolatileBacklog {
     private func enqueue(_ delivery: Delivery, isHeld: Bool = false) {
         guard !session.connection.isClosed else { return }
         var delivery = delivery
-        if let message = delivery.message, message.bytes.count >= Outbox.sharedSize {
+        if let message = delivery.message, message.bytes.count >= Outbox.minSharedSize {
             let shared = host.gateway.clientBudget.share(message.bytes)
             delivery.shared = shared
             delivery.message = try? MQTTMessage(decoding: shared.bytes)
         }
         if bytes == 0 { output.backlog = self }
-        count(delivery, 1)
+        accountMemory(delivery, 1)
         // Report the growth, because the memory budget finds a backlog only through its connection's charge.
-        if delivery.shared != nil { output.noteGrowth(delivery.size) }
-        if isHeld { held.append(delivery) } else { waiting.append(delivery) }
+        if delivery.shared != nil { output.adjustMemoryCharge(delivery.size) }
+        if isHeld { heldBehindRetained.append(delivery) } else { waiting.append(delivery) }
     }
 
     /// - Parameter sign: 1 for a message that begins to wait, and -1 for one that no longer does.
-    private func count(_ delivery: Delivery, _ sign: Int) {
+    private func accountMemory(_ delivery: Delivery, _ sign: Int) {
         bytes += sign * delivery.size
         output.waitingForCredit += sign * delivery.charge
         guard delivery.number == 0 else { return }
@@ -179,7 +184,7 @@ final class Outbox: VolatileBacklog {
                     kept.append(delivery)
                     continue
                 }
-                count(delivery, -1)
+                accountMemory(delivery, -1)
                 dropped += 1
                 if delivery.header.qos != .atMostOnce && !mayDrop { isLossless = false }
             }
@@ -187,7 +192,7 @@ final class Outbox: VolatileBacklog {
         }
         let before = dropped
         dropLive(from: &waiting)
-        dropLive(from: &held)
+        dropLive(from: &heldBehindRetained)
         guard !isLossless else { return host.count { $0.overflowed += dropped - before } }
         session.connection.fail(
             MQTTError(.quotaExceeded, "the client does not keep up with its messages, and the node needs their memory"))
@@ -198,21 +203,22 @@ final class Outbox: VolatileBacklog {
     func expectRetained(through number: UInt64) { retainedThrough = number }
 
     func hasCapacity(forRetained count: Int) -> Bool {
-        unfetched.isEmpty || unfetched.count + count <= 2 * host.gateway.configuration.mqtt.maxRetainedMessages
+        unfetchedRetained.isEmpty
+            || unfetchedRetained.count + count <= 2 * host.gateway.configuration.mqtt.maxRetainedMessages
     }
 
     /// Sends a clean session the retained messages of its new subscriptions.
     ///
     /// - Parameter page: the messages of the first matches.
     func replay(_ matches: [RetainedMatch], _ page: MessagePage, for subscriptions: [MQTTSubscription]) {
-        let isFirst = unfetched.isEmpty && waiting.isEmpty
-        unfetched.append(matches, for: subscriptions)
+        let isFirst = unfetchedRetained.isEmpty && waiting.isEmpty
+        unfetchedRetained.append(matches, for: subscriptions)
         if isFirst { handle(page) }
     }
 
     private func handle(_ page: MessagePage) {
         for fetched in page.messages {
-            guard let wanted = unfetched.popFirst(), let fetched else { continue }
+            guard let wanted = unfetchedRetained.popFirst(), let fetched else { continue }
             var header = PublishHeader(qos: min(wanted.qos, fetched.content.qos))
             header.retain = true
             header.add(subscriptionID: wanted.subscriptionID)
@@ -222,12 +228,12 @@ final class Outbox: VolatileBacklog {
 
     private func fetchRetained() {
         isFetching = true
-        host.store.ask(.messages(unfetched.messages(atMost: 2_048))) { [self] answer in
-            if case .messages(let page) = answer { handle(page) } else { unfetched = UnfetchedRetained() }
+        host.store.ask(.messages(unfetchedRetained.messages(atMost: 2_048))) { [self] answer in
+            if case .messages(let page) = answer { handle(page) } else { unfetchedRetained = UnfetchedRetained() }
             // A store on this event loop answers at once, so yield between pages or the sockets would not be polled.
-            isFetching = !unfetched.isEmpty
+            isFetching = !unfetchedRetained.isEmpty
             if isFetching {
-                host.router.turns.wait { [self] in
+                host.router.timeSlices.wait { [self] in
                     isFetching = false
                     drain()
                 }
@@ -239,21 +245,21 @@ final class Outbox: VolatileBacklog {
     // MARK: Sending
 
     func drain() {
-        guard bytes > 0 || !unfetched.isEmpty, !session.isPaused, !session.connection.isClosed else { return }
+        guard bytes > 0 || !unfetchedRetained.isEmpty, !session.isPaused, !session.connection.isClosed else { return }
         if !holdsLiveMessages {
-            while let delivery = held.popFirst() { waiting.append(delivery) }
+            while let delivery = heldBehindRetained.popFirst() { waiting.append(delivery) }
         }
         while let first = waiting.first, canSend(first) {
             guard let isAllowed = session.checksBacklog ? mayRead(first) : true else { return }
             waiting.popFirst()
-            count(first, -1)
+            accountMemory(first, -1)
             if isAllowed { send(first) } else { discard(first) }
         }
         guard waiting.isEmpty else { return }
-        if !unfetched.isEmpty && !isFetching { fetchRetained() }
-        if bytes == 0 && held.capacity + waiting.capacity > 16 {
+        if !unfetchedRetained.isEmpty && !isFetching { fetchRetained() }
+        if bytes == 0 && heldBehindRetained.capacity + waiting.capacity > 16 {
             waiting = Ring()
-            held = Ring()
+            heldBehindRetained = Ring()
         }
     }
 
@@ -261,17 +267,17 @@ final class Outbox: VolatileBacklog {
     ///
     /// - Returns: nil if the login backend has not decided. `drain` is then called again, or the connection closes.
     private func mayRead(_ delivery: Delivery) -> Bool? {
-        guard !awaitsBackend else { return nil }
+        guard !awaitsLoginBackend else { return nil }
         guard let message = delivery.message, !session.isSubscribed(to: message) else { return true }
         do {
             try session.checkPermissions(for: MQTTSubscription(message.topic, SubscriptionOptions(qos: .atLeastOnce)))
             return true
         } catch {
-            awaitsBackend = session.connection.gatewayConnection.access.awaitDecisions { [self] in
-                awaitsBackend = false
+            awaitsLoginBackend = session.connection.gatewayConnection.access.awaitDecisions { [self] in
+                awaitsLoginBackend = false
                 drain()
             }
-            guard !awaitsBackend else { return nil }
+            guard !awaitsLoginBackend else { return nil }
             guard error.isUnavailable else { return false }
             session.connection.fail(MQTTError(error))
             return nil
@@ -291,7 +297,7 @@ final class Outbox: VolatileBacklog {
             return send(release)
         }
         sentThrough = max(sentThrough, delivery.number)
-        finish(delivery.number)
+        acknowledgeToStore(delivery.number)
     }
 
     /// If this returns false, `drain` is called once sending is possible again.
@@ -299,11 +305,11 @@ final class Outbox: VolatileBacklog {
         guard delivery.header.qos == .atMostOnce || inFlight.count < session.receiver.receiveMaximum else {
             return false
         }
-        guard !host.router.turns.isSpent else {
-            guard !awaitsTurn else { return false }
-            awaitsTurn = true
-            host.router.turns.wait { [self] in
-                awaitsTurn = false
+        guard !host.router.timeSlices.isSpent else {
+            guard !awaitsTimeSlice else { return false }
+            awaitsTimeSlice = true
+            host.router.timeSlices.wait { [self] in
+                awaitsTimeSlice = false
                 drain()
             }
             return false
@@ -322,24 +328,26 @@ final class Outbox: VolatileBacklog {
         if header.qos != .atMostOnce { header.packetID = packetID(for: delivery.number) }
         guard let message = delivery.message else {
             inFlight[header.packetID] = InFlightDelivery(number: delivery.number, stage: .awaitingPubcomp)
-            return release(header.packetID)
+            return sendPubrel(header.packetID)
         }
-        host.router.turns.charge(bytes: message.bytes.count)
+        host.router.timeSlices.charge(bytes: message.bytes.count)
         if let expiry = message.expiry {
             let age = delivery.age + (host.gateway.now - delivery.arrival).nanoseconds / 1_000_000
             // A delivery that has begun no longer expires (MQTT-3.3.2-5).
-            guard age <= UInt64(expiry) * 1_000 || header.isDuplicate else { return finish(delivery.number) }
+            guard age <= UInt64(expiry) * 1_000 || header.isDuplicate else {
+                return acknowledgeToStore(delivery.number)
+            }
             header.expiry = expiry - min(expiry, UInt32(clamping: age / 1_000))
         }
         // A message that is too large for the client counts as delivered (MQTT-3.1.2-25).
-        guard fits(message, header) else { return finish(delivery.number) }
+        guard fits(message, header) else { return acknowledgeToStore(delivery.number) }
         if session.receiver.topicAliasMaximum > 0 { useAlias(&header, for: message) }
         let isLarge = message.bytes.count >= OutgoingBody.minSize
         output.bytes.writePublish(message, header, session.version, withPayload: !isLarge)
         if isLarge { output.write(message.bytes, message.payloadRange) }
         output.didWrite()
         host.count { $0.countDelivery(header, isStored: delivery.number != 0) }
-        guard header.qos != .atMostOnce else { return finish(delivery.number) }
+        guard header.qos != .atMostOnce else { return acknowledgeToStore(delivery.number) }
         inFlight[header.packetID] = InFlightDelivery(
             number: delivery.number, stage: header.qos == .atLeastOnce ? .awaitingPuback : .awaitingPubrec)
     }
@@ -351,13 +359,13 @@ final class Outbox: VolatileBacklog {
     /// Assigns the connection's topic aliases to the first topics that it receives.
     private func useAlias(_ header: inout PublishHeader, for message: MQTTMessage) {
         let topic = message.topic
-        let known = aliases[message.topic]
-        guard known != nil || aliases.count < session.receiver.topicAliasMaximum else { return }
+        let existingAlias = aliases[message.topic]
+        guard existingAlias != nil || aliases.count < session.receiver.topicAliasMaximum else { return }
         var aliased = header
-        aliased.topicAlias = known ?? UInt16(aliases.count + 1)
-        aliased.omitsTopic = known != nil
+        aliased.topicAlias = existingAlias ?? UInt16(aliases.count + 1)
+        aliased.omitsTopic = existingAlias != nil
         guard fits(message, aliased) else { return }
-        if known == nil { aliases[topic.compacted()] = aliased.topicAlias }
+        if existingAlias == nil { aliases[topic.compacted()] = aliased.topicAlias }
         header = aliased
     }
 
@@ -369,11 +377,11 @@ final class Outbox: VolatileBacklog {
         return lastPacketID
     }
 
-    private func release(_ packetID: UInt16) {
+    private func sendPubrel(_ packetID: UInt16) {
         session.connection.reply { $0.writeAcknowledgement(.pubrel, packetID, .success, session.version) }
     }
 
-    private func finish(_ number: UInt64) {
+    private func acknowledgeToStore(_ number: UInt64) {
         if number != 0 { host.store.submit(.acknowledge(connection: session.id, number: number)) }
     }
 
@@ -382,34 +390,34 @@ final class Outbox: VolatileBacklog {
     /// Handles a PUBACK, PUBREC or PUBCOMP packet.
     func handle(_ packet: Acknowledgement) throws(MQTTError) {
         let id = packet.packetID
-        guard let flight = inFlight[id] else {
+        guard let inFlightDelivery = inFlight[id] else {
             // No PUBREL for a persistent session: it may resend the message, which the client must see as a duplicate.
-            if packet.type == .pubrec && !packet.reason.isError && !session.isPersistent { release(id) }
+            if packet.type == .pubrec && !packet.reason.isError && !session.isPersistent { sendPubrel(id) }
             return
         }
-        switch (packet.type, flight.stage) {
-        case (.pubrec, .awaitingPubrec) where !packet.reason.isError: received(id, flight.number)
+        switch (packet.type, inFlightDelivery.stage) {
+        case (.pubrec, .awaitingPubrec) where !packet.reason.isError: handlePubrec(id, inFlightDelivery.number)
         case (.puback, .awaitingPuback), (.pubrec, .awaitingPubrec), (.pubcomp, .awaitingPubcomp):
             inFlight[id] = nil
             if inFlight.isEmpty && inFlight.capacity > 256 { inFlight = [:] }
-            host.count { $0[flight.number == 0 ? .classic : .quorum].acknowledged += 1 }
-            finish(flight.number)
+            host.count { $0[inFlightDelivery.number == 0 ? .classic : .quorum].acknowledged += 1 }
+            acknowledgeToStore(inFlightDelivery.number)
             drain()
         case (.pubrec, .awaitingStore): break
-        case (.pubrec, .awaitingPubcomp): release(id)
+        case (.pubrec, .awaitingPubcomp): sendPubrel(id)
         default: throw .violation("the client has sent \(packet.type.name) for a message that does not expect it")
         }
     }
 
     /// Records PUBREC in the store before sending PUBREL, after which the client would treat a resend as a new message.
-    private func received(_ id: UInt16, _ number: UInt64) {
+    private func handlePubrec(_ id: UInt16, _ number: UInt64) {
         let isStored = session.isPersistent && !host.router.planted(.releasesEarly)
         inFlight[id]?.stage = isStored ? .awaitingStore : .awaitingPubcomp
-        guard isStored else { return release(id) }
+        guard isStored else { return sendPubrel(id) }
         host.store.submit(.received(connection: session.id, number: number)) { [self] outcome in
             guard outcome == .done else { return session.closedByStore(.takenOver) }
             inFlight[id]?.stage = .awaitingPubcomp
-            release(id)
+            sendPubrel(id)
         }
     }
 }

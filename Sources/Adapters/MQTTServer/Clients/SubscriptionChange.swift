@@ -9,7 +9,7 @@ import Primitives
 /// A SUBACK packet means that a message which is published afterwards, on any node, reaches the client. A clean
 /// session is disconnected if it may have missed one.
 final class SubscriptionChange {
-    private struct Accepted {
+    private struct AcceptedFilter {
         /// The position of its filter in the packet.
         let position: Int
         let subscription: MQTTSubscription
@@ -24,7 +24,7 @@ final class SubscriptionChange {
     private let connection: MQTTConnection
     private let host: VirtualHostRouter
     private var codes: [ReasonCode] = []
-    private var accepted: [Accepted] = []
+    private var accepted: [AcceptedFilter] = []
 
     init(_ packet: Subscribe, _ session: MQTTSession) {
         self.packet = packet
@@ -61,7 +61,7 @@ final class SubscriptionChange {
                 continue
             }
             session.set(subscription, for: subscription.filter)
-            accepted.append(Accepted(position: position, subscription: subscription, replaced: replaced))
+            accepted.append(AcceptedFilter(position: position, subscription: subscription, replaced: replaced))
             codes.append(ReasonCode(subscription.options.qos.rawValue))
         }
         if let refusal, options.disconnectsUnauthorized {
@@ -74,10 +74,12 @@ final class SubscriptionChange {
         connection.begin(limit: host.gateway.configuration.operationTimeout)
         session.pauseDeliveries()
         guard !host.router.planted(.subscribesLocally) else { return updateStore() }
-        let reading = accepted.first {
+        let firstWantingRetained = accepted.first {
             !$0.subscription.isShared && $0.subscription.options.wantsRetained(isNew: $0.replaced == nil)
         }
-        SubscriptionAnnouncement(for: session, retainedFilter: reading?.subscription.filter, done: updateStore).start()
+        SubscriptionAnnouncement(
+            for: session, retainedFilter: firstWantingRetained?.subscription.filter, done: updateStore
+        ).start()
     }
 
     private func exceededLimit(for filter: Bytes) -> String? {
@@ -99,22 +101,22 @@ final class SubscriptionChange {
 
     private func updateStore() {
         guard !connection.isClosed else { return }
-        let stored = accepted.filter { isStored($0.subscription) }
-        guard !stored.isEmpty else { return readRetained() }
+        let storeBound = accepted.filter { isStored($0.subscription) }
+        guard !storeBound.isEmpty else { return readRetained() }
         if !session.isInStore {
             session.openInStore(Connect(session.version, clientID: String(decoding: session.clientID)))
         }
-        host.store.submit(.subscribe(connection: session.id, stored.map(\.subscription))) { [self] outcome in
+        host.store.submit(.subscribe(connection: session.id, storeBound.map(\.subscription))) { [self] outcome in
             guard !connection.isClosed else { return }
             switch outcome {
             case .subscribed(let filterVersion, let retainedThrough):
                 if retainedThrough > 0 { session.outbox.expectRetained(through: retainedThrough) }
                 host.announceStoreFilters(version: filterVersion)
-                let isRepeated = stored.allSatisfy { $0.replaced == $0.subscription }
-                let wait = isRepeated ? host.router.mesh.whenKnown : host.router.mesh.whenKnownOrNoticed
+                let isRepeated = storeBound.allSatisfy { $0.replaced == $0.subscription }
+                let wait = isRepeated ? host.router.mesh.afterBarrier : host.router.mesh.afterBarrierAndLossDetection
                 wait { [self] in readRetained() }
             case .quotaExceeded:
-                refuse(stored, "the MQTT store has no room for it, or cannot search or queue its retained messages")
+                refuse(storeBound, "the MQTT store has no room for it, or cannot search or queue its retained messages")
                 readRetained()
             default: session.closedByStore(.takenOver)
             }
@@ -124,28 +126,29 @@ final class SubscriptionChange {
     /// The store queues the retained messages for a persistent session. A clean session reads them itself.
     private func readRetained() {
         guard !connection.isClosed else { return }
-        let wanting = accepted.filter {
+        let wantingRetained = accepted.filter {
             !isStored($0.subscription) && $0.subscription.options.wantsRetained(isNew: $0.replaced == nil)
         }
-        guard !wanting.isEmpty else { return finish() }
-        host.store.ask(.retained(wanting.map(\.subscription.filter))) { [self] answer in
+        guard !wantingRetained.isEmpty else { return finish() }
+        host.store.ask(.retained(wantingRetained.map(\.subscription.filter))) { [self] answer in
             guard !connection.isClosed else { return }
             switch answer {
             case .retained(let matches, _) where matches.isEmpty: break
             case .retained(let matches, let page) where session.outbox.hasCapacity(forRetained: matches.count):
-                session.outbox.replay(matches, page, for: wanting.map(\.subscription))
-            case .retained, .tooManyRetained: refuse(wanting, "its filters match or search too many retained messages")
+                session.outbox.replay(matches, page, for: wantingRetained.map(\.subscription))
+            case .retained, .tooManyRetained:
+                refuse(wantingRetained, "its filters match or search too many retained messages")
             default: break
             }
             finish()
         }
     }
 
-    private func refuse(_ refused: [Accepted], _ reason: String) {
+    private func refuse(_ refused: [AcceptedFilter], _ reason: String) {
         log(reason)
-        for one in refused.reversed() {
-            session.set(one.replaced, for: one.subscription.filter)
-            codes[one.position] = .quotaExceeded
+        for entry in refused.reversed() {
+            session.set(entry.replaced, for: entry.subscription.filter)
+            codes[entry.position] = .quotaExceeded
         }
     }
 
@@ -159,17 +162,17 @@ final class SubscriptionChange {
     // MARK: Unsubscribing
 
     func unsubscribe() {
-        var stored: [Bytes] = []
+        var storeBound: [Bytes] = []
         for filter in packet.subscriptions.map(\.filter) {
             let existing = session.subscriptions[filter]
             codes.append(existing == nil ? .noSubscriptionExisted : .success)
             guard let existing else { continue }
             session.set(nil, for: filter)
-            if isStored(existing) { stored.append(filter) }
+            if isStored(existing) { storeBound.append(filter) }
         }
-        guard !stored.isEmpty else { return answer(.unsuback) }
+        guard !storeBound.isEmpty else { return answer(.unsuback) }
         connection.begin(limit: host.gateway.configuration.operationTimeout)
-        host.store.submit(.unsubscribe(connection: session.id, stored)) { [self] outcome in
+        host.store.submit(.unsubscribe(connection: session.id, storeBound)) { [self] outcome in
             guard outcome == .done else { return session.closedByStore(.takenOver) }
             answer(.unsuback)
             connection.finish()

@@ -4,19 +4,19 @@ import MQTTStore
 /// Collects the answers of a message's targets, and reports the worst when all have answered.
 final class Confirmation {
     /// The number of targets that have not answered, plus one until `seal` is called.
-    private var open = 1
+    private var pendingAnswers = 1
     private var outcome = PublishOutcome.unroutable
     private let done: (PublishOutcome) -> Void
 
     init(_ done: @escaping (PublishOutcome) -> Void) { self.done = done }
 
     /// Adds a target, which must call `answer` once.
-    func expect() { open += 1 }
+    func expect() { pendingAnswers += 1 }
 
     func answer(_ result: PublishOutcome) {
         outcome.combine(with: result)
-        open -= 1
-        if open == 0 { done(outcome) }
+        pendingAnswers -= 1
+        if pendingAnswers == 0 { done(outcome) }
     }
 
     /// Call this once all targets have been added.

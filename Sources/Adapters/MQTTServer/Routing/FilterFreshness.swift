@@ -16,14 +16,14 @@ struct FilterFreshness {
     /// A gateway that has had no tick for this many milliseconds may have been considered unreachable.
     static let pauseLimit: UInt64 = 500
     /// The time after which a lost gateway is assumed to have noticed the loss.
-    static let noticeTime = Interval.seconds(1)
+    static let lossDetectionTime = Interval.seconds(1)
 
     /// The version that this gateway has; 0 while its filters are being replaced.
     var known: UInt64 = 0
     /// The newest version for which any client has received a SUBACK.
     private(set) var required: Version?
-    private var announced: Version?
-    private var deleted: GroupID?
+    private var announcedVersion: Version?
+    private var deletedStore: GroupID?
     /// How often the filters were invalidated. `revalidated` is the count at the last read that the leader answered.
     private(set) var invalidations: UInt64 = 0
     var revalidated: UInt64 = 0
@@ -35,22 +35,22 @@ struct FilterFreshness {
     }
 
     mutating func require(_ version: Version) {
-        guard deleted.map({ version.store > $0 }) ?? true else { return }
+        guard deletedStore.map({ version.store > $0 }) ?? true else { return }
         required = max(required ?? version, version)
     }
 
     /// Returns whether this gateway still has to announce the version to the other gateways.
     mutating func announce(_ version: Version) -> Bool {
         require(version)
-        defer { announced = max(announced ?? version, version) }
-        return announced.map { $0 < version } ?? true
+        defer { announcedVersion = max(announcedVersion ?? version, version) }
+        return announcedVersion.map { $0 < version } ?? true
     }
 
     mutating func invalidate() { invalidations += 1 }
 
     mutating func storeWasDeleted(_ store: GroupID) {
         known = 0
-        deleted = store
+        deletedStore = store
         if required.map({ $0.store <= store }) == true { required = nil }
     }
 }

@@ -5,14 +5,18 @@ struct ForwardedMessages {
     private static let limit = 65_536
 
     /// The last number of each publisher.
-    private var recent: [UInt64: UInt64] = [:]
-    private var older: [UInt64: UInt64] = [:]
+    private var currentGeneration: [UInt64: UInt64] = [:]
+    private var previousGeneration: [UInt64: UInt64] = [:]
 
     /// Returns whether a message is new.
     mutating func admit(_ origin: MessageOrigin) -> Bool {
-        guard origin.number > recent[origin.publisher] ?? older[origin.publisher] ?? 0 else { return false }
-        if recent.count >= ForwardedMessages.limit { (older, recent) = (recent, [:]) }
-        recent[origin.publisher] = origin.number
+        guard origin.number > currentGeneration[origin.publisher] ?? previousGeneration[origin.publisher] ?? 0 else {
+            return false
+        }
+        if currentGeneration.count >= ForwardedMessages.limit {
+            (previousGeneration, currentGeneration) = (currentGeneration, [:])
+        }
+        currentGeneration[origin.publisher] = origin.number
         return true
     }
 }

@@ -28,7 +28,7 @@ struct MessageTargets {
 
 /// The topic filters of one virtual host and their subscribers: local clients, other gateways, and the MQTT store.
 struct InterestTable {
-    private struct Remote {
+    private struct RemoteInterest {
         let peer: MeshPeer
         let interest: Interest
         /// The gateway is sending its state again, and has not repeated this filter.
@@ -39,18 +39,18 @@ struct InterestTable {
         /// Ascending by connection.
         var local: [LocalSubscription] = []
         /// The number of local subscriptions that want all messages.
-        var wantingAll = 0
-        var remote: [Remote] = []
+        var fullInterestCount = 0
+        var remote: [RemoteInterest] = []
         var store: Interest = []
 
-        var localInterest: Interest { wantingAll > 0 ? .all : local.isEmpty ? [] : .transient }
+        var localInterest: Interest { fullInterestCount > 0 ? .all : local.isEmpty ? [] : .transient }
         var isEmpty: Bool { local.isEmpty && remote.isEmpty && store.isEmpty }
     }
 
     private var filters = TopicMap<Subscribers>()
     private var slots: [Int] = []
     /// The subscriptions of this gateway's clients that want all messages.
-    private(set) var wantingAll = 0
+    private(set) var fullInterestCount = 0
 
     var isEmpty: Bool { filters.count == 0 }
 
@@ -85,22 +85,22 @@ struct InterestTable {
     ///
     /// - Returns: the interest of this gateway's clients in the filter, if it has changed.
     mutating func set(_ subscription: MQTTSubscription?, for filter: Bytes, of session: MQTTSession) -> Interest? {
-        var total = wantingAll
-        defer { wantingAll = total }
+        var total = fullInterestCount
+        defer { fullInterestCount = total }
         return filters.update(filter) { value in
             InterestTable.change(&value) { subscribers in
-                total -= subscribers.wantingAll
-                defer { total += subscribers.wantingAll }
+                total -= subscribers.fullInterestCount
+                defer { total += subscribers.fullInterestCount }
                 let before = subscribers.localInterest
                 let position = subscribers.local.partitioningIndex { $0.session.id >= session.id }
                 if position < subscribers.local.count && subscribers.local[position].session === session {
-                    if subscribers.local.remove(at: position).interest == .all { subscribers.wantingAll -= 1 }
+                    if subscribers.local.remove(at: position).interest == .all { subscribers.fullInterestCount -= 1 }
                 }
                 if let subscription {
                     let added = LocalSubscription(
                         session: session, options: subscription.options, identifier: subscription.identifier)
                     subscribers.local.insert(added, at: position)
-                    if added.interest == .all { subscribers.wantingAll += 1 }
+                    if added.interest == .all { subscribers.fullInterestCount += 1 }
                 }
                 return subscribers.localInterest == before ? nil : subscribers.localInterest
             }
@@ -111,7 +111,7 @@ struct InterestTable {
         filters.update(filter) { value in
             InterestTable.change(&value) { subscribers in
                 subscribers.remote.removeAll { $0.peer === peer }
-                if !interest.isEmpty { subscribers.remote.append(Remote(peer: peer, interest: interest)) }
+                if !interest.isEmpty { subscribers.remote.append(RemoteInterest(peer: peer, interest: interest)) }
             }
         }
     }

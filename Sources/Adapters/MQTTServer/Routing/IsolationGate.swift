@@ -13,14 +13,14 @@ final class IsolationGate {
     /// The memory of a waiting confirm, without its message.
     private static let overhead = 512
     /// How long the other gateways need to reconnect to a returning node, if necessary through a relay.
-    private static let returnDelay = Interval.seconds(1)
+    private static let reconnectDelay = Interval.seconds(1)
 
     private unowned let gateway: GatewayLoop
     private var opensAt = Instant.zero
-    private var heardAfterPause = Instant.zero
+    private var reconnectedAfterPauseAt = Instant.zero
     private var waiters = Ring<(size: Int, done: () -> Void)>()
     private var bytes = 0
-    private var isChecking = false
+    private var isConfirmingMetadata = false
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
@@ -34,16 +34,18 @@ final class IsolationGate {
         bytes += size + IsolationGate.overhead
     }
 
-    /// - Parameter hasClients: whether MQTT has been used. If not, a pause needs no `returnDelay`.
-    func tick(hasPaused: Bool, hasClients: Bool) {
-        if hasPaused && !gateway.lease.admitsCommands() { heardAfterPause = gateway.now + IsolationGate.returnDelay }
-        if gateway.lease.isInMinority { opensAt = gateway.now + IsolationGate.returnDelay }
-        if hasClients { opensAt = max(opensAt, heardAfterPause) }
-        guard !waiters.isEmpty, !isChecking, !isClosed else { return }
-        isChecking = true
+    /// - Parameter hasClients: whether MQTT has been used. If not, a pause needs no `reconnectDelay`.
+    func tick(wasProcessPaused: Bool, hasClients: Bool) {
+        if wasProcessPaused && !gateway.lease.admitsCommands() {
+            reconnectedAfterPauseAt = gateway.now + IsolationGate.reconnectDelay
+        }
+        if gateway.lease.isInMinority { opensAt = gateway.now + IsolationGate.reconnectDelay }
+        if hasClients { opensAt = max(opensAt, reconnectedAfterPauseAt) }
+        guard !waiters.isEmpty, !isConfirmingMetadata, !isClosed else { return }
+        isConfirmingMetadata = true
         let count = waiters.count
         gateway.confirmMetadata { [self] isCurrent in
-            isChecking = false
+            isConfirmingMetadata = false
             for _ in 0..<(isCurrent ? count : 0) {
                 guard let waiter = waiters.popFirst() else { break }
                 bytes -= waiter.size

@@ -12,20 +12,20 @@ package import Topology
 /// is also the bridge through which messages of other protocols reach MQTT subscribers.
 package final class MQTTRouter: TopicBridge {
     /// How long a node keeps its clients without a majority. The MQTT stores publish their wills after the same time.
-    private static let minorityLimit = Interval.seconds(3)
+    private static let minorityTimeout = Interval.seconds(3)
     private static let tickInterval = Interval.milliseconds(50)
     /// How long the gateways of other nodes may take to find a process that has just started.
     private static let discoveryTime = Interval.seconds(10)
 
     unowned let gateway: GatewayLoop
     private(set) lazy var mesh = Mesh(self, gateway)
-    let turns: TurnScheduler
+    let timeSlices: TimeSliceScheduler
     let queues: PooledPublisher
     let isolation: IsolationGate
     var forwarded = ForwardedMessages()
     /// Whether a node was unreachable at the last tick. It may still reach the stores and add subscriptions, which it
     /// cannot announce to this gateway.
-    private(set) var missesNode = false
+    private(set) var hasUnreachableNode = false
     /// Whether this gateway may have acknowledged a message to a publisher.
     var hasRouted = false
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
@@ -43,9 +43,9 @@ package final class MQTTRouter: TopicBridge {
     private var minoritySince: Instant?
     private var hasFollowedStores = false
     /// The wall clock at the last tick. It is the only clock that is read afresh for each message.
-    private var lastAwake: WallTime
+    private var lastTickWallTime: WallTime
     /// When this gateway was last paused or in a minority.
-    private var lastIsolation: MetadataAge?
+    private var lastIsolation: RequestArrival?
     /// Until this time, other gateways may still be reconnecting after a pause or a short time in a minority.
     private var reconnectingUntil = Instant.zero
     /// Nil once the gateways of other nodes have had time to announce their subscriptions.
@@ -53,8 +53,8 @@ package final class MQTTRouter: TopicBridge {
 
     package init(_ gateway: GatewayLoop) {
         self.gateway = gateway
-        turns = TurnScheduler(gateway)
-        lastAwake = gateway.node.wallTime
+        timeSlices = TimeSliceScheduler(gateway)
+        lastTickWallTime = gateway.node.wallTime
         queues = PooledPublisher(gateway)
         isolation = IsolationGate(gateway)
         discoveryEnd = gateway.node.instant + MQTTRouter.discoveryTime
@@ -66,7 +66,7 @@ package final class MQTTRouter: TopicBridge {
         return lastEpoch
     }
 
-    /// A stamp for a new connection. It is higher than every stamp that this gateway has seen, despite clock skew.
+    /// A new connection's logical timestamp, which decides takeovers. It exceeds all seen here, despite clock skew.
     func nextStamp() -> UInt64 {
         lastStamp = max(lastStamp + 1, min(gateway.node.wallTime.milliseconds, 1 << 48) << 10)
         return lastStamp
@@ -81,26 +81,30 @@ package final class MQTTRouter: TopicBridge {
     var voters: [NodeID] { gateway.node.topology.voters(among: gateway.node.members) }
 
     /// Whether the last tick is so long ago that other gateways may have skipped this one.
-    var hasPaused: Bool {
+    var wasProcessPaused: Bool {
         let now = gateway.node.wallTime.milliseconds
-        let before = lastAwake.milliseconds
+        let before = lastTickWallTime.milliseconds
         return max(now, before) - min(now, before) > FilterFreshness.pauseLimit
     }
 
     /// Whether this node has just been paused, or has been in a minority for so short a time that it keeps its clients.
-    var isBrieflyIsolated: Bool { hasPaused || gateway.now < reconnectingUntil || !hasMajority && !isCutOff }
+    var isBrieflyIsolated: Bool {
+        wasProcessPaused || gateway.now < reconnectingUntil || !hasMajority && !isMinorityTimeoutOver
+    }
 
-    private var isCutOff: Bool { minoritySince.map { gateway.now >= $0 + MQTTRouter.minorityLimit } ?? false }
+    private var isMinorityTimeoutOver: Bool {
+        minoritySince.map { gateway.now >= $0 + MQTTRouter.minorityTimeout } ?? false
+    }
 
     /// Whether this node's metadata may lack a newly created MQTT store.
-    var mayLackStores: Bool { hasPaused || lastIsolation.map { !gateway.isMetadataCurrent(for: $0) } ?? false }
+    var mayLackStores: Bool { wasProcessPaused || lastIsolation.map { !gateway.isMetadataCurrent(for: $0) } ?? false }
 
     // MARK: Virtual hosts
 
     var hostsInOrder: [VirtualHostRouter] { hosts.sorted { $0.key.precedes($1.key) }.map(\.value) }
 
     func host(_ name: Bytes) -> VirtualHostRouter {
-        if let known = hosts[name] { return known }
+        if let existing = hosts[name] { return existing }
         let host = VirtualHostRouter(name.compacted(), self)
         hosts[name.compacted()] = host
         gateway.invalidateRoutes()
@@ -115,14 +119,14 @@ package final class MQTTRouter: TopicBridge {
         return lastHost
     }
 
-    func enlist(_ host: VirtualHostRouter) {
+    func scheduleFlush(_ host: VirtualHostRouter) {
         dirtyHosts.append(host)
-        gateway.askForFlush()
+        gateway.requestFlush()
     }
 
     private func followStore(of host: VirtualHostRouter) {
         let group = gateway.node.topology.mqttStore(vhost: host.name)?.group
-        if let former = host.store.group { hostsByStore[former] = nil }
+        if let previousGroup = host.store.group { hostsByStore[previousGroup] = nil }
         if let group { hostsByStore[group] = host }
         host.store.follow(group)
     }
@@ -205,11 +209,12 @@ package final class MQTTRouter: TopicBridge {
             }
         }
         host.publish(message, to: targets, nil, from: nil, confirmation)
-        guard let connection, turns.isSpent || host.isCongested, heldConnections.insert(connection.id).inserted else {
+        guard let connection, timeSlices.isSpent || host.isCongested, heldConnections.insert(connection.id).inserted
+        else {
             return
         }
         connection.holdReading()
-        turns.wait(until: { !host.isCongested || !connection.isOpen }) { [self] in
+        timeSlices.wait(until: { !host.isCongested || !connection.isOpen }) { [self] in
             heldConnections.remove(connection.id)
             connection.releaseReading()
         }
@@ -302,32 +307,34 @@ package final class MQTTRouter: TopicBridge {
     private func tick(now: Instant) {
         // After a pause, give the peers time to respond before this node concludes that it is in a minority.
         if now - lastTick > .seconds(1) { minoritySince = nil }
-        let isIsolated = hasPaused || (!hosts.isEmpty && !hasMajority)
-        if hasPaused || (isIsolated && !isCutOff) { reconnectingUntil = now + MeshLease.duration }
+        let isIsolated = wasProcessPaused || (!hosts.isEmpty && !hasMajority)
+        if wasProcessPaused || (isIsolated && !isMinorityTimeoutOver) { reconnectingUntil = now + MeshLease.duration }
         if isIsolated { mesh.processes.noteIsolation() }
         isolation.tick(
-            hasPaused: hasPaused,
+            wasProcessPaused: wasProcessPaused,
             hasClients: mesh.isActive || !hostsByStore.isEmpty || gateway.planted(.waitsAfterEveryPause))
         if let end = discoveryEnd, now >= end { discoveryEnd = nil }
         lastTick = now
-        lastAwake = gateway.node.wallTime
-        if isIsolated || expectsClients && (!hasMajority || isolation.isClosed) { lastIsolation = gateway.metadataAge }
+        lastTickWallTime = gateway.node.wallTime
+        if isIsolated || expectsClients && (!hasMajority || isolation.isClosed) {
+            lastIsolation = gateway.currentArrival
+        }
         // An empty waiter makes the gate check the metadata, which clears `mayLackStores`.
         if expectsClients && mayLackStores && isolation.isIdle { isolation.wait(size: 0) {} }
         if !hasFollowedStores { followAllStores() }
         mesh.tick()
         guard !hosts.isEmpty else { return }
         queues.tick(now: now)
-        let missedNode = missesNode
-        missesNode = voters.contains { node in
+        let hadUnreachableNode = hasUnreachableNode
+        hasUnreachableNode = voters.contains { node in
             mesh.peers.contains { $0.gatewayID.node == node && !$0.isReachable }
                 || node != gateway.id.node && !(gateway.node.isUp(node) && gateway.node.isLinked(node))
         }
         minoritySince = hasMajority ? nil : minoritySince ?? now
         for host in hostsInOrder {
-            if isIsolated || (missedNode && !missesNode) { host.store.invalidateFilters() }
+            if isIsolated || (hadUnreachableNode && !hasUnreachableNode) { host.store.invalidateFilters() }
             host.store.tick()
-            for session in isCutOff ? host.sessionsInOrder : [] {
+            for session in isMinorityTimeoutOver ? host.sessionsInOrder : [] {
                 session.connection.fail(
                     MQTTError(.useAnotherServer, "this node cannot reach a majority of the cluster"))
             }
@@ -339,7 +346,7 @@ package final class MQTTRouter: TopicBridge {
 
     package func flush() {
         guard !hosts.isEmpty || mesh.isActive else { return }
-        turns.renew()
+        timeSlices.renew()
         mesh.flush()
         while !dirtyHosts.isEmpty { dirtyHosts.removeFirst().flush() }
     }

@@ -43,7 +43,7 @@ final class MQTTStoreClient {
         var answered: UInt64 = 0
     }
 
-    private struct UnansweredBytes {
+    private struct PendingBytes {
         var open = 0
         var closed = 0
         var queries = 0
@@ -67,16 +67,16 @@ final class MQTTStoreClient {
     private var frames = FrameNumbers()
 
     private var open = ByteWriter()
-    /// The closed batches that have not been answered, of which the first `transmitted` have been sent in this epoch.
+    /// The closed, unanswered batches. The first `transmittedBatchCount` have been sent in this epoch.
     private var batches = Ring<(sequences: ClosedRange<UInt64>, commands: Bytes, weight: Int)>()
-    private var transmitted = 0
+    private var transmittedBatchCount = 0
     private var sequence = CommandNumbers()
-    private var weight = UnansweredBytes()
+    private var weight = PendingBytes()
     private var completions = Ring<(sequence: UInt64, done: (MQTTStoreOutcome) -> Void)>()
     private var queries: [UInt64: Query] = [:]
     private var unsentQueries = Ring<UInt64>()
     /// The large messages that the leader refers to by ID in this epoch. All receiving sessions share one copy.
-    private var kept: [UInt64: MQTTMessage] = [:]
+    private var cachedMessages: [UInt64: MQTTMessage] = [:]
     /// The last command that retains a message, and the last that ends a connection.
     private(set) var lastRetained: UInt64 = 0
     private(set) var lastDisconnect: UInt64 = 0
@@ -91,13 +91,13 @@ final class MQTTStoreClient {
     /// Whether the store exists or is being created.
     var isInUse: Bool { group != nil || sequence.last > 0 }
     var isAttached: Bool { if case .attached = attachState { true } else { false } }
-    private var hasUnsent: Bool { transmitted < batches.count || !unsentQueries.isEmpty }
+    private var hasUnsent: Bool { transmittedBatchCount < batches.count || !unsentQueries.isEmpty }
     var isCongested: Bool { weight.open + weight.closed + weight.queries > MQTTStoreClient.window }
 
     /// Whether the store may have subscriptions that this gateway does not know.
     var mayHaveOtherFilters: Bool {
         !freshness.isCurrent(for: group)
-            || (group != nil && (!isAttached || host.router.missesNode || host.router.hasPaused))
+            || (group != nil && (!isAttached || host.router.hasUnreachableNode || host.router.wasProcessPaused))
     }
 
     /// Marks the filters as stale until the leader has answered a read, which arrives after all earlier filter changes.
@@ -166,7 +166,7 @@ final class MQTTStoreClient {
         guard group != nil else { return create() }
         guard case .attached(let leader) = attachState else { return }
         closeBatch()
-        precondition(transmitted <= batches.count, "more batches transmitted than kept")
+        precondition(transmittedBatchCount <= batches.count, "more batches transmitted than kept")
         guard hasUnsent, gateway.lease.admitsCommands() else { return }
         var requests: [MQTTStoreRequest] = []
         var size = 0
@@ -180,9 +180,9 @@ final class MQTTStoreClient {
             requests = []
             size = 0
         }
-        while transmitted < batches.count {
-            let batch = batches[transmitted]
-            transmitted += 1
+        while transmittedBatchCount < batches.count {
+            let batch = batches[transmittedBatchCount]
+            transmittedBatchCount += 1
             requests.append(
                 .commands(
                     firstSequence: batch.sequences.lowerBound, answeredThrough: sequence.answered, batch.commands))
@@ -251,22 +251,22 @@ final class MQTTStoreClient {
         case .progress(let connection, let number): host.storedSessions[connection]?.outbox.skip(through: number)
         case .answer(let id, let answer):
             guard let answer = resolved(answer) else { return attach(to: node) }
-            guard let asked = queries.removeValue(forKey: id) else { break }
-            weight.queries -= MQTTStoreClient.overhead + asked.query.size
-            asked.done(answer)
-        case .keep(let id, let message): kept[id] = message.compacted()
+            guard let pendingQuery = queries.removeValue(forKey: id) else { break }
+            weight.queries -= MQTTStoreClient.overhead + pendingQuery.query.size
+            pendingQuery.done(answer)
+        case .keep(let id, let message): cachedMessages[id] = message.compacted()
         case .kept(let id):
-            guard let message = kept[id] else { return attach(to: node) }
+            guard let message = cachedMessages[id] else { return attach(to: node) }
             messages.append(message)
-        case .forget(let id): kept[id] = nil
+        case .forget(let id): cachedMessages[id] = nil
         }
     }
 
     /// Returns nil if the answer refers to a message that this gateway does not keep.
     private func resolved(_ answer: MQTTStoreAnswer) -> MQTTStoreAnswer? {
         switch answer {
-        case .retained(let matches, var page): page.resolve(with: kept) ? .retained(matches, page) : nil
-        case .messages(var page): page.resolve(with: kept) ? .messages(page) : nil
+        case .retained(let matches, var page): page.resolve(with: cachedMessages) ? .retained(matches, page) : nil
+        case .messages(var page): page.resolve(with: cachedMessages) ? .messages(page) : nil
         default: answer
         }
     }
@@ -276,7 +276,7 @@ final class MQTTStoreClient {
         sequence.answered = last
         while let first = batches.first, first.sequences.upperBound <= last {
             batches.popFirst()
-            transmitted = max(0, transmitted - 1)
+            transmittedBatchCount = max(0, transmittedBatchCount - 1)
             weight.closed -= first.weight
         }
         while let first = completions.first, first.sequence <= last {
@@ -284,7 +284,7 @@ final class MQTTStoreClient {
             first.done(first.sequence == last ? outcome : .done)
         }
         if !unsentQueries.isEmpty { host.markDirty() }
-        host.router.mesh.reviewHolds()
+        host.router.mesh.recheckHeldAcks()
     }
 
     // MARK: The leader
@@ -293,7 +293,7 @@ final class MQTTStoreClient {
         attachState = new
         stateChangedAt = gateway.now
         guard !isAttached else { return }
-        kept = [:]
+        cachedMessages = [:]
         host.wills.detached()
     }
 
@@ -301,7 +301,7 @@ final class MQTTStoreClient {
         guard group != nil, gateway.node.isUp(node) else { return setAttachState(.detached) }
         setAttachState(.attaching(node))
         frames = FrameNumbers(epoch: host.router.nextEpoch())
-        transmitted = 0
+        transmittedBatchCount = 0
         unsentQueries = Ring()
         for id in queries.keys.sorted() { unsentQueries.append(id) }
         send([.attach(answeredThrough: sequence.answered, filterVersion: freshness.known)], to: node, size: 0)
@@ -383,8 +383,8 @@ final class MQTTStoreClient {
         queries = [:]
         unsentQueries = Ring()
         sequence = CommandNumbers()
-        weight = UnansweredBytes()
-        transmitted = 0
+        weight = PendingBytes()
+        transmittedBatchCount = 0
         lastRetained = 0
         lastDisconnect = 0
         for command in commands { command.done(outcome) }

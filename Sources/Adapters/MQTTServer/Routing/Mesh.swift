@@ -16,15 +16,15 @@ final class Mesh {
     /// The unacknowledged bytes of a reachable gateway at which publishers wait.
     private static let window = 4 << 20
     /// The unacknowledged bytes of an unreachable gateway at which its stream is suspended.
-    private static let retention = 8 << 20
+    private static let maxRetainedBytes = 8 << 20
     /// A gateway that acknowledges nothing for this long counts as unreachable, although its node is up.
-    private static let stallLimit = Interval.seconds(3)
+    private static let stallTimeout = Interval.seconds(3)
     private static let probeInterval = Interval.milliseconds(100)
-    /// The probe interval for a gateway that has been unreachable for `stallLimit`, and whose node is down.
-    private static let searchInterval = Interval.milliseconds(500)
+    /// The probe interval for a gateway that has been unreachable for `stallTimeout`, and whose node is down.
+    private static let slowProbeInterval = Interval.milliseconds(500)
     /// How long a gateway counts as running after its last frame, although its node counts as down.
-    private static let silenceLimit = Interval.seconds(1)
-    /// The longest delay of an acknowledgement; see `MeshPeer.Hold`.
+    private static let silenceTimeout = Interval.seconds(1)
+    /// The longest delay of an acknowledgement; see `MeshPeer.HeldAck`.
     static let holdLimit = Interval.seconds(1)
 
     private unowned let router: MQTTRouter
@@ -35,14 +35,14 @@ final class Mesh {
     let processes: MeshProcesses
     private let relay: MeshRelay
     /// The number of local subscriptions that get all of their messages through the mesh.
-    private var subscriptions = 0
+    private var subscriptionCount = 0
     private var nextRenewal = Instant.zero
     private var lastBarrier: UInt64 = 0
     private var isBarrierOpen = false
     private var waiters = Ring<(barrier: UInt64, done: () -> Void)>()
     private var isDirty = false
     /// When a gateway last became unreachable.
-    private var lastLoss: Instant?
+    private var lastUnreachableAt: Instant?
 
     init(_ router: MQTTRouter, _ gateway: GatewayLoop) {
         self.router = router
@@ -60,9 +60,9 @@ final class Mesh {
         guard !isActive else { return }
         isActive = true
         gateway.invalidateRoutes()
-        _ = processes.heard(gateway.node.incarnation, of: gateway.id.node)
+        _ = processes.classifySender(gateway.node.incarnation, of: gateway.id.node)
         addPeers(of: gateway.id.node, loops: UInt16(clamping: gateway.configuration.eventLoops))
-        followMembers()
+        syncPeersWithMembers()
     }
 
     func broadcast(_ record: MeshRecord) {
@@ -78,7 +78,7 @@ final class Mesh {
 
     /// Calls `done` once every reachable gateway has processed all records sent so far, and this gateway has their
     /// state. `done` is never called synchronously.
-    func whenKnown(_ done: @escaping () -> Void) {
+    func afterBarrier(_ done: @escaping () -> Void) {
         activate()
         if !isBarrierOpen {
             lastBarrier += 1
@@ -88,11 +88,13 @@ final class Mesh {
         markDirty()
     }
 
-    /// Like `whenKnown`, but it also waits until the gateways that were skipped must have noticed their isolation.
-    func whenKnownOrNoticed(_ done: @escaping () -> Void) {
-        whenKnown { [self] in
-            guard let due = lastLoss.map({ $0 + FilterFreshness.noticeTime }), due > gateway.now else { return done() }
-            gateway.node.schedule(after: due - gateway.now) { [self] in whenKnown(done) }
+    /// Like `afterBarrier`, but it also waits until the gateways that were skipped must have noticed their isolation.
+    func afterBarrierAndLossDetection(_ done: @escaping () -> Void) {
+        afterBarrier { [self] in
+            guard let due = lastUnreachableAt.map({ $0 + FilterFreshness.lossDetectionTime }), due > gateway.now else {
+                return done()
+            }
+            gateway.node.schedule(after: due - gateway.now) { [self] in afterBarrier(done) }
         }
     }
 
@@ -104,14 +106,14 @@ final class Mesh {
     }
 
     /// Called when an MQTT store has applied commands, which may release held acknowledgements.
-    func reviewHolds() {
-        if peers.contains(where: { !$0.holds.isEmpty }) { markDirty() }
+    func recheckHeldAcks() {
+        if peers.contains(where: { !$0.heldAcks.isEmpty }) { markDirty() }
     }
 
     private func markDirty() {
         guard isActive && !isDirty else { return }
         isDirty = true
-        gateway.askForFlush()
+        gateway.requestFlush()
     }
 
     func flush() {
@@ -119,27 +121,31 @@ final class Mesh {
         isDirty = false
         isBarrierOpen = false
         renewLeases()
-        var confirmed = lastBarrier
+        var lowestConfirmedBarrier = lastBarrier
         for peer in peers {
             peer.seal(barrier: lastBarrier, now: gateway.now)
             // Drop the backlog: its publishers no longer wait, so later messages could overtake it via other gateways.
-            if !peer.isReachable && (peer.hasReliableMessages || peer.unacknowledgedBytes > Mesh.retention) {
+            if !peer.isReachable && (peer.hasReliableMessages || peer.unacknowledgedBytes > Mesh.maxRetainedBytes) {
                 peer.suspend()
             }
-            if peer.isReachable { confirmed = min(confirmed, peer.isSynchronized ? peer.confirmedBarrier : 0) }
-            while let hold = peer.holds.first, hold.store.hasApplied(hold.sequence) || hold.deadline <= gateway.now {
-                peer.holds.popFirst()
+            if peer.isReachable {
+                lowestConfirmedBarrier = min(lowestConfirmedBarrier, peer.isSynchronized ? peer.confirmedBarrier : 0)
+            }
+            while let hold = peer.heldAcks.first, hold.store.hasApplied(hold.sequence) || hold.deadline <= gateway.now {
+                peer.heldAcks.popFirst()
             }
             while peer.transmitted < peer.unacknowledged.count {
                 let batch = peer.unacknowledged[peer.transmitted]
                 peer.transmitted += 1
                 transmit(.batch, to: peer, number: batch.number, batch.records)
             }
-            if let kind = peer.dueFrame.take() ?? (peer.processed != peer.acknowledged ? .acknowledgement : nil) {
+            if let kind = peer.pendingControlFrame.take()
+                ?? (peer.processed != peer.acknowledged ? .acknowledgement : nil)
+            {
                 transmit(kind, to: peer, number: peer.sent.number)
             }
         }
-        while let first = waiters.first, first.barrier <= confirmed {
+        while let first = waiters.first, first.barrier <= lowestConfirmedBarrier {
             waiters.popFirst()
             first.done()
         }
@@ -157,20 +163,20 @@ final class Mesh {
             acknowledged: peer.acknowledged, position: MeshHeader.Position(epoch: peer.sent.epoch, number: number)
         ).encode(into: &frame)
         frame.write(records)
-        relay.send(frame.take(), to: peer.gatewayID, searches: kind == .probe)
+        relay.send(frame.take(), to: peer.gatewayID, triesAllRelays: kind == .probe)
     }
 
     // MARK: Leases
 
     func countSubscriptions(_ change: Int) {
-        if subscriptions == 0 && change > 0 {
+        if subscriptionCount == 0 && change > 0 {
             for peer in peers { peer.lease.neededSince = gateway.node.instant }
             nextRenewal = .zero
         }
-        subscriptions += change
+        subscriptionCount += change
     }
 
-    private var isRenewalDue: Bool { subscriptions > 0 && gateway.now >= nextRenewal }
+    private var isRenewalDue: Bool { subscriptionCount > 0 && gateway.now >= nextRenewal }
 
     private func renewLeases() {
         guard isRenewalDue else { return }
@@ -203,7 +209,7 @@ final class Mesh {
             (try MeshHeader(decoding: &reader), reader.offset)
         }
         activate()
-        switch processes.heard(header.senderProcess, of: node) {
+        switch processes.classifySender(header.senderProcess, of: node) {
         case .current: break
         case .successor: removePeers(of: node)
         case .outdated: return
@@ -213,16 +219,16 @@ final class Mesh {
         guard let peer = peers.first(where: { $0.gatewayID == sender }) else { return }
         markDirty()
         if !gateway.node.isUp(node) {
-            if !peer.isReachable && !isHeard(peer) { peer.lastProgress = gateway.now }
+            if !peer.isReachable && !isAlive(peer) { peer.lastProgress = gateway.now }
             peer.heardWhileDownAt = gateway.now
         }
         if peer.isSuspended { beginStream(to: peer) }
-        defer { review(peer) }
+        defer { updateReachability(peer) }
         // The frame is for an earlier incarnation of this node. Any reply tells the sender the current one.
         guard header.receiverLoop == gateway.id.loop,
             header.receiverProcess == Incarnation(0) || header.receiverProcess == gateway.node.incarnation
         else {
-            peer.dueFrame = peer.dueFrame ?? .acknowledgement
+            peer.pendingControlFrame = peer.pendingControlFrame ?? .acknowledgement
             return
         }
         peer.acknowledge(header.acknowledged, now: gateway.now)
@@ -233,13 +239,15 @@ final class Mesh {
         case .leaseGrant:
             peer.lease.receiveGrant(
                 requestedAt: min(Instant(nanoseconds: header.position.number), gateway.node.instant))
-        case .probe: peer.dueFrame = peer.received < header.position ? .resend : peer.dueFrame ?? .acknowledgement
+        case .probe:
+            peer.pendingControlFrame =
+                peer.received < header.position ? .resend : peer.pendingControlFrame ?? .acknowledgement
         case .batch:
             if header.position.epoch > peer.received.epoch && header.position.number == 1 {
                 peer.received = MeshHeader.Position(epoch: header.position.epoch)
                 // Batches of the previous stream are still processed, but no longer acknowledged.
                 for index in 0..<peer.inbox.count { peer.inbox[index].number = 1 }
-                peer.holds.removeAll()
+                peer.heldAcks.removeAll()
             }
             guard header.position.epoch == peer.received.epoch, header.position.number == peer.received.number + 1
             else { return }
@@ -249,12 +257,12 @@ final class Mesh {
         }
     }
 
-    /// Processes a gateway's batches until the event loop's turn is spent, and continues in a later turn.
+    /// Processes a gateway's batches until the time slice is spent, and continues in a later one.
     private func process(_ peer: MeshPeer) {
         while let (number, records) = peer.inbox.first, peers.contains(where: { $0 === peer }) {
-            guard !router.turns.isSpent else { return router.turns.wait { [self] in process(peer) } }
+            guard !router.timeSlices.isSpent else { return router.timeSlices.wait { [self] in process(peer) } }
             let end = try? records.decode { reader throws(DecodingFailure) in
-                while !reader.isAtEnd && !router.turns.isSpent {
+                while !reader.isAtEnd && !router.timeSlices.isSpent {
                     handle(try MeshRecord(decoding: &reader, in: records), from: peer, batch: number)
                 }
                 return reader.offset
@@ -272,13 +280,13 @@ final class Mesh {
     private func handle(_ record: MeshRecord, from peer: MeshPeer, batch: UInt64) {
         func hold(for store: MQTTStoreClient, _ sequence: UInt64) {
             guard !store.hasApplied(sequence) else { return }
-            if let last = peer.holds.last, last.batch == batch, last.store === store, last.sequence >= sequence {
+            if let last = peer.heldAcks.last, last.batch == batch, last.store === store, last.sequence >= sequence {
                 return
             }
             let deadline = gateway.node.instant + Mesh.holdLimit
-            peer.holds.append(MeshPeer.Hold(batch: batch, store: store, sequence: sequence, deadline: deadline))
+            peer.heldAcks.append(MeshPeer.HeldAck(batch: batch, store: store, sequence: sequence, deadline: deadline))
         }
-        router.turns.charge(1)
+        router.timeSlices.charge(1)
         switch record {
         case .stateBegins(let hasMissed):
             for host in router.hostsInOrder {
@@ -295,20 +303,20 @@ final class Mesh {
         case .interest(let vhost, let filter, let interest):
             let host = router.host(vhost)
             host.interests.set(interest, in: filter, of: peer)
-            router.turns.charge(TurnScheduler.filterChange)
+            router.timeSlices.charge(TimeSliceScheduler.filterChangeCost)
             peer.hasSubscribed = true
             // Delay the acknowledgement, or the subscriber's read could miss retained messages that are not stored yet.
             if !interest.isEmpty { hold(for: host.store, host.store.lastRetained) }
         case .claim(let vhost, let clientID, let stamp):
             let host = router.host(vhost)
-            host.claimed(clientID, stamp: stamp, by: peer.gatewayID)
+            host.handleRemoteClaim(clientID, stamp: stamp, by: peer.gatewayID)
             // Delay the acknowledgement until the store has the old connection's acknowledgements and its disconnect.
             hold(for: host.store, host.store.lastDisconnect)
         case .storeFilters(let vhost, let store, let version):
             router.host(vhost).store.freshness.require(.init(store: store, number: version))
         case .message(let vhost, let origin, let message):
             let mayBeLate =
-                origin != nil && peer.gatewayID.node != gateway.id.node && subscriptions > 0
+                origin != nil && peer.gatewayID.node != gateway.id.node && subscriptionCount > 0
                 && peer.lease.hasLapsed(at: gateway.node.instant)
             router.host(vhost).receive(message.compacted(), origin: origin, mayBeLate: mayBeLate)
         case .forwarded(let origin): _ = router.forwarded.admit(origin)
@@ -356,7 +364,7 @@ final class Mesh {
 
     /// Adds the nodes that have joined the cluster, and removes those that have left it. Only a node's main event loop
     /// is added here; its frames report the number of loops.
-    private func followMembers() {
+    private func syncPeersWithMembers() {
         let members = gateway.node.members
         for node in members where node != gateway.id.node { addPeers(of: node, loops: 1) }
         // Do not use `members`, which is incomplete while a restarted node replays its metadata. A stream that only one
@@ -368,23 +376,24 @@ final class Mesh {
         }
     }
 
-    private func isHeard(_ peer: MeshPeer) -> Bool {
+    private func isAlive(_ peer: MeshPeer) -> Bool {
         if gateway.node.isUp(peer.gatewayID.node) { return true }
-        return peer.heardWhileDownAt.map { gateway.now < $0 + Mesh.silenceLimit } == true
+        return peer.heardWhileDownAt.map { gateway.now < $0 + Mesh.silenceTimeout } == true
             && !processes.hasEnded(peer.gatewayID.node)
     }
 
     private func isResponsive(_ peer: MeshPeer) -> Bool {
-        let isStalled = peer.isAwaited && gateway.now - peer.lastProgress > Mesh.stallLimit
-        return isHeard(peer) && !isStalled && !peer.isSuspended
+        let isStalled = peer.awaitsResponse && gateway.now - peer.lastProgress > Mesh.stallTimeout
+        return isAlive(peer) && !isStalled && !peer.isSuspended
     }
 
     /// Whether a gateway that does not respond may be skipped. The fault may also be this node's own.
     private func maySkip(_ peer: MeshPeer) -> Bool {
-        processes.hasEnded(peer.gatewayID.node) || !peer.lease.binds(at: gateway.now) && !router.isBrieflyIsolated
+        processes.hasEnded(peer.gatewayID.node)
+            || !peer.lease.isEitherValid(at: gateway.now) && !router.isBrieflyIsolated
     }
 
-    private func review(_ peer: MeshPeer) {
+    private func updateReachability(_ peer: MeshPeer) {
         let isReachable = isResponsive(peer) || peer.isReachable && !maySkip(peer)
         guard isReachable != peer.isReachable else { return }
         peer.isReachable = isReachable
@@ -393,48 +402,50 @@ final class Mesh {
     }
 
     private func noteReachability(of peer: MeshPeer) {
-        if !peer.isReachable { lastLoss = gateway.now }
-        peer.givenUpAt = peer.isReachable ? nil : gateway.now + MeshProcesses.giveUpTimeout
+        if !peer.isReachable { lastUnreachableAt = gateway.now }
+        peer.giveUpDeadline = peer.isReachable ? nil : gateway.now + MeshProcesses.giveUpTimeout
     }
 
     func peerLinkChanged(_ node: NodeID) {
         guard isActive else { return }
-        followMembers()
-        processes.review(node)
+        syncPeersWithMembers()
+        processes.checkForEnd(node)
         for peer in peers where peer.gatewayID.node == node {
             if gateway.node.isUp(node) && !peer.isReachable { peer.lastProgress = gateway.now }
             probe(peer)
-            review(peer)
+            updateReachability(peer)
         }
     }
 
     func tick() {
         guard isActive else { return }
-        followMembers()
-        for node in gateway.node.members { processes.review(node) }
+        syncPeersWithMembers()
+        for node in gateway.node.members { processes.checkForEnd(node) }
         for peer in peers {
             if isProbeDue(peer) { probe(peer) }
-            review(peer)
-            guard let due = peer.givenUpAt, due <= gateway.now else { continue }
-            peer.givenUpAt = nil
+            updateReachability(peer)
+            guard let due = peer.giveUpDeadline, due <= gateway.now else { continue }
+            peer.giveUpDeadline = nil
             if peer.gatewayID.node != gateway.id.node { processes.giveUp(on: peer.gatewayID.node) }
         }
         if isRenewalDue { markDirty() }
-        reviewHolds()
+        recheckHeldAcks()
     }
 
     /// Probes also find a relay to a node that is down, and keep it in use.
     private func isProbeDue(_ peer: MeshPeer) -> Bool {
-        let quiet = gateway.now - max(peer.lastProgress, peer.lastProbe)
-        guard !gateway.node.isUp(peer.gatewayID.node) else { return peer.isAwaited && quiet >= Mesh.probeInterval }
-        let isLongGone = !peer.isReachable && lastLoss.map { gateway.now - $0 > Mesh.stallLimit } == true
+        let idleTime = gateway.now - max(peer.lastProgress, peer.lastProbe)
+        guard !gateway.node.isUp(peer.gatewayID.node) else {
+            return peer.awaitsResponse && idleTime >= Mesh.probeInterval
+        }
+        let isLongGone = !peer.isReachable && lastUnreachableAt.map { gateway.now - $0 > Mesh.stallTimeout } == true
         return relay.isEnabled && processes.mayBeRunning(peer.gatewayID.node)
-            && quiet >= (isLongGone ? Mesh.searchInterval : Mesh.probeInterval)
+            && idleTime >= (isLongGone ? Mesh.slowProbeInterval : Mesh.probeInterval)
     }
 
     private func probe(_ peer: MeshPeer) {
         peer.lastProbe = gateway.now
-        peer.dueFrame = peer.dueFrame == .resend ? .resend : .probe
+        peer.pendingControlFrame = peer.pendingControlFrame == .resend ? .resend : .probe
         markDirty()
     }
 }

@@ -27,5 +27,5 @@ struct MeshLease {
     func hasLapsed(at now: Instant) -> Bool { now >= max(heldUntil, neededSince + MeshLease.duration) }
 
     /// Whether either lease is still valid, so that the other gateway must not be skipped.
-    func binds(at now: Instant) -> Bool { now < max(grantedUntil, heldUntil) }
+    func isEitherValid(at now: Instant) -> Bool { now < max(grantedUntil, heldUntil) }
 }

@@ -16,7 +16,7 @@ final class MeshPeer {
     }
 
     /// Delays the acknowledgement of a batch until a store has applied this gateway's earlier commands.
-    struct Hold {
+    struct HeldAck {
         let batch: UInt64
         let store: MQTTStoreClient
         let sequence: UInt64
@@ -34,13 +34,13 @@ final class MeshPeer {
     /// When a frame last arrived although its node counted as down, usually through a relay.
     var heardWhileDownAt: Instant?
     /// When the unreachable peer exceeds `MeshProcesses.giveUpTimeout`. Nil after that, and while it is reachable.
-    var givenUpAt: Instant?
+    var giveUpDeadline: Instant?
     var lease: MeshLease
 
     // MARK: The outgoing stream
 
     private(set) var sent = MeshHeader.Position()
-    private var open = ByteWriter()
+    private var openBatch = ByteWriter()
     private var openHasReliableMessages = false
     private(set) var unacknowledged = Ring<Batch>()
     /// The number of `unacknowledged` batches that have been transmitted.
@@ -59,7 +59,7 @@ final class MeshPeer {
     var received = MeshHeader.Position()
     /// The batches that have not been processed completely.
     var inbox = Ring<(number: UInt64, records: Bytes)>()
-    var holds = Ring<Hold>()
+    var heldAcks = Ring<HeldAck>()
     /// Whether the peer's initial state has been processed.
     var isSynchronized = false
     /// Whether the peer has ever announced a filter.
@@ -67,7 +67,7 @@ final class MeshPeer {
     /// The last position that was acknowledged to the peer.
     var acknowledged = MeshHeader.Position()
     /// The control frame to send at the next flush.
-    var dueFrame: MeshHeader.Kind?
+    var pendingControlFrame: MeshHeader.Kind?
 
     init(_ gatewayID: GatewayID, now: Instant) {
         self.gatewayID = gatewayID
@@ -75,15 +75,15 @@ final class MeshPeer {
         lease = MeshLease(now: now)
     }
 
-    var unacknowledgedBytes: Int { closedBytes + open.count }
-    var isAwaited: Bool { !unacknowledged.isEmpty || !isSynchronized || isSuspended }
+    var unacknowledgedBytes: Int { closedBytes + openBatch.count }
+    var awaitsResponse: Bool { !unacknowledged.isEmpty || !isSynchronized || isSuspended }
     var hasReliableMessages: Bool { openHasReliableMessages || unacknowledged.contains { $0.hasReliableMessages } }
     /// Whether the peer has missed messages, and has not yet acknowledged the report of that gap.
     var hasUnreportedGap: Bool { hasMissed || lastGapReport >= unacknowledged.first?.number ?? sent.number + 1 }
 
     /// How far the incoming stream may be acknowledged.
     var processed: MeshHeader.Position {
-        let unfinished = min(inbox.first?.number ?? .max, holds.first?.batch ?? .max)
+        let unfinished = min(inbox.first?.number ?? .max, heldAcks.first?.batch ?? .max)
         return MeshHeader.Position(epoch: received.epoch, number: min(received.number, unfinished - 1))
     }
 
@@ -97,10 +97,10 @@ final class MeshPeer {
 
     /// Appends `MeshRecord.stateBegins`. The caller adds its state, and `MeshRecord.stateEnds`.
     func beginState(reportingGap: Bool, now: Instant) {
-        let reports = hasMissed || reportingGap
+        let reportsGap = hasMissed || reportingGap
         hasMissed = false
-        if reports { lastGapReport = sent.number + 1 }
-        append(.stateBegins(hasMissed: reports), isReliable: reports, now: now)
+        if reportsGap { lastGapReport = sent.number + 1 }
+        append(.stateBegins(hasMissed: reportsGap), isReliable: reportsGap, now: now)
     }
 
     func append(_ record: MeshRecord, isReliable: Bool = false, now: Instant) {
@@ -108,16 +108,16 @@ final class MeshPeer {
             hasMissed = hasMissed || isReliable
             return
         }
-        record.encode(into: &open)
+        record.encode(into: &openBatch)
         if isReliable { openHasReliableMessages = true }
-        if open.count >= MeshPeer.batchSize { closeBatch(now: now) }
+        if openBatch.count >= MeshPeer.batchSize { closeBatch(now: now) }
     }
 
     /// Closes the open batch, and attaches the barrier to the last unacknowledged batch.
     func seal(barrier: UInt64, now: Instant) {
         // A suspended stream is empty because it drops its records. Only the next stream's state confirms a barrier.
         guard !isSuspended else { return }
-        if !open.isEmpty { closeBatch(now: now) }
+        if !openBatch.isEmpty { closeBatch(now: now) }
         guard !unacknowledged.isEmpty else {
             confirmedBarrier = barrier
             return
@@ -130,12 +130,12 @@ final class MeshPeer {
         precondition(!unacknowledged.isEmpty || closedBytes == 0, "acknowledged batches are still counted")
         if unacknowledged.isEmpty { lastProgress = now }
         sent.number += 1
-        closedBytes += open.count
-        let records = open.withUnsafeBytes { Bytes(copying: $0) }
+        closedBytes += openBatch.count
+        let records = openBatch.withUnsafeBytes { Bytes(copying: $0) }
         unacknowledged.append(
             Batch(number: sent.number, records: records, barrier: 0, hasReliableMessages: openHasReliableMessages))
         openHasReliableMessages = false
-        if records.count > 2 * MeshPeer.batchSize { open = ByteWriter() } else { open.removeAll() }
+        if records.count > 2 * MeshPeer.batchSize { openBatch = ByteWriter() } else { openBatch.removeAll() }
     }
 
     func acknowledge(_ position: MeshHeader.Position, now: Instant) {
@@ -153,7 +153,7 @@ final class MeshPeer {
     /// Drops all unacknowledged records.
     func suspend() {
         hasMissed = hasMissed || hasReliableMessages
-        open = ByteWriter()
+        openBatch = ByteWriter()
         unacknowledged = Ring()
         closedBytes = 0
         transmitted = 0

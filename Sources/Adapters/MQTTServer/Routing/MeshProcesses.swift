@@ -23,16 +23,16 @@ final class MeshProcesses {
         var canEnd = true
         var hasEnded = false
         /// The first later incarnation that has appeared in the metadata.
-        var registered: Incarnation?
+        var registeredSuccessor: Incarnation?
         /// The latest incarnation in the metadata, and the deadline for its first frame (nil once it has passed).
-        var newest: Incarnation?
+        var newestIncarnation: Incarnation?
         var newestIsDueAt: Instant?
         /// Whether this node was paused or in a minority after the process ended, and may have missed a later process.
-        var mayHaveOverlooked = false
+        var mayHaveMissedSuccessor = false
         /// Until this time, frames with a lower incarnation are delayed frames of the previous process.
         var overlapsUntil = Instant.zero
         /// The connections that got a SUBACK packet while the node was skipped.
-        var unannounced: Set<UInt64> = []
+        var unannouncedConnections: Set<UInt64> = []
     }
 
     /// How long to wait for an unreachable process to report a gap.
@@ -54,7 +54,7 @@ final class MeshProcesses {
     func hasEnded(_ node: NodeID) -> Bool { processes[node]?.hasEnded ?? false }
 
     /// False if the node's process has ended, and the metadata shows no later one.
-    func mayBeRunning(_ node: NodeID) -> Bool { !hasEnded(node) || processes[node]?.registered != nil }
+    func mayBeRunning(_ node: NodeID) -> Bool { !hasEnded(node) || processes[node]?.registeredSuccessor != nil }
 
     /// A gateway of `node` has been unreachable for `giveUpTimeout`, and may never report the messages it dropped.
     func giveUp(on node: NodeID) {
@@ -64,48 +64,52 @@ final class MeshProcesses {
 
     /// Records that a subscription was confirmed although `node` may not know it.
     func skipped(_ node: NodeID, for session: MQTTSession) {
-        processes[node, default: Process()].unannounced.insert(session.id)
+        processes[node, default: Process()].unannouncedConnections.insert(session.id)
     }
 
     func forget(_ session: MQTTSession) {
         // A filtered copy of the dictionary would share the sets, and each removal would then copy one.
         let nodes = Array(processes.keys)
-        for node in nodes { processes[node]?.unannounced.remove(session.id) }
+        for node in nodes { processes[node]?.unannouncedConnections.remove(session.id) }
     }
 
     /// Records the incarnation of a frame's sender, and classifies it.
-    func heard(_ incarnation: Incarnation, of node: NodeID) -> Sender {
+    func classifySender(_ incarnation: Incarnation, of node: NodeID) -> Sender {
         let process = processes[node] ?? Process()
-        guard let known = process.incarnation, known != incarnation else {
-            if process.incarnation == nil || process.hasEnded || !process.unannounced.isEmpty {
-                follow(incarnation, of: node)
-                disconnect(process.unannounced)
+        guard let knownIncarnation = process.incarnation, knownIncarnation != incarnation else {
+            if process.incarnation == nil || process.hasEnded || !process.unannouncedConnections.isEmpty {
+                track(incarnation, of: node)
+                disconnect(process.unannouncedConnections)
             }
             return .current
         }
-        guard known < incarnation || gateway.now >= process.overlapsUntil else { return .outdated }
+        guard knownIncarnation < incarnation || gateway.now >= process.overlapsUntil else { return .outdated }
         if !process.hasEnded { end(node) }
         // An intermediate process may have acknowledged messages without knowing these subscribers.
-        if process.mayHaveOverlooked || process.registered ?? incarnation != incarnation { disconnect(nil) }
-        follow(incarnation, of: node)
+        if process.mayHaveMissedSuccessor || process.registeredSuccessor ?? incarnation != incarnation {
+            disconnect(nil)
+        }
+        track(incarnation, of: node)
         processes[node]?.overlapsUntil = gateway.now + MeshProcesses.relayDelay
         return .successor
     }
 
-    private func follow(_ incarnation: Incarnation, of node: NodeID) {
+    private func track(_ incarnation: Incarnation, of node: NodeID) {
         processes[node] = Process(
             incarnation: incarnation, canEnd: !gateway.node.hasEnded(node),
             overlapsUntil: processes[node]?.overlapsUntil ?? .zero)
     }
 
     /// Checks whether a node's process has ended or has been replaced.
-    func review(_ node: NodeID) {
+    func checkForEnd(_ node: NodeID) {
         guard gateway.node.hasEnded(node) || processes[node] != nil else { return }
         var process = processes[node] ?? Process()
-        if let known = process.incarnation, let latest = gateway.node.topology.incarnation(of: node), latest > known {
-            process.registered = process.registered ?? latest
-            if process.newest != latest {
-                process.newest = latest
+        if let knownIncarnation = process.incarnation, let latest = gateway.node.topology.incarnation(of: node),
+            latest > knownIncarnation
+        {
+            process.registeredSuccessor = process.registeredSuccessor ?? latest
+            if process.newestIncarnation != latest {
+                process.newestIncarnation = latest
                 process.newestIsDueAt = process.newestIsDueAt ?? gateway.now + MeshProcesses.giveUpTimeout
             }
         }
@@ -119,7 +123,7 @@ final class MeshProcesses {
 
     /// This node has been paused, or is in a minority.
     func noteIsolation() {
-        for node in processes.filter(\.value.hasEnded).keys { processes[node]?.mayHaveOverlooked = true }
+        for node in processes.filter(\.value.hasEnded).keys { processes[node]?.mayHaveMissedSuccessor = true }
     }
 
     func remove(_ node: NodeID) {
@@ -127,7 +131,7 @@ final class MeshProcesses {
         if !process.hasEnded { end(node) }
         processes[node] = nil
         // A later process that never sent a frame may have acknowledged messages.
-        if process.registered != nil || process.mayHaveOverlooked { disconnect(nil) }
+        if process.registeredSuccessor != nil || process.mayHaveMissedSuccessor { disconnect(nil) }
     }
 
     private func end(_ node: NodeID) {
@@ -136,7 +140,7 @@ final class MeshProcesses {
         processes[node] = Process(
             incarnation: process.incarnation ?? gateway.node.topology.incarnation(of: node), hasEnded: true)
         let mayHaveSkipped = router.mesh.peers.contains { $0.gatewayID.node == node && !$0.lease.isHeld(at: now) }
-        disconnect(process.incarnation != nil && mayHaveSkipped ? nil : process.unannounced)
+        disconnect(process.incarnation != nil && mayHaveSkipped ? nil : process.unannouncedConnections)
     }
 
     /// - Parameter connections: nil for all.

@@ -25,7 +25,7 @@ final class MeshRelay {
         var relay: NodeID
         var heardAt: Instant
         /// When the other node last reported that it has no direct link to this one.
-        var askedAt: Instant?
+        var relayRequestedAt: Instant?
     }
 
     /// A relay is given up if no frame has come through it for this long.
@@ -41,10 +41,10 @@ final class MeshRelay {
     /// - Parameters:
     ///   - payload: begins with its `GatewayPayload`.
     ///   - searches: try all other nodes if the receiver is down and no relay is known.
-    func send(_ payload: Bytes, to gatewayID: GatewayID, searches: Bool) {
+    func send(_ payload: Bytes, to gatewayID: GatewayID, triesAllRelays: Bool) {
         if let relay = relay(to: gatewayID.node) { return send(payload, to: gatewayID, through: relay) }
         gateway.node.sendToGateway(gatewayID, payload)
-        guard searches, !gateway.node.isUp(gatewayID.node), isEnabled else { return }
+        guard triesAllRelays, !gateway.node.isUp(gatewayID.node), isEnabled else { return }
         for node in gateway.node.members where node != gateway.id.node && gateway.node.isUp(node) {
             send(payload, to: gatewayID, through: node)
         }
@@ -52,7 +52,7 @@ final class MeshRelay {
 
     private func relay(to node: NodeID) -> NodeID? {
         guard !routes.isEmpty, let route = routes[node], isRecent(route.heardAt), gateway.node.isUp(route.relay),
-            !gateway.node.isUp(node) || route.askedAt.map(isRecent) == true
+            !gateway.node.isUp(node) || route.relayRequestedAt.map(isRecent) == true
         else { return nil }
         return route.relay
     }
@@ -98,7 +98,7 @@ final class MeshRelay {
             route.relay = node
             route.heardAt = gateway.now
         }
-        if asksForRelay { route.askedAt = gateway.now }
+        if asksForRelay { route.relayRequestedAt = gateway.now }
         routes[other.node] = route
         return Arrival(frame: frame, sender: other.node)
     }

@@ -33,7 +33,7 @@ final class SubscriptionAnnouncement {
         // If another client has the same filter, this gateway's interest has not changed and no record has been sent.
         if let retainedFilter { host.repeatInterest(in: retainedFilter) }
         let mayExpireAt = host.gateway.node.instant + Mesh.holdLimit
-        host.router.mesh.whenKnown { [self] in
+        host.router.mesh.afterBarrier { [self] in
             guard !session.connection.isClosed else { return }
             host.router.mesh.noteSkippedNodes(for: session)
             guard retainedFilter != nil else { return done() }

@@ -35,7 +35,7 @@ final class VirtualHostRouter {
     func markDirty() {
         guard !isDirty else { return }
         isDirty = true
-        router.enlist(self)
+        router.scheduleFlush(self)
     }
 
     func count(_ change: (inout MessageTraffic) -> Void) {
@@ -61,12 +61,12 @@ final class VirtualHostRouter {
         router.mesh.broadcast(.claim(vhost: nameBytes, clientID: session.clientID, stamp: session.stamp))
     }
 
-    func claimed(_ clientID: Bytes, stamp: UInt64, by gatewayID: GatewayID) {
+    func handleRemoteClaim(_ clientID: Bytes, stamp: UInt64, by gatewayID: GatewayID) {
         router.observe(stamp: stamp)
-        guard let own = sessions[clientID], (own.stamp, gateway.id) < (stamp, gatewayID),
+        guard let localSession = sessions[clientID], (localSession.stamp, gateway.id) < (stamp, gatewayID),
             !router.planted(.ignoresClaims)
         else { return }
-        own.closedByStore(.takenOver)
+        localSession.closedByStore(.takenOver)
     }
 
     func remove(_ session: MQTTSession) {
@@ -77,10 +77,12 @@ final class VirtualHostRouter {
 
     /// Closes the connections that have lost their sessions.
     ///
-    /// - Parameter kept: the connections that the store still has; nil if the store itself is gone.
-    func closeStoredSessions(except kept: Set<UInt64>?, _ reason: CloseReason) {
+    /// - Parameter survivingConnections: the connections that the store still has; nil if the store itself is gone.
+    func closeStoredSessions(except survivingConnections: Set<UInt64>?, _ reason: CloseReason) {
         for (connection, session) in storedSessions.sorted(by: { $0.key < $1.key }) {
-            guard kept.map({ session.isOpenInStore && !$0.contains(connection) }) ?? true else { continue }
+            guard survivingConnections.map({ session.isOpenInStore && !$0.contains(connection) }) ?? true else {
+                continue
+            }
             session.closedByStore(reason)
         }
     }
@@ -106,9 +108,9 @@ final class VirtualHostRouter {
 
     /// Adds, replaces or, if `subscription` is nil, removes a subscription that is not shared.
     func set(_ subscription: MQTTSubscription?, for filter: Bytes, of session: MQTTSession) {
-        let before = interests.wantingAll
+        let before = interests.fullInterestCount
         let interest = interests.set(subscription, for: filter, of: session)
-        router.mesh.countSubscriptions(interests.wantingAll - before)
+        router.mesh.countSubscriptions(interests.fullInterestCount - before)
         if let interest { router.mesh.broadcast(.interest(vhost: nameBytes, filter: filter, interest)) }
     }
 
@@ -144,7 +146,7 @@ final class VirtualHostRouter {
         var targets = interests.targets(of: topic, isKept: isKept)
         // If the filters may be stale, let the store match the message. That costs a log entry, but loses no message.
         if isKept && !targets.needsStore && store.mayHaveOtherFilters { targets.needsStore = true }
-        router.turns.charge(4)
+        router.timeSlices.charge(4)
         return targets
     }
 
@@ -164,7 +166,7 @@ final class VirtualHostRouter {
             to: gateway.configuration.mqtt.exchange, in: name, key: Bytes(message.withTopic(Topic.routingKey)),
             for: connection, hasSubscribers: targets.hasSubscribers
         ) { MQTTConversion.properties(of: message) }
-        router.turns.charge(max(16, 4 * route.work))
+        router.timeSlices.charge(max(16, 4 * route.work))
         return route
     }
 
@@ -199,16 +201,16 @@ final class VirtualHostRouter {
             let record = MeshRecord.message(vhost: nameBytes, origin, message)
             for peer in targets.peers {
                 router.mesh.send(record, to: peer, isReliable: message.qos != .atMostOnce)
-                router.turns.charge(bytes: message.bytes.count)
+                router.timeSlices.charge(bytes: message.bytes.count)
             }
             if let confirmation {
                 confirmation.expect()
-                router.mesh.whenKnown { confirmation.answer(.unroutable) }
+                router.mesh.afterBarrier { confirmation.answer(.unroutable) }
             }
         }
         if let route, router.queues.needsEnvelope(route) {
             confirmation?.expect()
-            router.turns.charge((8 + message.bytes.count / 256) * (1 + route.queueCount))
+            router.timeSlices.charge((8 + message.bytes.count / 256) * (1 + route.queueCount))
             router.queues.publish(
                 message.payload, properties: MQTTConversion.properties(of: message), on: route,
                 id: origin.map { PublishingID(publisher: $0.publisher, number: $0.number) },
@@ -238,15 +240,16 @@ final class VirtualHostRouter {
         guard !filters.isEmpty, origin.map({ router.forwarded.admit($0) }) ?? true else { return }
         let matches = filters.count == 1 ? filters[0] : filters.joined().sorted { $0.session.id < $1.session.id }
         var header = PublishHeader(qos: .atMostOnce)
-        var granted: QoS?
+        var grantedQoS: QoS?
         for index in matches.indices {
             let match = matches[index]
             if !match.options.noLocal || match.session.clientID != publisher?.clientID {
-                granted = max(granted ?? .atMostOnce, match.options.qos)
+                grantedQoS = max(grantedQoS ?? .atMostOnce, match.options.qos)
                 if match.options.retainAsPublished { header.retain = message.retain }
                 header.add(subscriptionID: match.identifier)
             }
-            guard index + 1 == matches.count || matches[index + 1].session !== match.session, let qos = granted.take()
+            guard index + 1 == matches.count || matches[index + 1].session !== match.session,
+                let qos = grantedQoS.take()
             else { continue }
             header.qos = min(qos, message.qos)
             if !(match.session.isPersistent && qos != .atMostOnce && message.isKeptForSessions) {

@@ -12,11 +12,11 @@ final class WillForwarder {
     private static let connackDelay = Interval.seconds(1)
 
     private unowned let host: VirtualHostRouter
-    private var waiting: [(delivery: MQTTStoreDelivery, message: MQTTMessage)] = []
+    private var pendingWills: [(delivery: MQTTStoreDelivery, message: MQTTMessage)] = []
     /// The last will that has been forwarded. A leader sends the unfinished ones again after each attachment.
-    private var last: (store: GroupID, number: UInt64)?
+    private var lastForwarded: (store: GroupID, number: UInt64)?
     /// Counts the attachments to the store that have ended.
-    private var detachments = 0
+    private var detachmentCount = 0
     private var isPreparing = false
 
     init(_ host: VirtualHostRouter) { self.host = host }
@@ -30,9 +30,9 @@ final class WillForwarder {
         }
         session.host.store.ask(.hasPendingWill(clientID: session.clientID)) { [self] answer in
             let isPending = answer == .hasPendingWill(true)
-            let wasAccepted = session.isBehindWill
-            session.isBehindWill = isPending && waited >= WillForwarder.connackDelay
-            if !wasAccepted && (!isPending || session.isBehindWill) { accept() }
+            let wasAccepted = session.awaitsEarlierWill
+            session.awaitsEarlierWill = isPending && waited >= WillForwarder.connackDelay
+            if !wasAccepted && (!isPending || session.awaitsEarlierWill) { accept() }
             guard isPending else { return }
             let pause = min(max(waited, .milliseconds(2)), WillForwarder.connackDelay)
             host.gateway.node.schedule(after: pause) { [self] in admit(session, waited: waited + pause, accept) }
@@ -40,44 +40,44 @@ final class WillForwarder {
     }
 
     func handle(_ delivery: MQTTStoreDelivery, _ message: MQTTMessage) {
-        guard last?.store != host.store.group || delivery.number > last?.number ?? 0 else { return }
-        waiting.append((delivery, message))
+        guard lastForwarded?.store != host.store.group || delivery.number > lastForwarded?.number ?? 0 else { return }
+        pendingWills.append((delivery, message))
         prepare()
     }
 
     /// Drops the waiting wills, which the next leader forwards. Sent later from here, they could follow a reconnect.
     func detached() {
-        waiting = []
-        detachments += 1
+        pendingWills = []
+        detachmentCount += 1
     }
 
     /// A node that has just started may lead the store before it knows all bindings and subscribers. The read at the
     /// end shows that it has not been deposed in the meantime.
     private func prepare() {
-        guard !isPreparing, !waiting.isEmpty else { return }
+        guard !isPreparing, !pendingWills.isEmpty else { return }
         isPreparing = true
-        let count = waiting.count
-        let before = detachments
+        let count = pendingWills.count
+        let before = detachmentCount
         host.gateway.confirmMetadata { [self, host] isCurrent in
             guard isCurrent else {
                 return host.gateway.node.schedule(after: .milliseconds(100)) { [self, host] in
                     withExtendedLifetime(host) { finish(count: 0) }
                 }
             }
-            host.router.mesh.whenKnown { [self] in
+            host.router.mesh.afterBarrier { [self] in
                 host.store.ask(.hasSession(clientID: Bytes())) { [self] _ in
-                    finish(count: detachments == before ? count : 0)
+                    finish(count: detachmentCount == before ? count : 0)
                 }
             }
         }
     }
 
     private func finish(count: Int) {
-        let ready = waiting.prefix(count)
-        waiting.removeFirst(ready.count)
+        let ready = pendingWills.prefix(count)
+        pendingWills.removeFirst(ready.count)
         if let store = host.store.group {
             for (delivery, message) in ready {
-                last = (store, delivery.number)
+                lastForwarded = (store, delivery.number)
                 forward(message, delivery, of: store)
             }
         }
@@ -107,6 +107,6 @@ final class WillForwarder {
         let mesh = host.router.mesh
         for peer in mesh.peers { mesh.send(.forwarded(origin), to: peer, isReliable: false) }
         confirmation.expect()
-        mesh.whenKnown { confirmation.answer(.unroutable) }
+        mesh.afterBarrier { confirmation.answer(.unroutable) }
     }
 }

@@ -17,22 +17,22 @@ package final class HTTPClient: Sendable {
     private let tls: TLSClient
     private let eventLoop: any EventLoop
     /// By origin, with the most recently used connection last.
-    private let idle: NIOLoopBoundBox<[String: [IdleConnection]]>
+    private let idleConnections: NIOLoopBoundBox<[String: [IdleConnection]]>
 
     package init(tls: TLSClient, eventLoop: any EventLoop) {
         self.tls = tls
         self.eventLoop = eventLoop
-        idle = .makeBoxSendingValue([:], eventLoop: eventLoop)
+        idleConnections = .makeBoxSendingValue([:], eventLoop: eventLoop)
     }
 
     /// Sends a request. It can be called from any thread, and fails with a ``NetworkFailure``.
     package func send(_ request: HTTPRequest, deadline: NIODeadline) -> EventLoopFuture<HTTPResponse> {
         eventLoop.flatSubmit { [self] in
-            guard request.isRepeatable, let reused = idle.value[request.url.origin]?.popLast() else {
+            guard request.isRepeatable, let idleConnection = idleConnections.value[request.url.origin]?.popLast() else {
                 return sendOnNewConnection(request, deadline)
             }
-            reused.expiry.cancel()
-            return send(request, reusing: reused.connection, deadline)
+            idleConnection.expiry.cancel()
+            return send(request, reusing: idleConnection.connection, deadline)
         }
     }
 
@@ -47,7 +47,7 @@ package final class HTTPClient: Sendable {
         let delay = min(.nanoseconds((deadline - .now()).nanoseconds / 3), HTTPClient.longestRetryDelay)
         let timer = eventLoop.scheduleTask(in: delay) { [self] in
             // Close the other idle connections too, because they have been idle for even longer.
-            for other in idle.value.removeValue(forKey: request.url.origin) ?? [] {
+            for other in idleConnections.value.removeValue(forKey: request.url.origin) ?? [] {
                 other.expiry.cancel()
                 other.connection.close()
             }
@@ -74,7 +74,7 @@ package final class HTTPClient: Sendable {
             to: request.url, tls: tls, connectTimeout: max(deadline - .now(), .milliseconds(1)),
             responseLimit: HTTPClient.responseLimit, on: eventLoop
         ).flatMap { [self] connection in
-            connection.channel.closeFuture.whenComplete { [self] _ in forget(connection, of: origin) }
+            connection.channel.closeFuture.whenComplete { [self] _ in removeIdle(connection, of: origin) }
             return exchange(request, on: connection, deadline)
         }
     }
@@ -87,18 +87,18 @@ package final class HTTPClient: Sendable {
         return connection.send(request).always { [self] result in
             timer.cancel()
             guard case .success(let response) = result, response.head.isKeepAlive, connection.isOpen,
-                idle.value[origin]?.count ?? 0 < HTTPClient.idleLimit
+                idleConnections.value[origin]?.count ?? 0 < HTTPClient.idleLimit
             else { return connection.close() }
             let expiry = eventLoop.scheduleTask(in: HTTPClient.idleTimeout) { connection.close() }
-            idle.value[origin, default: []].append(IdleConnection(connection: connection, expiry: expiry))
+            idleConnections.value[origin, default: []].append(IdleConnection(connection: connection, expiry: expiry))
         }
     }
 
-    private func forget(_ connection: HTTPConnection, of origin: String) {
-        var remaining = idle.value[origin] ?? []
+    private func removeIdle(_ connection: HTTPConnection, of origin: String) {
+        var remaining = idleConnections.value[origin] ?? []
         if let index = remaining.firstIndex(where: { $0.connection.channel === connection.channel }) {
             remaining.remove(at: index).expiry.cancel()
         }
-        idle.value[origin] = remaining.isEmpty ? nil : remaining
+        idleConnections.value[origin] = remaining.isEmpty ? nil : remaining
     }
 }

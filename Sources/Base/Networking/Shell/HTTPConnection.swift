@@ -21,10 +21,10 @@ package struct HTTPConnection: Sendable {
         return eventLoop.flatSubmit { () -> EventLoopFuture<HTTPConnection> in
             let bootstrap = ClientBootstrap(group: eventLoop).connectTimeout(connectTimeout)
             let address = try? SocketAddress(ipAddress: url.host, port: url.port)
-            let connected =
+            let channelFuture =
                 address.map { bootstrap.connect(to: $0) } ?? bootstrap.connect(host: url.host, port: url.port)
             // NIO may try several addresses at once, so only the channel that it chooses gets handlers.
-            return connected.flatMapThrowing { channel in
+            return channelFuture.flatMapThrowing { channel in
                 let handler = ExchangeHandler(responseLimit: responseLimit)
                 do {
                     let pipeline = channel.pipeline.syncOperations
@@ -87,9 +87,9 @@ private final class ExchangeHandler: ChannelInboundHandler {
         guard failure == nil else { return }
         failure = reason
         response = nil
-        let pending = promise.take()
+        let pendingPromise = promise.take()
         channel.close(promise: nil)
-        pending?.fail(reason)
+        pendingPromise?.fail(reason)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -102,7 +102,9 @@ private final class ExchangeHandler: ChannelInboundHandler {
             }
             part.withUnsafeReadableBytes { response?.body.append(contentsOf: $0) }
         case .end:
-            if let complete = response.take(), let pending = promise.take() { pending.succeed(complete) }
+            if let completeResponse = response.take(), let pendingPromise = promise.take() {
+                pendingPromise.succeed(completeResponse)
+            }
         }
     }
 

@@ -51,8 +51,8 @@ package struct PEMFile {
 
     /// RFC 7468 lets a line end with a lone CR, and editors add a byte order mark. The TLS library reads neither.
     private static func normalized(_ original: [UInt8]) -> [UInt8] {
-        let mark = "\u{FEFF}".utf8
-        var bytes = original.starts(with: mark) ? Array(original.dropFirst(mark.count)) : original
+        let byteOrderMark = "\u{FEFF}".utf8
+        var bytes = original.starts(with: byteOrderMark) ? Array(original.dropFirst(byteOrderMark.count)) : original
         for index in bytes.indices where bytes[index] == UInt8(ascii: "\r") {
             if bytes[(index + 1)...].first != UInt8(ascii: "\n") { bytes[index] = UInt8(ascii: "\n") }
         }
@@ -60,10 +60,12 @@ package struct PEMFile {
     }
 
     package func certificates() throws(TLSSetupError) -> [NIOSSLCertificate] {
-        guard !content.isEmpty, let found = try? NIOSSLCertificate.fromPEMBytes(content), !found.isEmpty else {
+        guard !content.isEmpty, let parsedCertificates = try? NIOSSLCertificate.fromPEMBytes(content),
+            !parsedCertificates.isEmpty
+        else {
             throw TLSSetupError("\(label) has no PEM certificate")
         }
-        return found
+        return parsedCertificates
     }
 
     package func privateKey(password: String?) throws(TLSSetupError) -> NIOSSLPrivateKey {

@@ -37,13 +37,14 @@ enum ServerIdentity: Sendable {
     /// A wildcard is allowed only in the first label, and matches no dot (RFC 6125, section 6.4.3).
     private static func matches(_ name: String, pattern: [UInt8]) -> Bool {
         guard pattern.allSatisfy({ $0 < 128 }) else { return false }
-        let wanted = labels(of: name)
-        let offered = labels(of: String(decoding: pattern, as: UTF8.self))
-        if wanted == offered { return true }
-        guard wanted.count > 1, wanted.dropFirst() == offered.dropFirst() else { return false }
-        let ends = offered[0].split(separator: "*", omittingEmptySubsequences: false)
-        return ends.count == 2 && wanted[0].count >= offered[0].count && wanted[0].hasPrefix(ends[0])
-            && wanted[0].hasSuffix(ends[1])
+        let nameLabels = labels(of: name)
+        let patternLabels = labels(of: String(decoding: pattern, as: UTF8.self))
+        if nameLabels == patternLabels { return true }
+        guard nameLabels.count > 1, nameLabels.dropFirst() == patternLabels.dropFirst() else { return false }
+        let wildcardParts = patternLabels[0].split(separator: "*", omittingEmptySubsequences: false)
+        return wildcardParts.count == 2 && nameLabels[0].count >= patternLabels[0].count
+            && nameLabels[0].hasPrefix(wildcardParts[0])
+            && nameLabels[0].hasSuffix(wildcardParts[1])
     }
 
     private static func labels(of name: String) -> [Substring] {

@@ -31,9 +31,9 @@ struct ErlangParser {
     }
 
     private func error(_ expected: String) -> ErlangSyntaxError {
-        let read = String(decoding: text.dropLast(rest.count), as: UTF8.self)
+        let parsedText = String(decoding: text.dropLast(rest.count), as: UTF8.self)
         return ErlangSyntaxError(
-            expected: expected, line: read.count(where: \.isNewline) + 1,
+            expected: expected, line: parsedText.count(where: \.isNewline) + 1,
             excerpt: String(decoding: rest.prefix(20), as: UTF8.self))
     }
 
@@ -58,14 +58,14 @@ struct ErlangParser {
         return true
     }
 
-    private mutating func take(atMost limit: Int = .max, while belongs: (UInt8) -> Bool) -> String {
-        let bytes = rest.prefix(min(limit, rest.count)).prefix(while: belongs)
+    private mutating func take(atMost limit: Int = .max, while predicate: (UInt8) -> Bool) -> String {
+        let bytes = rest.prefix(min(limit, rest.count)).prefix(while: predicate)
         rest.removeFirst(bytes.count)
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    private mutating func word(with others: String) -> String {
-        take { $0.isASCIIAlphanumeric || others.utf8.contains($0) }
+    private mutating func word(with punctuation: String) -> String {
+        take { $0.isASCIIAlphanumeric || punctuation.utf8.contains($0) }
     }
 
     private mutating func term(depth: Int) throws(ErlangSyntaxError) -> ErlangTerm {

@@ -25,9 +25,9 @@ package final class LDAPEvaluator {
         case .constant(let value): return value
         case .exists(let dn): return try entry(dn, matches: LDAPEvaluator.anyEntry)
         case .inGroup(let dn, let attribute):
-            return noting(group: dn, try entry(dn, matches: LDAPText.filter(attribute, equals: userDN)))
+            return recordingMissing(group: dn, try entry(dn, matches: LDAPText.filter(attribute, equals: userDN)))
         case .inNestedGroup(let dn, let attribute, let scope):
-            return noting(group: dn, try isNestedMember(of: LDAPText.dn(dn, variables), attribute, scope))
+            return recordingMissing(group: dn, try isNestedMember(of: LDAPText.dn(dn, variables), attribute, scope))
         case .select(let branches):
             for branch in branches {
                 guard let value = variables[branch.variable] else { return nil }
@@ -39,8 +39,8 @@ package final class LDAPEvaluator {
         case .or(let queries): return try combine(queries, until: true) { try evaluate($0) }
         case .equals(let first, let second):
             guard let left = try values(first), let right = try values(second) else { return nil }
-            let others = Set(right.map { Array($0.utf8) })
-            return left.contains { others.contains(Array($0.utf8)) }
+            let rightValues = Set(right.map { Array($0.utf8) })
+            return left.contains { rightValues.contains(Array($0.utf8)) }
         case .match(let subject, let expression):
             guard let subjects = try values(subject), let patterns = try values(expression, fill: LDAPText.expression)
             else { return nil }
@@ -48,17 +48,18 @@ package final class LDAPEvaluator {
         }
     }
 
-    private func noting<Answer>(group: String, _ answer: Answer?) -> Answer? {
+    private func recordingMissing<Answer>(group: String, _ answer: Answer?) -> Answer? {
         if answer == nil && !group.contains("${") { missingGroup = missingGroup ?? group }
         return answer
     }
 
-    private func combine<Part>(_ parts: [Part], until decisive: Bool, _ test: (Part) throws -> Bool?) rethrows -> Bool?
+    private func combine<Part>(_ parts: [Part], until shortCircuitValue: Bool, _ test: (Part) throws -> Bool?) rethrows
+        -> Bool?
     {
-        var result: Bool? = !decisive
+        var result: Bool? = !shortCircuitValue
         for part in parts {
             let value = try test(part)
-            if value == decisive { return decisive }
+            if value == shortCircuitValue { return shortCircuitValue }
             if value == nil { result = nil }
         }
         return result
@@ -76,8 +77,8 @@ package final class LDAPEvaluator {
         case .string(let pattern): return [fill(pattern, variables)]
         case .attribute(let pattern, let name):
             let dn = LDAPText.dn(pattern, variables)
-            let found = try directory.search(dn, .base, filter: LDAPEvaluator.anyEntry, attribute: name)
-            return noting(group: pattern, found)
+            let attributeValues = try directory.search(dn, .base, filter: LDAPEvaluator.anyEntry, attribute: name)
+            return recordingMissing(group: pattern, attributeValues)
         }
     }
 
@@ -85,15 +86,15 @@ package final class LDAPEvaluator {
     private func isNestedMember(of group: String, _ attribute: String, _ scope: LDAPScope) throws -> Bool? {
         let target = LDAPText.comparable(dn: group)
         var pending = [userDN][...]
-        var seen = Set<[UInt8]>()
+        var visitedGroups = Set<[UInt8]>()
         while let member = pending.popFirst() {
             let filter = LDAPText.filter(attribute, equals: member)
             guard let parents = try directory.search(groupBase, scope, filter: filter, attribute: nil) else {
                 return nil
             }
-            pending += parents.filter { seen.insert(LDAPText.comparable(dn: $0)).inserted }
-            if seen.contains(target) { return true }
-            guard seen.count <= LDAPEvaluator.groupLimit else {
+            pending += parents.filter { visitedGroups.insert(LDAPText.comparable(dn: $0)).inserted }
+            if visitedGroups.contains(target) { return true }
+            guard visitedGroups.count <= LDAPEvaluator.groupLimit else {
                 throw LDAPFailure("the user is in more than \(LDAPEvaluator.groupLimit) groups")
             }
         }

@@ -35,19 +35,20 @@ package struct LDAPLogin: Sendable {
         var dn = fill(options.userDNPattern, variables)
         var bindName = options.userBindPattern.map { fill($0, variables) } ?? dn
         var attribute = options.lookupAttribute
-        let unknown = password == nil ? LoginRefusal.unknownUser : .wrongPassword
+        let notFoundRefusal = password == nil ? LoginRefusal.unknownUser : .wrongPassword
 
         func lookUp() throws -> LoginRefusal? {
             guard let attribute = attribute.take(), let base = options.lookupBase else { return nil }
             let filter = LDAPText.filter(attribute, equals: dn)
-            guard let found = try directory.search(base, .subtree, filter: filter, attribute: nil) else {
+            guard let foundDNs = try directory.search(base, .subtree, filter: filter, attribute: nil) else {
                 throw LDAPFailure("auth_ldap.dn_lookup_base '\(base)' does not exist or cannot be read")
             }
-            guard found.count == 1 else {
-                return found.isEmpty ? unknown : .refused("the DN lookup has found \(found.count) entries")
+            guard foundDNs.count == 1 else {
+                return foundDNs.isEmpty
+                    ? notFoundRefusal : .refused("the DN lookup has found \(foundDNs.count) entries")
             }
-            dn = found[0]
-            bindName = found[0]
+            dn = foundDNs[0]
+            bindName = foundDNs[0]
             return nil
         }
 
@@ -56,16 +57,16 @@ package struct LDAPLogin: Sendable {
             try bind(lookupIdentity, directory)
             if let refusal = try lookUp() { return .failure(refusal) }
         }
-        var own: LDAPIdentity?
+        var userIdentity: LDAPIdentity?
         if let password {
-            own = LDAPIdentity(name: bindName, password: password)
-            guard let own, try directory.bind(own) == nil else { return .failure(.wrongPassword) }
+            userIdentity = LDAPIdentity(name: bindName, password: password)
+            guard let userIdentity, try directory.bind(userIdentity) == nil else { return .failure(.wrongPassword) }
             if let refusal = try lookUp() { return .failure(refusal) }
         }
-        guard let identity = options.otherAccount.identity ?? own else { return .failure(unknown) }
+        guard let identity = options.otherAccount.identity ?? userIdentity else { return .failure(notFoundRefusal) }
         var login = LDAPLogin(name: user, dn: dn, identity: identity)
         let queries = options.rules.tags
-        if !queries.isEmpty && identity != own { try bind(identity, directory) }
+        if !queries.isEmpty && identity != userIdentity { try bind(identity, directory) }
         variables["user_dn"] = dn
         variables["vhost"] = client.vhost
         let evaluator = LDAPEvaluator(directory, variables: variables, groupBase: options.groupBase ?? "")

@@ -71,9 +71,10 @@ package struct LDAPOptions: BackendOptions {
     package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
         let parts = key.split(separator: ".", maxSplits: 1)
         let rest = parts.dropFirst().first
-        let optional = value == "none" ? nil : value
+        let valueUnlessNone = value == "none" ? nil : value
         switch (parts.first ?? "", rest) {
-        case ("servers", nil), ("ssl_options", nil): return optional == nil ? .applied : .invalid(expected: "none")
+        case ("servers", nil), ("ssl_options", nil):
+            return valueUnlessNone == nil ? .applied : .invalid(expected: "none")
         case ("servers", let position?):
             guard LDAPOptions.isHost(value) else {
                 return .invalid(expected: "a host name or an IP address, without a port")
@@ -95,15 +96,15 @@ package struct LDAPOptions: BackendOptions {
         case ("anon_auth", nil): return .flag(value, &allowsAnonymous)
         case ("ssl_options", let name?): return applyTLSKey(String(name), value)
         case ("user_dn_pattern", nil) where !LDAPOptions.namesUser(value),
-            ("user_bind_pattern", nil) where optional != nil && !LDAPOptions.namesUser(value):
+            ("user_bind_pattern", nil) where valueUnlessNone != nil && !LDAPOptions.namesUser(value):
             return .invalid(expected: "a pattern with ${username} or ${ad_user}")
         case ("user_dn_pattern", nil): userDNPattern = value
-        case ("user_bind_pattern", nil): userBindPattern = optional
+        case ("user_bind_pattern", nil): userBindPattern = valueUnlessNone
         case ("dn_lookup_attribute", nil):
             guard LDAPText.isAttribute(value) else { return .invalid(expected: "the name of an attribute") }
-            lookupAttribute = optional
-        case ("dn_lookup_base", nil): lookupBase = optional
-        case ("group_lookup_base", nil): groupLookupBase = optional
+            lookupAttribute = valueUnlessNone
+        case ("dn_lookup_base", nil): lookupBase = valueUnlessNone
+        case ("group_lookup_base", nil): groupLookupBase = valueUnlessNone
         case ("dn_lookup_bind", _): return lookupAccount.apply(rest, value)
         case ("other_bind", _): return otherAccount.apply(rest, value)
         case ("queries", let name?): return rules.applyQuery(name, value)

@@ -43,7 +43,7 @@ package indirect enum LDAPQuery: Hashable, Sendable {
 // MARK: Parsing
 
 extension LDAPQuery {
-    private static let forms = [
+    private static let syntaxByName = [
         "constant": "{constant, true | false}", "exists": "{exists, \"DN\"}",
         "in_group": "{in_group, \"DN\"[, \"attribute\"]}",
         "in_group_nested": "{in_group_nested, \"DN\"[, \"attribute\"[, subtree | single_level]]}",
@@ -78,10 +78,11 @@ extension LDAPQuery {
     }
 
     private init(_ term: ErlangTerm) throws(LDAPQueryError) {
-        guard case .tuple(let parts) = term, case .atom(let name)? = parts.first, let form = LDAPQuery.forms[name]
+        guard case .tuple(let parts) = term, case .atom(let name)? = parts.first,
+            let form = LDAPQuery.syntaxByName[name]
         else {
             throw LDAPQueryError(
-                expected: "a query of one of the forms \(LDAPQuery.forms.keys.sorted().joined(separator: ", "))")
+                expected: "a query of one of the forms \(LDAPQuery.syntaxByName.keys.sorted().joined(separator: ", "))")
         }
         let error = LDAPQueryError(expected: form)
         guard parts.count > 1 else { throw error }

@@ -30,9 +30,9 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
     package private(set) var isEnabled = false
     /// Whether the login page has no form for a password. The HTTP API is not affected.
     package private(set) var hidesPasswordForm = true
-    private var common = Client()
+    private var sharedClient = Client()
     /// The resource servers, by the name in their configuration keys.
-    private var named: [String: Resource] = [:]
+    private var resourcesByName: [String: Resource] = [:]
 
     package init() {}
 
@@ -45,9 +45,9 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
         let path = key.replacing("\\.", with: "\n").split(separator: ".").dropFirst().map {
             String($0).replacing("\n", with: ".")
         }
-        guard path.count > 2, path[0] == "oauth_resource_servers" else { return common.apply(path, value) }
-        var resource = named[path[1]] ?? Resource(id: path[1])
-        defer { named[path[1]] = resource }
+        guard path.count > 2, path[0] == "oauth_resource_servers" else { return sharedClient.apply(path, value) }
+        var resource = resourcesByName[path[1]] ?? Resource(id: path[1])
+        defer { resourcesByName[path[1]] = resource }
         switch Array(path[2...]) {
         case ["id"]: resource.id = value
         case ["label"]: resource.label = value
@@ -60,8 +60,9 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
     /// The backend's resource servers that have a client ID and are not disabled.
     func resources(of backend: OAuth2Options) -> [Resource] {
         backend.resourceServerIDs.map { id in
-            var resource = named.sorted { $0.key < $1.key }.first { $0.value.id == id }?.value ?? Resource(id: id)
-            resource.client.inherit(from: common)
+            var resource =
+                resourcesByName.sorted { $0.key < $1.key }.first { $0.value.id == id }?.value ?? Resource(id: id)
+            resource.client.inherit(from: sharedClient)
             return resource
         }.filter { !$0.isDisabled && $0.client.id != nil }
     }
@@ -71,18 +72,23 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
     /// - Parameter backend: nil if it is not in use.
     package func problems(with backend: OAuth2Options?) -> [String] {
         let prefix = ConsoleLoginOptions.keyPrefix
-        let enabling = ConsoleLoginOptions.enablingKey
+        let enabledKey = ConsoleLoginOptions.enablingKey
         guard isEnabled else { return [] }
-        guard let backend else { return ["\(enabling) needs oauth2 in auth_backends"] }
-        var problems = named.filter { !$0.value.isDisabled && !backend.resourceServerIDs.contains($0.value.id) }.map {
+        guard let backend else { return ["\(enabledKey) needs oauth2 in auth_backends"] }
+        var problems = resourcesByName.filter {
+            !$0.value.isDisabled && !backend.resourceServerIDs.contains($0.value.id)
+        }.map {
             "\(prefix)resource_servers.\($0.key): auth_oauth2 has no resource server '\($0.value.id)'"
         }.sorted()
-        let offered = resources(of: backend)
-        if offered.isEmpty { problems.append("\(enabling) needs \(prefix)client_id and an enabled resource server") }
-        for resource in offered where resource.client.providerURL == nil && resource.client.metadataURL == nil {
+        let offeredResources = resources(of: backend)
+        if offeredResources.isEmpty {
+            problems.append("\(enabledKey) needs \(prefix)client_id and an enabled resource server")
+        }
+        for resource in offeredResources where resource.client.providerURL == nil && resource.client.metadataURL == nil
+        {
             let provider = backend.provider(ofResourceServer: resource.id).options
             if provider.issuer == nil && (provider.endpoints.authorization == nil || provider.endpoints.token == nil) {
-                problems.append("\(enabling) needs \(prefix)provider_url or an issuer for '\(resource.id)'")
+                problems.append("\(enabledKey) needs \(prefix)provider_url or an issuer for '\(resource.id)'")
             }
         }
         return problems
@@ -116,15 +122,15 @@ extension ConsoleLoginOptions.Client {
         return .applied
     }
 
-    fileprivate mutating func inherit(from common: Self) {
+    fileprivate mutating func inherit(from sharedClient: Self) {
         // A secret belongs to its client ID, and must not go to another client's provider.
-        if id == nil || id == common.id { secret = secret ?? common.secret }
-        if providerURL == nil { metadataURL = metadataURL ?? common.metadataURL }
-        id = id ?? common.id
-        sendsOrigin = sendsOrigin ?? common.sendsOrigin
-        scopes = scopes ?? common.scopes
-        providerURL = providerURL ?? common.providerURL
-        authorizationParameters.merge(common.authorizationParameters) { own, _ in own }
-        tokenParameters.merge(common.tokenParameters) { own, _ in own }
+        if id == nil || id == sharedClient.id { secret = secret ?? sharedClient.secret }
+        if providerURL == nil { metadataURL = metadataURL ?? sharedClient.metadataURL }
+        id = id ?? sharedClient.id
+        sendsOrigin = sendsOrigin ?? sharedClient.sendsOrigin
+        scopes = scopes ?? sharedClient.scopes
+        providerURL = providerURL ?? sharedClient.providerURL
+        authorizationParameters.merge(sharedClient.authorizationParameters) { specific, _ in specific }
+        tokenParameters.merge(sharedClient.tokenParameters) { specific, _ in specific }
     }
 }

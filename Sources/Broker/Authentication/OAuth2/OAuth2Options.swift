@@ -7,7 +7,7 @@ package struct OAuth2Options: BackendOptions {
     package static let names = ["oauth2", "oauth"]
     package static let keyPrefix = "auth_oauth2."
 
-    private var root = ResourceServerOptions()
+    private var topLevel = ResourceServerOptions()
     private var servers: [String: ResourceServerOptions] = [:]
     /// The identity providers by name. The provider that the top-level keys configure has the name nil.
     private var providers: [String?: ProviderOptions] = [:]
@@ -20,8 +20,8 @@ package struct OAuth2Options: BackendOptions {
         let path = key.split(separator: ".").map(String.init)
         let rest = Array(path.dropFirst(2))
         switch (path.first ?? "", path.count) {
-        case ("resource_server_id", 1): root.id = value
-        case ("default_oauth_provider", 1): root.provider = value
+        case ("resource_server_id", 1): topLevel.id = value
+        case ("default_oauth_provider", 1): topLevel.provider = value
         case ("jwks_refresh_interval", 1): return .milliseconds(value, from: 1_000, &refreshInterval)
         case ("oauth_providers", 3...): return providers[path[1], default: .init()].apply(rest, value)
         case ("resource_servers", 3) where rest == ["id"]: servers[path[1], default: .init()].id = value
@@ -29,7 +29,7 @@ package struct OAuth2Options: BackendOptions {
             servers[path[1], default: .init()].provider = value
         case ("resource_servers", 3...): return servers[path[1], default: .init()].apply(rest, value)
         default:
-            let outcome = root.apply(path, value)
+            let outcome = topLevel.apply(path, value)
             return outcome == .unknown ? providers[nil, default: .init()].apply(path, value) : outcome
         }
         return .applied
@@ -37,12 +37,16 @@ package struct OAuth2Options: BackendOptions {
 
     package var problems: [String] {
         let prefix = OAuth2Options.keyPrefix
-        let all = resourceServers
-        var problems = root.problems(section: prefix)
+        let allServers = resourceServers
+        var problems = topLevel.problems(section: prefix)
         problems += servers.flatMap { $1.problems(section: "\(prefix)resource_servers.\($0).") }.sorted()
-        if all.isEmpty { problems.append("\(prefix)resource_server_id is not set, but auth_backends lists oauth2") }
-        if Set(all.map(\.id)).count < all.count { problems.append("\(prefix)resource_servers has the same ID twice") }
-        for server in all {
+        if allServers.isEmpty {
+            problems.append("\(prefix)resource_server_id is not set, but auth_backends lists oauth2")
+        }
+        if Set(allServers.map(\.id)).count < allServers.count {
+            problems.append("\(prefix)resource_servers has the same ID twice")
+        }
+        for server in allServers {
             let (options, section) = provider(named: server.options.provider)
             guard !options.downloadsKeys && options.keyFiles.isEmpty else { continue }
             problems.append("\(section)issuer, jwks_uri or signing_keys must be set for resource server '\(server.id)'")
@@ -57,11 +61,11 @@ package struct OAuth2Options: BackendOptions {
     // MARK: Resource servers and providers
 
     var resourceServers: [ResourceServer] {
-        let named = servers.sorted { $0.key < $1.key }.map {
-            ResourceServer(id: $0.value.id ?? $0.key, options: $0.value.inheriting(from: root))
+        let namedServers = servers.sorted { $0.key < $1.key }.map {
+            ResourceServer(id: $0.value.id ?? $0.key, options: $0.value.inheriting(from: topLevel))
         }
-        guard let id = root.id, !id.isEmpty else { return named }
-        return [ResourceServer(id: id, options: root)] + named
+        guard let id = topLevel.id, !id.isEmpty else { return namedServers }
+        return [ResourceServer(id: id, options: topLevel)] + namedServers
     }
 
     /// The audiences that are accepted, beginning with `resource_server_id`.
@@ -76,18 +80,19 @@ package struct OAuth2Options: BackendOptions {
     }
 
     func provider(ofResourceServer id: String?) -> (options: ProviderOptions, section: String) {
-        provider(named: (resourceServers.first { $0.id == id }?.options ?? root).provider)
+        provider(named: (resourceServers.first { $0.id == id }?.options ?? topLevel).provider)
     }
 
     /// Returns the one resource server that a token is for.
     func resourceServer(for token: WebToken) throws(LoginRefusal) -> ResourceServer {
         let audience = token.claims["aud"]?.words ?? []
-        let all = resourceServers
-        let named = all.filter { audience.contains($0.id) }
-        let candidates = named.isEmpty ? all.filter { $0.options.verifiesAudience == false } : named
+        let allServers = resourceServers
+        let namedServers = allServers.filter { audience.contains($0.id) }
+        let candidates =
+            namedServers.isEmpty ? allServers.filter { $0.options.verifiesAudience == false } : namedServers
         guard candidates.count <= 1 else { throw .refused("the token's audience fits more than one resource server") }
         guard let server = candidates.first else {
-            throw .refused("the token's audience does not include \(all.map(\.id).joined(separator: " or "))")
+            throw .refused("the token's audience does not include \(allServers.map(\.id).joined(separator: " or "))")
         }
         return server
     }

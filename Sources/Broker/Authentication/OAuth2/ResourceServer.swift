@@ -16,9 +16,9 @@ struct ResourceServer: Sendable {
         guard scopes.count <= ResourceServer.scopeLimit else {
             throw .refused("the token has more than \(ResourceServer.scopeLimit) scopes")
         }
-        let texts = token.claims.compactMapValues(\.string)
-        let policy = ScopePolicy(scopes: scopes, prefix: prefix, variables: texts.mapValues { Array($0.utf8) })
-        let name = (options.preferredClaims + ["sub", "client_id"]).compactMap { texts[$0] }.first ?? "unknown"
+        let stringClaims = token.claims.compactMapValues(\.string)
+        let policy = ScopePolicy(scopes: scopes, prefix: prefix, variables: stringClaims.mapValues { Array($0.utf8) })
+        let name = (options.preferredClaims + ["sub", "client_id"]).compactMap { stringClaims[$0] }.first ?? "unknown"
         return Principal(name: name, tags: policy.tags, grants: .external(Authorization(policy, for: client)))
     }
 
@@ -34,10 +34,11 @@ struct ResourceServer: Sendable {
         let aliases = options.aliases
         scopes.formUnion(scopes.flatMap { aliases[$0] ?? [] })
         let prefix = self.prefix.utf8
-        let own = scopes.filter { $0.utf8.starts(with: prefix) }.map {
+        let unprefixedScopes = scopes.filter { $0.utf8.starts(with: prefix) }.map {
             String(decoding: $0.utf8.dropFirst(prefix.count), as: UTF8.self)
         }
-        return Set(own + (claims["authorization_details"]?.array ?? []).flatMap(scopes(ofDetail:))).sorted()
+        return Set(unprefixedScopes + (claims["authorization_details"]?.array ?? []).flatMap(scopes(ofDetail:)))
+            .sorted()
     }
 
     private func scopes(in value: JSON, at path: ArraySlice<Substring>) -> [String] {

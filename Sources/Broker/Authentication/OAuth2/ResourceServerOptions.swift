@@ -18,11 +18,11 @@ struct ResourceServerOptions: Sendable {
     }
 
     var aliases: [String: [String]] {
-        var all = namedAliases
+        var allAliases = namedAliases
         for entry in indexedAliases.values {
-            if let alias = entry.alias { all[alias, default: []] += entry.scopes ?? [] }
+            if let alias = entry.alias { allAliases[alias, default: []] += entry.scopes ?? [] }
         }
-        return all
+        return allAliases
     }
 
     /// - Parameter section: the prefix of the keys.

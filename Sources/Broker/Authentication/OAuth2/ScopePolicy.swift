@@ -18,15 +18,15 @@ struct ScopePolicy: AccessPolicy {
     init(scopes: [String], prefix: String, variables: [String: [UInt8]]) {
         if scopes.isEmpty { summary = ["no scope begins with '\(prefix)'; see scope_prefix and additional_scopes_key"] }
         for scope in scopes {
-            let halves = Array(scope.utf8).split(separator: UInt8(ascii: ":"), maxSplits: 1)
+            let kindAndPath = Array(scope.utf8).split(separator: UInt8(ascii: ":"), maxSplits: 1)
             var isInForce = false
             defer { summary.append(isInForce ? scope : "\(scope) (ignored: not PERMISSION:VHOST/NAME or tag:TAG)") }
-            guard halves.count == 2, halves[0].startIndex == 0 else { continue }
-            let kind = String(decoding: halves[0], as: UTF8.self)
+            guard kindAndPath.count == 2, kindAndPath[0].startIndex == 0 else { continue }
+            let kind = String(decoding: kindAndPath[0], as: UTF8.self)
             if kind == "tag" {
-                tags.append(String(decoding: halves[1], as: UTF8.self))
+                tags.append(String(decoding: kindAndPath[1], as: UTF8.self))
             } else {
-                let parts = halves[1].split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
+                let parts = kindAndPath[1].split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
                 let patterns = parts.compactMap { ScopePattern($0, variables: variables) }
                 guard let permission = PermissionKind(rawValue: kind), (2...3).contains(parts.count),
                     patterns.count == parts.count

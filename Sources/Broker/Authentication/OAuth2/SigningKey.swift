@@ -48,15 +48,15 @@ package final class SigningKey: @unchecked Sendable {
     /// The algorithms that the key's type allows. A public key never allows an HMAC.
     package let algorithms: Set<SignatureAlgorithm>
 
-    /// - Parameter declared: the only algorithm to allow, if the key names one.
-    private init(_ material: Material, declared: String?) {
+    /// - Parameter declaredAlgorithm: the only algorithm to allow, if the key names one.
+    private init(_ material: Material, declaredAlgorithm: String?) {
         self.material = material
-        let possible: Set<SignatureAlgorithm> =
+        let algorithmsOfType: Set<SignatureAlgorithm> =
             switch material {
             case .secret(let secret): secret.isEmpty ? [] : SignatureAlgorithm.family("HS")
             case .publicKey(let key): SigningKey.algorithms(of: key)
             }
-        algorithms = possible.filter { declared == nil || $0.rawValue == declared }
+        algorithms = algorithmsOfType.filter { declaredAlgorithm == nil || $0.rawValue == declaredAlgorithm }
     }
 
     deinit {
@@ -131,7 +131,7 @@ package final class SigningKey: @unchecked Sendable {
     /// Reads a PEM public key, a PEM certificate or a JSON Web Key. Returns nil if no algorithm can use the key.
     package static func read(file content: [UInt8]) -> SigningKey? {
         if let members = JSON.lenientMembers(content) { return read(webKey: .object(members), allowsSecret: true) }
-        return usable(publicKey(pem: content).map { .publicKey($0) }, declared: nil)
+        return usableKey(publicKey(pem: content).map { .publicKey($0) }, declaredAlgorithm: nil)
     }
 
     /// Reads the signature keys of a JWK Set (RFC 7517) by their IDs. A key without an ID has the empty one.
@@ -139,21 +139,21 @@ package final class SigningKey: @unchecked Sendable {
     /// Shared secrets are left out: whoever can download the set could sign tokens with them.
     package static func read(keySet content: [UInt8]) -> [String: [SigningKey]]? {
         // A key set may be served from a file, and RFC 8259 allows a parser to ignore a byte order mark.
-        let mark = "\u{FEFF}".utf8
-        let text = content.starts(with: mark) ? Array(content.dropFirst(mark.count)) : content
-        guard let listed = JSON.members(text)?["keys"]?.array else { return nil }
+        let byteOrderMark = "\u{FEFF}".utf8
+        let text = content.starts(with: byteOrderMark) ? Array(content.dropFirst(byteOrderMark.count)) : content
+        guard let keyEntries = JSON.members(text)?["keys"]?.array else { return nil }
         var keys: [String: [SigningKey]] = [:]
-        for entry in listed.prefix(1_000) {
+        for entry in keyEntries.prefix(1_000) {
             guard let key = read(webKey: entry, allowsSecret: false) else { continue }
             keys[entry["kid"]?.string ?? "", default: []].append(key)
         }
         return keys
     }
 
-    private static func usable(_ material: Material?, declared: String?) -> SigningKey? {
+    private static func usableKey(_ material: Material?, declaredAlgorithm: String?) -> SigningKey? {
         defer { ERR_clear_error() }
         guard let material else { return nil }
-        let key = SigningKey(material, declared: declared)
+        let key = SigningKey(material, declaredAlgorithm: declaredAlgorithm)
         return key.algorithms.isEmpty ? nil : key
     }
 
@@ -196,7 +196,7 @@ package final class SigningKey: @unchecked Sendable {
             material = publicKey(curve.uppercased(), [("pub", OSSL_PARAM_OCTET_STRING, x)])
         default: return nil
         }
-        return usable(material, declared: key["alg"]?.string.map { uaaNames[$0] ?? $0 })
+        return usableKey(material, declaredAlgorithm: key["alg"]?.string.map { uaaNames[$0] ?? $0 })
     }
 
     private static func publicKey(_ type: String, _ fields: [(name: String, type: Int32, value: [UInt8])]) -> Material?

@@ -66,8 +66,8 @@ package struct WebToken: Sendable {
 
     /// Whether `iss` names the issuer. Providers differ in whether they end it with a slash.
     func isIssued(by issuer: String) -> Bool {
-        guard let named = claims["iss"]?.string else { return false }
-        return named == issuer || named == issuer + "/" || named + "/" == issuer
+        guard let claimedIssuer = claims["iss"]?.string else { return false }
+        return claimedIssuer == issuer || claimedIssuer == issuer + "/" || claimedIssuer + "/" == issuer
     }
 }
 

@@ -48,31 +48,32 @@ final class CacheBackend: Authenticator {
 
     private func logIn(
         _ request: LoginRequest, authorizing user: String?, on gateway: GatewayLoop,
-        _ answer: @escaping GatewayLoop.LoginAnswer, ask: (@escaping GatewayLoop.LoginAnswer) -> Void
+        _ answer: @escaping GatewayLoop.LoginAnswer, queryBackend: (@escaping GatewayLoop.LoginAnswer) -> Void
     ) {
-        guard let key = key(of: request, authorizing: user) else { return ask(answer) }
-        if let known = logins.value(for: key, now: gateway.now), known.isCurrent(in: gateway.node.topology) {
-            return answer(known.result.map { fresh($0, key, request) })
+        guard let key = key(of: request, authorizing: user) else { return queryBackend(answer) }
+        if let cached = logins.value(for: key, now: gateway.now), cached.isCurrent(in: gateway.node.topology) {
+            return answer(cached.result.map { withCachedPolicy($0, key, request) })
         }
-        ask { [self] result in
+        queryBackend { [self] result in
             let login = Login(result, in: gateway.node.topology)
             switch result {
             case .success(let principal):
-                let left = principal.expiry.map {
+                let remainingMilliseconds = principal.expiry.map {
                     $0.milliseconds - min($0.milliseconds, gateway.node.wallTime.milliseconds)
                 }
-                let lifetime = left.map { min(self.lifetime, .milliseconds(min($0, 1 << 40))) } ?? self.lifetime
+                let lifetime =
+                    remainingMilliseconds.map { min(self.lifetime, .milliseconds(min($0, 1 << 40))) } ?? self.lifetime
                 logins.set(login, for: key, until: gateway.now + lifetime)
             case .failure(let refusal) where cachesRefusals && !refusal.isUnavailable:
                 logins.set(login, for: key, until: gateway.now + lifetime)
             case .failure: break
             }
-            answer(result.map { fresh($0, key, request) })
+            answer(result.map { withCachedPolicy($0, key, request) })
         }
     }
 
     /// Gives a login its own `Authorization`, whose cached decisions are shared by all logins with these credentials.
-    private func fresh(_ principal: Principal, _ key: [UInt8], _ request: LoginRequest) -> Principal {
+    private func withCachedPolicy(_ principal: Principal, _ key: [UInt8], _ request: LoginRequest) -> Principal {
         guard case .external(let authorization) = principal.grants else { return principal }
         var principal = principal
         let policy = CachedPolicy(
@@ -125,9 +126,9 @@ private struct CachedPolicy: AccessPolicy {
         guard request.size <= CachedPolicy.sizeLimit else {
             return policy.ask(request, for: client, on: gateway, answer)
         }
-        let isEntry = if case .virtualHost = request { true } else { false }
-        let key = Key(login: login, request: request, address: isEntry ? client.address : nil)
-        if let known = decisions.value(for: key, now: gateway.now) { return answer(.success(known)) }
+        let isVhostCheck = if case .virtualHost = request { true } else { false }
+        let key = Key(login: login, request: request, address: isVhostCheck ? client.address : nil)
+        if let cached = decisions.value(for: key, now: gateway.now) { return answer(.success(cached)) }
         policy.ask(request, for: client, on: gateway) { result in
             if case .success(let isAllowed) = result, isAllowed || cachesRefusals {
                 decisions.set(isAllowed, for: key, until: gateway.now + lifetime)

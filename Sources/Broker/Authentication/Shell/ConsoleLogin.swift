@@ -59,12 +59,12 @@ package final class ConsoleLogin: Sendable {
         guard EVP_Digest(verifier, verifier.utf8.count, &digest, nil, EVP_sha256(), nil) == 1 else {
             throw .unavailable("SHA-256 is not available")
         }
-        let own = [
+        let standardParameters = [
             "response_type": "code", "client_id": client.id ?? "", "redirect_uri": redirectURI,
             "scope": client.scopes ?? "openid profile", "state": state,
             "code_challenge": ConsoleLogin.base64URL(digest), "code_challenge_method": "S256",
         ]
-        let parameters = client.authorizationParameters.merging(own) { $1 }.sorted { $0.key < $1.key }
+        let parameters = client.authorizationParameters.merging(standardParameters) { $1 }.sorted { $0.key < $1.key }
         guard let endpoint = try await endpoints().authorization else {
             throw .unavailable("the provider has no https:// authorization endpoint")
         }
@@ -74,27 +74,27 @@ package final class ConsoleLogin: Sendable {
 
     /// Exchanges a code or a refresh token for an access token, and a refresh token if the provider issues one.
     package func redeem(_ grant: Grant) async throws(LoginRefusal) -> (access: String, refresh: String?) {
-        var own: [String: String] =
+        var standardParameters: [String: String] =
             switch grant {
             case .code(let code, let verifier, let uri):
                 ["grant_type": "authorization_code", "code": code, "code_verifier": verifier, "redirect_uri": uri]
             case .refreshToken(let token, _): ["grant_type": "refresh_token", "refresh_token": token]
             }
-        own["client_id"] = client.id
-        own["client_secret"] = client.secret
-        let form = client.tokenParameters.merging(own) { $1 }
+        standardParameters["client_id"] = client.id
+        standardParameters["client_secret"] = client.secret
+        let form = client.tokenParameters.merging(standardParameters) { $1 }
         guard let endpoint = try await endpoints().token else {
             throw .unavailable("the provider has no https:// token endpoint")
         }
-        func ask(withOrigin: Bool) async throws(LoginRefusal) -> TokenAnswer {
+        func requestToken(withOrigin: Bool) async throws(LoginRefusal) -> TokenAnswer {
             let response = try await provider.post(form: form, to: endpoint, origin: withOrigin ? grant.origin : nil)
             return TokenAnswer(status: response.status, body: response.body)
         }
         let sendsOrigin = client.sendsOrigin ?? providerWantsOrigin.load(ordering: .relaxed)
-        var answer = try await ask(withOrigin: sendsOrigin)
+        var answer = try await requestToken(withOrigin: sendsOrigin)
         if client.sendsOrigin == nil, answer.wantsOrigin == !sendsOrigin {
             providerWantsOrigin.store(!sendsOrigin, ordering: .relaxed)
-            answer = try await ask(withOrigin: !sendsOrigin)
+            answer = try await requestToken(withOrigin: !sendsOrigin)
         }
         if let refusal = answer.refusal { throw .refused(refusal) }
         guard let access = answer.accessToken else {

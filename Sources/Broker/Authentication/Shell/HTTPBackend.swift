@@ -29,7 +29,7 @@ final class HTTPBackend: Authenticator {
 
     func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         var password: [UInt8]?
-        if case .password(_, let given) = request.credentials { password = given }
+        if case .password(_, let clientPassword) = request.credentials { password = clientPassword }
         logIn(request.credentials.user, password: password, request.client, answer)
     }
 

@@ -9,14 +9,14 @@ final class LDAPBackend: Authenticator {
     private let passwords = LDAPPasswords()
     private let logger: Logger
     /// The results of the constant queries, which need no server.
-    fileprivate let constants: [LDAPRules.Subject: Bool]
+    fileprivate let constantDecisions: [LDAPRules.Subject: Bool]
 
     init(_ options: LDAPOptions, logger: Logger) throws(ConfigurationError) {
         self.options = options
         self.logger = logger
         pool = try LDAPPool(options)
-        constants = LDAPRules.Subject.allCases.reduce(into: [:]) { constants, subject in
-            if case .constant(let value) = options.rules.query(subject) { constants[subject] = value }
+        constantDecisions = LDAPRules.Subject.allCases.reduce(into: [:]) { constantDecisions, subject in
+            if case .constant(let value) = options.rules.query(subject) { constantDecisions[subject] = value }
         }
         if !options.usesLDAPS && !options.usesStartTLS {
             logger.warning("passwords are sent to LDAP unencrypted; set auth_ldap.use_ssl or auth_ldap.use_starttls")
@@ -52,8 +52,8 @@ final class LDAPBackend: Authenticator {
             answer(
                 result.flatMap { $0 }.map { login in
                     if let warning = login.warning { logger.warning("LDAP: \(warning)", metadata: ["user": "\(user)"]) }
-                    let reused = options.otherAccount.identity == nil ? password : nil
-                    let lease = reused.map { passwords.lease(dn: login.dn, password: $0) }
+                    let queryPassword = options.otherAccount.identity == nil ? password : nil
+                    let lease = queryPassword.map { passwords.lease(dn: login.dn, password: $0) }
                     let policy = LDAPPolicy(backend: self, login: login, password: lease)
                     let authorization = Authorization(policy, for: client)
                     return Principal(name: user, tags: login.tags, grants: .external(authorization))
@@ -71,13 +71,13 @@ private struct LDAPPolicy: AccessPolicy {
     var summary: [String] {
         ["DN: \(login.dn)"] + (login.warning.map { ["warning: \($0)"] } ?? [])
             + LDAPRules.Subject.allCases.map { subject in
-                let verdict = backend.constants[subject].map { $0 ? "always allowed" : "always denied" }
+                let verdict = backend.constantDecisions[subject].map { $0 ? "always allowed" : "always denied" }
                 return "\(subject.rawValue): \(verdict ?? "an LDAP query decides each request")"
             }
     }
 
     func decision(on request: PermissionRequest, for client: LoginClient) -> Bool? {
-        backend.constants[LDAPRules.Subject(request)]
+        backend.constantDecisions[LDAPRules.Subject(request)]
     }
 
     func ask(

@@ -16,10 +16,10 @@ final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
 
     private static let entryLimit: Int32 = 10_000
     /// The result codes noSuchObject and invalidDNSyntax.
-    private static let missingEntry: Set<Int32> = [32, 34]
-    /// The result codes of a rejected bind: `missingEntry`, inappropriateAuthentication, invalidCredentials, and
+    private static let missingEntryCodes: Set<Int32> = [32, 34]
+    /// The result codes of a rejected bind: `missingEntryCodes`, inappropriateAuthentication, invalidCredentials, and
     /// constraintViolation and unwillingToPerform, with which some servers report a locked account.
-    private static let rejectedBind = missingEntry.union([19, 48, 49, 53])
+    private static let rejectedBindCodes = missingEntryCodes.union([19, 48, 49, 53])
 
     private let socket: Socket
     private let handle: OpaquePointer
@@ -82,29 +82,29 @@ final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
         guard result >= 0 else { throw BackendFailure("the connection is lost: \(describe(result))") }
     }
 
-    func bind(_ wanted: LDAPIdentity) throws -> String? {
+    func bind(_ newIdentity: LDAPIdentity) throws -> String? {
         // Only the anonymous state is reused, because a password may have changed since the last bind.
-        if wanted == .anonymous && identity == .anonymous { return nil }
-        let result = warren_ldap_bind(handle, wanted.name, wanted.password, wanted.password.count)
-        identity = result == 0 ? wanted : nil
+        if newIdentity == .anonymous && identity == .anonymous { return nil }
+        let result = warren_ldap_bind(handle, newIdentity.name, newIdentity.password, newIdentity.password.count)
+        identity = result == 0 ? newIdentity : nil
         if result == 0 { return nil }
-        if LDAPConnection.rejectedBind.contains(result) { return describe(result) }
+        if LDAPConnection.rejectedBindCodes.contains(result) { return describe(result) }
         throw BackendFailure("the bind failed: \(describe(result))")
     }
 
     func search(_ base: String, _ scope: LDAPScope, filter: String, attribute: String?) throws -> [String]? {
-        var found: [String] = []
-        let result = withUnsafeMutablePointer(to: &found) { found in
+        var values: [String] = []
+        let result = withUnsafeMutablePointer(to: &values) { values in
             warren_ldap_search(
                 handle, base, scope.rawValue, filter, attribute, LDAPConnection.entryLimit,
-                { found, bytes, count in
+                { values, bytes, count in
                     let text = String(decoding: UnsafeRawBufferPointer(start: bytes, count: count), as: UTF8.self)
-                    found.assumingMemoryBound(to: [String].self).pointee.append(text)
-                }, found)
+                    values.assumingMemoryBound(to: [String].self).pointee.append(text)
+                }, values)
         }
-        if LDAPConnection.missingEntry.contains(result) { return nil }
+        if LDAPConnection.missingEntryCodes.contains(result) { return nil }
         guard result == 0 else { throw BackendFailure("the search in '\(base)' failed: \(describe(result))") }
-        return found
+        return values
     }
 
     private func describe(_ result: Int32) -> String {

@@ -12,7 +12,7 @@ final class LDAPPasswords: Sendable {
 
     fileprivate final class Status: Sendable {
         /// Held during a bind, so that simultaneous checks cannot each send an outdated password.
-        let binding = Mutex(())
+        let bindLock = Mutex(())
         let isRejected = Atomic(false)
     }
 
@@ -42,7 +42,7 @@ final class LDAPPasswords: Sendable {
         let status: Status
 
         func bind(_ identity: LDAPIdentity) throws -> String? {
-            try status.binding.withLock { _ in
+            try status.bindLock.withLock { _ in
                 if status.isRejected.load(ordering: .relaxed) { return LDAPPasswords.rejection }
                 guard let reason = try directory.bind(identity) else { return nil }
                 status.isRejected.store(true, ordering: .relaxed)

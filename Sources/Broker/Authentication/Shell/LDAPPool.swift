@@ -11,7 +11,7 @@ import Synchronization
 final class LDAPPool: Sendable {
     private struct State {
         /// The index of the server that answered last. It is tried first.
-        var preferred = 0
+        var preferredServer = 0
         /// Unused connections to that server, the most recently used one last.
         var idle: [(connection: LDAPConnection, expiry: NIODeadline)] = []
         var isSweepScheduled = false
@@ -34,7 +34,7 @@ final class LDAPPool: Sendable {
                 "auth_backends lists ldap, which needs OpenLDAP's library libldap, but \(String(cString: cause)); "
                     + "install the package libldap2, libldap-2.5-0 or openldap")
         }
-        tls = options.usesLDAPS || options.usesStartTLS ? try LDAPPool.resolved(options.tls) : nil
+        tls = options.usesLDAPS || options.usesStartTLS ? try LDAPPool.withSystemAuthorities(options.tls) : nil
         self.options = options
         limiter = RequestLimiter(concurrency: options.poolSize, timeout: options.timeout)
         threads = NIOThreadPool(numberOfThreads: options.poolSize)
@@ -44,8 +44,10 @@ final class LDAPPool: Sendable {
     deinit { threads.shutdownGracefully { _ in } }
 
     /// Adds the system's CA file, because a libldap handle with its own TLS options does not inherit it.
-    private static func resolved(_ given: ClientTLSOptions) throws(ConfigurationError) -> ClientTLSOptions {
-        var tls = given
+    private static func withSystemAuthorities(_ configuredTLS: ClientTLSOptions) throws(ConfigurationError)
+        -> ClientTLSOptions
+    {
+        var tls = configuredTLS
         if tls.verifiesPeer && tls.authorityFile == nil {
             guard let file = systemAuthorities.first(where: { access($0, R_OK) == 0 }) else {
                 throw ConfigurationError(
@@ -74,7 +76,7 @@ final class LDAPPool: Sendable {
 
     private func failOver<Value>(until end: NIODeadline, _ work: (any LDAPDirectory) throws -> Value) throws -> Value {
         let servers = options.servers
-        var (first, reused) = state.withLock { ($0.preferred, $0.idle.popLast()?.connection) }
+        var (first, idleConnection) = state.withLock { ($0.preferredServer, $0.idle.popLast()?.connection) }
         var causes: [String] = []
         for attempt in servers.indices {
             let position = (first + attempt) % servers.count
@@ -82,7 +84,7 @@ final class LDAPPool: Sendable {
             // Divide the remaining time, so that a server that hangs leaves time for the others.
             let deadline = now + .nanoseconds((end - now).nanoseconds / Int64(servers.count - attempt))
             do {
-                if let connection = reused.take() {
+                if let connection = idleConnection.take() {
                     do {
                         // A NAT may have dropped the connection silently. A short deadline for the work itself would
                         // detect that too, but would repeat a bind that is only slow.
@@ -118,8 +120,8 @@ final class LDAPPool: Sendable {
         let value = try connection.limited(to: deadline) { try work(connection) }
         let expiry = NIODeadline.now() + .nanoseconds(Int64(clamping: options.idleTimeout.nanoseconds))
         let isSweepNeeded = state.withLock { state in
-            if state.preferred != server {
-                state.preferred = server
+            if state.preferredServer != server {
+                state.preferredServer = server
                 state.idle = []
             }
             state.idle.append((connection, expiry))

@@ -32,8 +32,8 @@ final class OAuth2Backend: Authenticator {
         // A token that was read from a file or from a command's output often ends with a line break.
         let text = password.dropLast(password.reversed().prefix { $0 == 10 || $0 == 13 }.count).map(\.self)
         let now = gateway.node.wallTime
-        let began = NIODeadline.now()
-        BackendLoop.eventLoop.flatSubmit { [self] in verify(text, for: request.client, now: now, began: began) }
+        let startTime = NIODeadline.now()
+        BackendLoop.eventLoop.flatSubmit { [self] in verify(text, for: request.client, now: now, startTime: startTime) }
             .answerOnCurrentLoop { answer($0.flatMap { $0 }) }
     }
 
@@ -44,9 +44,9 @@ final class OAuth2Backend: Authenticator {
         authenticate(request, on: gateway, answer)
     }
 
-    /// - Parameter now: the wall time at the instant `began`.
+    /// - Parameter now: the wall time at the instant `startTime`.
     private func verify(
-        _ text: [UInt8], for client: LoginClient, now: WallTime, began: NIODeadline
+        _ text: [UInt8], for client: LoginClient, now: WallTime, startTime: NIODeadline
     ) -> EventLoopFuture<Outcome> {
         do throws(LoginRefusal) {
             let token = try WebToken(parsing: text)
@@ -54,11 +54,11 @@ final class OAuth2Backend: Authenticator {
             let provider = options.provider(named: name).options
             try provider.checkAlgorithm(of: token)
             guard let store = stores[name] else { preconditionFailure("every provider in use has a key store") }
-            return store.keys(for: token).map { [options] found -> Outcome in
-                let waited = UInt64(clamping: (NIODeadline.now() - began).nanoseconds / 1_000_000)
+            return store.keys(for: token).map { [options] match -> Outcome in
+                let elapsedMilliseconds = UInt64(clamping: (NIODeadline.now() - startTime).nanoseconds / 1_000_000)
                 do throws(LoginRefusal) {
-                    try provider.verify(token, keys: found.keys, discoveredIssuer: found.issuer)
-                    let now = WallTime(milliseconds: now.milliseconds + waited)
+                    try provider.verify(token, keys: match.keys, discoveredIssuer: match.issuer)
+                    let now = WallTime(milliseconds: now.milliseconds + elapsedMilliseconds)
                     return .success(try options.principal(ofVerified: token, for: client, now: now))
                 } catch {
                     return .failure(error)

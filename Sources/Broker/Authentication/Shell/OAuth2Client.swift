@@ -56,7 +56,7 @@ package final class OAuth2Client: Sendable {
             return BackendLoop.eventLoop.makeFailedFuture(BackendFailure("the provider's URL is not an https:// URL"))
         }
         return BackendLoop.eventLoop.flatSubmit { [self] in
-            if let known = discoveries.withLock({ $0[url] }), .now() < known.expiry { return known.result }
+            if let cached = discoveries.withLock({ $0[url] }), .now() < cached.expiry { return cached.result }
             let result = get(url, deadline: .now() + OAuth2Client.timeout).flatMapThrowing {
                 [self] body -> OAuth2Endpoints in
                 guard let document = JSON.lenientMembers(body) else {

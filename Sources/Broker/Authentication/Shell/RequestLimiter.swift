@@ -36,13 +36,13 @@ final class RequestLimiter: Sendable {
 
     private final class Request {
         /// Starts the work, and calls its argument when that has ended. Nil once the request has timed out.
-        var start: ((_ ended: @escaping (_ hasAnswered: Bool) -> Void) -> Void)?
+        var start: ((_ onEnd: @escaping (_ hasAnswered: Bool) -> Void) -> Void)?
     }
 
     private final class State {
-        var users: [String: (running: Int, waiting: Ring<Request>, isListed: Bool)] = [:]
+        var users: [String: (running: Int, waiting: Ring<Request>, isInReadyQueue: Bool)] = [:]
         /// The round-robin queue of the users who have a waiting request and may start one.
-        var turns = Ring<String>()
+        var readyUsers = Ring<String>()
         var running = 0
         var waiting = 0
         var lastAnswer = NIODeadline.distantPast
@@ -74,52 +74,52 @@ final class RequestLimiter: Sendable {
             }
             let promise = loop.makePromise(of: Value.self)
             let request = Request()
-            let began = NIODeadline.now()
+            let startTime = NIODeadline.now()
             let wasDown = state.isDown
             let limit = wasDown ? min(timeout, RequestLimiter.timeoutWhileDown) : timeout
-            let timer = loop.assumeIsolated().scheduleTask(deadline: began + limit) {
+            let timer = loop.assumeIsolated().scheduleTask(deadline: startTime + limit) {
                 request.start = nil
-                if !wasDown && state.lastAnswer < began { state.isDown = true }
-                let since = wasDown ? ", and it has stopped answering earlier" : ""
-                promise.fail(BackendFailure("no answer within \(limit.nanoseconds / 1_000_000) ms\(since)"))
+                if !wasDown && state.lastAnswer < startTime { state.isDown = true }
+                let outageNote = wasDown ? ", and it has stopped answering earlier" : ""
+                promise.fail(BackendFailure("no answer within \(limit.nanoseconds / 1_000_000) ms\(outageNote)"))
             }
             // Let the timer fire first, so that it reports the timeout. A late answer still clears `isDown`.
-            let deadline = began + timeout + .milliseconds(10)
-            request.start = { ended in
+            let deadline = startTime + timeout + .milliseconds(10)
+            request.start = { onEnd in
                 work(deadline).hop(to: loop).assumeIsolated().whenComplete { result in
                     timer.cancel()
                     promise.completeWith(result)
-                    if case .success = result { ended(true) } else { ended(false) }
+                    if case .success = result { onEnd(true) } else { onEnd(false) }
                 }
             }
             state.users[user, default: (0, Ring(), false)].waiting.append(request)
             state.waiting += 1
-            list(user, state)
+            enqueueIfReady(user, state)
             startRequests(state)
             return promise.futureResult
         }
     }
 
-    private func list(_ user: String, _ state: State) {
-        guard let running = state.users[user]?.running, state.users[user]?.isListed == false else { return }
+    private func enqueueIfReady(_ user: String, _ state: State) {
+        guard let running = state.users[user]?.running, state.users[user]?.isInReadyQueue == false else { return }
         if state.users[user]?.waiting.isEmpty == true {
             if running == 0 { state.users[user] = nil }
         } else if running < max(1, concurrency / 4) {
-            state.users[user]?.isListed = true
-            state.turns.append(user)
+            state.users[user]?.isInReadyQueue = true
+            state.readyUsers.append(user)
         }
     }
 
     private func startRequests(_ state: State) {
-        while state.running < concurrency, let user = state.turns.popFirst() {
-            state.users[user]?.isListed = false
+        while state.running < concurrency, let user = state.readyUsers.popFirst() {
+            state.users[user]?.isInReadyQueue = false
             let start = state.users[user]?.waiting.popFirst()?.start.take()
             state.waiting -= 1
             if start != nil {
                 state.running += 1
                 state.users[user]?.running += 1
             }
-            list(user, state)
+            enqueueIfReady(user, state)
             start? { [self] hasAnswered in
                 if hasAnswered {
                     state.lastAnswer = .now()
@@ -127,7 +127,7 @@ final class RequestLimiter: Sendable {
                 }
                 state.running -= 1
                 state.users[user]?.running -= 1
-                list(user, state)
+                enqueueIfReady(user, state)
                 // Work that fails at once would otherwise recurse through the whole queue.
                 BackendLoop.eventLoop.assumeIsolated().execute { self.startRequests(state) }
             }

@@ -19,7 +19,7 @@ final class SigningKeyStore: Sendable {
     typealias Match = (keys: [SigningKey], issuer: String?)
 
     private struct State: Sendable {
-        var published = KeySet()
+        var publishedKeys = KeySet()
         /// The latest download. Until the pause ends, its result is also used for unknown key IDs.
         var download: EventLoopFuture<KeySet>?
         var isDownloading = false
@@ -33,7 +33,7 @@ final class SigningKeyStore: Sendable {
     private static let waitingLimit = 2_000
 
     private let client: OAuth2Client
-    private let configured: KeySet
+    private let configuredKeys: KeySet
     private let refreshInterval: TimeAmount
     private let logger: Logger
     private let state = NIOLoopBoundBox.makeBoxSendingValue(State(), eventLoop: BackendLoop.eventLoop)
@@ -53,7 +53,7 @@ final class SigningKeyStore: Sendable {
             keys[name] = [key]
         }
         client = try OAuth2Client(options, resourceServer: id)
-        configured = KeySet(keys: keys)
+        configuredKeys = KeySet(keys: keys)
         refreshInterval = .nanoseconds(Int64(clamping: options.refreshInterval.nanoseconds))
         self.logger = logger
     }
@@ -81,16 +81,16 @@ final class SigningKeyStore: Sendable {
 
     private func keys(withID id: String) -> EventLoopFuture<Match> {
         let loop = BackendLoop.eventLoop
-        let published = state.value.published
-        if let keys = configured.keys[id] { return loop.makeSucceededFuture((keys, published.issuer)) }
-        if let keys = published.keys[id] { return loop.makeSucceededFuture((keys, published.issuer)) }
+        let publishedKeys = state.value.publishedKeys
+        if let keys = configuredKeys.keys[id] { return loop.makeSucceededFuture((keys, publishedKeys.issuer)) }
+        if let keys = publishedKeys.keys[id] { return loop.makeSucceededFuture((keys, publishedKeys.issuer)) }
         guard client.provider.downloadsKeys else { return loop.makeSucceededFuture(([], nil)) }
         return waitForProvider(downloadForUnknownKey).map { ($0.keys[id] ?? [], $0.issuer) }
     }
 
     private func discoverName(of issuer: String, for token: WebToken) -> EventLoopFuture<String?> {
-        if let known = state.value.discoveredIssuer, token.isIssued(by: known) {
-            return BackendLoop.eventLoop.makeSucceededFuture(known)
+        if let knownIssuer = state.value.discoveredIssuer, token.isIssued(by: knownIssuer) {
+            return BackendLoop.eventLoop.makeSucceededFuture(knownIssuer)
         }
         return waitForProvider { client.discover(at: client.provider.discoveryURL(of: issuer)) }
             .flatMapErrorThrowing {
@@ -146,7 +146,7 @@ final class SigningKeyStore: Sendable {
         }.always { [self] result in
             state.value.isDownloading = false
             switch result {
-            case .success(let keys): state.value.published = keys
+            case .success(let keys): state.value.publishedKeys = keys
             case .failure(let error): logger.warning("cannot download the OAuth 2 signing keys: \(error)")
             }
         }

@@ -30,20 +30,20 @@ extension GatewayConnection {
         guard !output.isFinished else { return nil }
         if phase == .handshake && now - connectedAt > deadlines.handshake {
             gateway.logger.warning("handshake timeout", metadata: ["connection": "\(endpoints.name)"])
-            return expire(.handshake)
+            return closeAfterTimeout(.handshake)
         }
         // This may resume the adapter's input, which can start the time limits that are checked next.
         if isOpen && output.haveRepliesExpired(now: now) {
             log("connection closed: the client is not reading its returned messages and other replies", level: .warning)
-            return expire(.unreadReplies)
+            return closeAfterTimeout(.unreadReplies)
         }
         if isOpen && output.haveRecordsExpired(now: now) {
             log("connection closed: the client is not reading its stream messages in a memory alarm", level: .warning)
-            return expire(.unreadReplies)
+            return closeAfterTimeout(.unreadReplies)
         }
         if isOpen && output.hasOutputExpired(now: now) {
             log("connection closed: the client is not reading its messages in a memory alarm", level: .warning)
-            return expire(.unreadReplies)
+            return closeAfterTimeout(.unreadReplies)
         }
         if heldInput.isAbandoned { socketAdapter?.shutDown("the client has left while its messages had to wait") }
         var isActive = output.hasUnreadRecords || output.hasUnreadOutput || heldInput.isWaiting
@@ -56,27 +56,28 @@ extension GatewayConnection {
             gateway.logger.warning(
                 "missed heartbeats from client",
                 metadata: ["connection": "\(endpoints.name)", "timeout": "\(limit.seconds / 2)s"])
-            return expire(.heartbeat)
+            return closeAfterTimeout(.heartbeat)
         }
         if let interval = deadlines.heartbeatAfter, now - output.lastSent >= interval {
             socketAdapter?.writeHeartbeat()
             markDirty()
         }
-        let due = [
-            isActive || output.hasUnreadReplies ? now : nil, output.releaseIdleMemory(now: now), checkExpiry(now: now),
+        let nextDeadlines = [
+            isActive || output.hasUnreadReplies ? now : nil, output.releaseIdleMemory(now: now),
+            checkCredentialExpiry(now: now),
             deadlines.heartbeatAfter.map { output.lastSent + $0 },
             deadlines.silenceLimit.map { deadlines.lastReceived + $0 },
         ]
-        return due.compactMap(\.self).min()
+        return nextDeadlines.compactMap(\.self).min()
     }
 
-    private func expire(_ timeout: ConnectionTimeout) -> Instant? {
+    private func closeAfterTimeout(_ timeout: ConnectionTimeout) -> Instant? {
         if let socketAdapter { socketAdapter.timedOut(timeout) } else { output.finish() }
         return nil
     }
 
     /// Closes the connection if its credentials have expired. Otherwise returns when to check again.
-    private func checkExpiry(now: Instant) -> Instant? {
+    private func checkCredentialExpiry(now: Instant) -> Instant? {
         guard let expiry = principal.expiry?.milliseconds else { return nil }
         let time = gateway.node.wallTime.milliseconds
         // The wall clock may be set in the meantime, so it is read at least once a minute.

@@ -25,11 +25,11 @@ package final class ConnectionOutput {
     /// Subscriptions with auto-acknowledged deliveries that are settled once the socket has accepted them.
     var autoAcks: [Subscription] = []
     /// The bytes of the messages that wait on this node for the client's credit or acknowledgements.
-    package var waitingForCredit = 0 { didSet { noteGrowth(waitingForCredit - oldValue) } }
+    package var waitingForCredit = 0 { didSet { adjustMemoryCharge(waitingForCredit - oldValue) } }
     /// The waiting messages that the node may drop when it is short of memory.
     package var backlog: (any VolatileBacklog)?
     /// The bytes of partly sent messages that the client's flow control has stopped. They are charged as shared bodies.
-    package var interruptedBytes = 0 { didSet { noteGrowth(interruptedBytes - oldValue) } }
+    package var interruptedBytes = 0 { didSet { adjustMemoryCharge(interruptedBytes - oldValue) } }
     /// Subscriptions that are throttled until the client reads again.
     var throttled: [Subscription] = []
 
@@ -37,14 +37,14 @@ package final class ConnectionOutput {
     /// The connection owns this object, and everything that holds the output also holds the connection.
     private unowned(unsafe) let connection: GatewayConnection
     private let gateway: GatewayLoop
-    private var holdsMemory = false
+    private var hasAllocatedBuffer = false
     private var waitsForClientToClose = false
     /// Whether to flush the connection when the socket becomes writable again.
     private var awaitsWritability = false
     private var partEnds: [Int] = []
     private var replies = UnreadReplies()
     private var records = UnreadRecords()
-    private var charge = ClientCharge()
+    private var charge = ClientMemoryCharge()
 
     init(_ connection: GatewayConnection, transport: any ConnectionTransport) {
         self.connection = connection
@@ -85,7 +85,7 @@ package final class ConnectionOutput {
             return
         }
         bytes.withUnsafeBytes { socket.write($0, &body, range) }
-        noteWritten(bytes.count + range.count)
+        recordWrite(bytes.count + range.count)
         if !socket.isEmpty { connection.markDirty() }
     }
 
@@ -126,16 +126,16 @@ package final class ConnectionOutput {
         guard !bytes.isEmpty else { return }
         if !hasLostSocket { bytes.withUnsafeBytes { socket.write($0, partsEndingAt: partEnds) } }
         if !partEnds.isEmpty { partEnds.removeAll(keepingCapacity: true) }
-        noteWritten(bytes.count)
+        recordWrite(bytes.count)
     }
 
-    private func noteWritten(_ count: Int) {
+    private func recordWrite(_ count: Int) {
         sentBytes &+= UInt64(count)
         if bytes.count > ConnectionOutput.maxRetainedSize { bytes = ByteWriter() } else { bytes.removeAll() }
-        holdsMemory = true
+        hasAllocatedBuffer = true
         lastSent = gateway.now
-        noteGrowth(count)
-        checkBacklog()
+        adjustMemoryCharge(count)
+        updateBackedUp()
     }
 
     func flush() {
@@ -149,9 +149,9 @@ package final class ConnectionOutput {
             guard socket.isEmpty else { return }
             return waitsForClientToClose ? transport.closeAfterClient() : transport.close()
         }
-        if replies.bytes >= UnreadReplies.minBytes { countReplies() }
+        if replies.bytes >= UnreadReplies.minBytes { updateUnreadReplies() }
         settleAutoAcks()
-        if isBackedUp { checkBacklog() }
+        if isBackedUp { updateBackedUp() }
         guard !isBackedUp && !throttled.isEmpty else { return }
         let subscriptions = throttled
         throttled = []
@@ -164,7 +164,7 @@ package final class ConnectionOutput {
         }
     }
 
-    private func checkBacklog() {
+    private func updateBackedUp() {
         isBackedUp =
             !socket.isWritable
             && (socket.waitingBytes >= gateway.configuration.backlogLimit || gateway.clientBudget.isUnderPressure)
@@ -172,25 +172,25 @@ package final class ConnectionOutput {
 
     private func settleAutoAcks() {
         guard !autoAcks.isEmpty && socket.isWritable && !hasLostSocket else { return }
-        var settling: [Subscription] = []
-        swap(&settling, &autoAcks)
-        for subscription in settling {
+        var subscriptionsToSettle: [Subscription] = []
+        swap(&subscriptionsToSettle, &autoAcks)
+        for subscription in subscriptionsToSettle {
             subscription.settleAutoAcked()
             subscription.credit?.update()
         }
-        settling.removeAll(keepingCapacity: true)
-        if autoAcks.isEmpty { swap(&settling, &autoAcks) }
+        subscriptionsToSettle.removeAll(keepingCapacity: true)
+        if autoAcks.isEmpty { swap(&subscriptionsToSettle, &autoAcks) }
     }
 
     /// Releases the buffer of an idle connection.
     ///
     /// - Returns: when to call again, or nil if no buffer is held.
     func releaseIdleMemory(now: Instant) -> Instant? {
-        guard holdsMemory else { return nil }
+        guard hasAllocatedBuffer else { return nil }
         guard bytes.isEmpty && now - lastSent > ConnectionOutput.idleTime else {
             return lastSent + ConnectionOutput.idleTime
         }
-        holdsMemory = false
+        hasAllocatedBuffer = false
         partEnds = []
         bytes = ByteWriter()
         return nil
@@ -214,25 +214,26 @@ package final class ConnectionOutput {
     // MARK: The budget
 
     @inline(__always)
-    package func noteGrowth(_ count: Int) { if charge.isOutdated(after: count) { updateCharge() } }
+    package func adjustMemoryCharge(_ count: Int) { if charge.isOutdated(after: count) { updateCharge() } }
 
     func updateCharge() {
         let budget = gateway.clientBudget
-        var own = 0
+        var ownBytes = 0
         var waiting = 0
         if connection.phase != .disconnected {
-            own = socket.ownBytes + waitingForCredit + connection.heldInput.bytes
+            ownBytes = socket.ownBytes + waitingForCredit + connection.heldInput.bytes
             waiting = socket.waitingBytes
             socket.setReducedHighWater(!socket.isEmpty || budget.isUnderPressure)
         }
         let accepted = Int(truncatingIfNeeded: sentBytes) - waiting
-        let old = charge.bytes
-        let wasWaiting = charge.hasUnread
+        let previousCharge = charge.bytes
+        let hadUnread = charge.hasUnread
         charge.update(
-            own: own, unread: connection.phase == .disconnected ? 0 : waiting + interruptedBytes, accepted: accepted,
+            ownBytes: ownBytes, unread: connection.phase == .disconnected ? 0 : waiting + interruptedBytes,
+            accepted: accepted,
             now: gateway.now)
-        if charge.bytes != old { budget.charge(connection, from: old, to: charge.bytes) }
-        if charge.hasUnread && !wasWaiting { connection.wake() }
+        if charge.bytes != previousCharge { budget.charge(connection, from: previousCharge, to: charge.bytes) }
+        if charge.hasUnread && !hadUnread { connection.wake() }
     }
 
     var hasUnreadOutput: Bool { charge.hasUnread }
@@ -257,7 +258,7 @@ package final class ConnectionOutput {
     func canWriteRecords() -> Bool {
         guard !isBackedUp else { return false }
         guard !socket.isWritable else { return true }
-        countRecords()
+        updateUnreadRecords()
         guard records.bytes >= gateway.configuration.outputHighWater else { return true }
         awaitsWritability = true
         return false
@@ -268,11 +269,11 @@ package final class ConnectionOutput {
     /// Returns whether the client has read nothing for too long while the node needs the memory of its messages.
     func haveRecordsExpired(now: Instant) -> Bool {
         guard hasUnreadRecords else { return false }
-        countRecords()
+        updateUnreadRecords()
         return gateway.clientMemory.hasMemoryAlarm && records.isStalled(now: now)
     }
 
-    private func countRecords() {
+    private func updateUnreadRecords() {
         let waiting = hasLostSocket ? 0 : socket.waitingBytes
         records.noteAccepted(Int(truncatingIfNeeded: sentBytes) - waiting, now: gateway.now)
     }
@@ -286,15 +287,15 @@ package final class ConnectionOutput {
 
     /// Returns whether the client has read nothing for too long while the node needs the memory of its replies.
     func haveRepliesExpired(now: Instant) -> Bool {
-        if hasUnreadReplies { countReplies() }
-        let isBlocking = replies.isBehind || (replies.reported > 0 && gateway.clientMemory.hasMemoryAlarm)
+        if hasUnreadReplies { updateUnreadReplies() }
+        let isBlocking = replies.isBehind || (replies.reportedBytes > 0 && gateway.clientMemory.hasMemoryAlarm)
         return isBlocking && now - replies.lastProgress > UnreadReplies.timeout
     }
 
-    private func countReplies() {
+    private func updateUnreadReplies() {
         guard connection.isOpen else { return }
         let accepted = Int(truncatingIfNeeded: sentBytes) - (hasLostSocket ? 0 : socket.waitingBytes)
-        if accepted > replies.accepted || replies.reported == 0 { replies.lastProgress = gateway.now }
+        if accepted > replies.accepted || replies.reportedBytes == 0 { replies.lastProgress = gateway.now }
         replies.accepted = accepted
         replies.bytes = max(0, min(replies.bytes, replies.end - accepted))
         let wasBehind = replies.isBehind
@@ -306,15 +307,15 @@ package final class ConnectionOutput {
     /// is not read until its socket is writable again.
     private func reportReplies(_ count: Int, socketKeepsUp: Bool) {
         precondition(count >= 0)
-        if count != replies.reported { gateway.clientMemory.addReplyBytes(count - replies.reported) }
-        replies.reported = count
+        if count != replies.reportedBytes { gateway.clientMemory.addReplyBytes(count - replies.reportedBytes) }
+        replies.reportedBytes = count
         let isOverQuota = gateway.clientMemory.replyBytes > gateway.configuration.resourceLimits.unreadReplies
         let isBehind = count > 0 && !socketKeepsUp && (replies.isBehind || isOverQuota)
         guard isBehind != replies.isBehind else { return }
         replies.isBehind = isBehind
         if isBehind { connection.holdReading() } else { connection.releaseReading() }
         // A commit may be waiting for the client to read its replies.
-        gateway.askForFlush()
+        gateway.requestFlush()
     }
 }
 
@@ -329,7 +330,7 @@ private struct UnreadReplies {
     /// The offset in the connection's output at which the last reply ends.
     var end = 0
     /// The bytes that are counted in `ClientMemory`.
-    var reported = 0
+    var reportedBytes = 0
     var isBehind = false
     /// How much of the output the socket had accepted at the last check, and when that last grew.
     var accepted = 0

@@ -16,23 +16,23 @@ struct ConnectionSchedule {
     /// Schedules a tick in the slot that contains `deadline`, or in `nextSlot` if that slot has passed.
     mutating func schedule(_ connection: GatewayConnection, at deadline: Instant?) {
         let slot = deadline.map { max(nextSlot, $0.nanoseconds / ConnectionSchedule.slotLength) }
-        let former = connection.deadlines.tickSlot
-        guard slot ?? ConnectionSchedule.never != former else { return }
-        connections[former]?.remove(connection.id)
-        if connections[former]?.isEmpty == true { connections[former] = nil }
+        let previousSlot = connection.deadlines.tickSlot
+        guard slot ?? ConnectionSchedule.never != previousSlot else { return }
+        connections[previousSlot]?.remove(connection.id)
+        if connections[previousSlot]?.isEmpty == true { connections[previousSlot] = nil }
         connection.deadlines.tickSlot = slot ?? ConnectionSchedule.never
         if let slot { connections[slot, default: []].insert(connection.id) }
     }
 
     /// Removes the connections that are due and returns their IDs in ascending order. Each must be scheduled again.
     mutating func takeDue(now: Instant) -> [UInt64] {
-        var due: [UInt64] = []
+        var dueConnections: [UInt64] = []
         let end = now.nanoseconds / ConnectionSchedule.slotLength + 1
         while nextSlot < end && !connections.isEmpty {
-            due += connections.removeValue(forKey: nextSlot) ?? []
+            dueConnections += connections.removeValue(forKey: nextSlot) ?? []
             nextSlot += 1
         }
         nextSlot = max(nextSlot, end)
-        return due.sorted()
+        return dueConnections.sorted()
     }
 }

@@ -46,12 +46,12 @@ package final class GatewayChannel {
     var streams: StreamChannel?
     var streamSessions: [GroupID: StreamSession] = [:]
     /// The messages that `Operations.take` has taken, oldest first.
-    private var held: [(queue: QueueRecord, session: QueueSession, number: UInt64)] = []
+    private var takenMessages: [(queue: QueueRecord, session: QueueSession, number: UInt64)] = []
     /// The channel's direct reply-to addresses. AMQP 0-9-1 has at most one.
     package var replyNames: [String] = []
     var traced = TracedMessages()
     /// The traffic that is not counted by the publisher or by a current subscription.
-    package var otherTraffic = MessageTraffic()
+    package var unattributedTraffic = MessageTraffic()
     /// Set by the first call of `end`. `hasEnded` is set later if a commit is still in progress.
     private(set) var hasLostClient = false
     private(set) var hasEnded = false
@@ -68,7 +68,7 @@ package final class GatewayChannel {
 
     /// Returns the channel's session with a queue, and opens it on first use.
     func session(for group: GroupID) -> QueueSession {
-        if let known = sessions[group] { return known }
+        if let existing = sessions[group] { return existing }
         let handle = gateway.queues.handle(for: group)
         let session = handle.open { QueueSession(handle: handle, channel: self, id: $0) }
         sessions[group] = session
@@ -94,19 +94,20 @@ package final class GatewayChannel {
 
     // MARK: Messages taken one by one
 
-    func hold(_ got: FetchedMessage, _ envelope: MessageView) {
-        held.append((got.queue, got.session, got.number))
-        noteDelivery(envelope, from: got.queue.name, tag: UInt64(held.count), redelivered: got.redelivered)
+    func holdUntilSettled(_ fetched: FetchedMessage, _ envelope: MessageView) {
+        takenMessages.append((fetched.queue, fetched.session, fetched.number))
+        noteDelivery(
+            envelope, from: fetched.queue.name, tag: UInt64(takenMessages.count), redelivered: fetched.redelivered)
     }
 
     /// Settles all messages that `Operations.take` has taken.
     package func settleHeld(_ settlement: Settlement) {
-        guard !held.isEmpty else { return }
+        guard !takenMessages.isEmpty else { return }
         noteSettlement(tag: 0, multiple: true, settlement)
-        for (queue, session, number) in held {
+        for (queue, session, number) in takenMessages {
             switch settlement {
             case .settle:
-                otherTraffic[queue].acknowledged += 1
+                unattributedTraffic[queue].acknowledged += 1
                 session.settle(0, number...number)
             case .requeue(let reason): session.requeue(0, number...number, reason)
             case .postpone(let reason, let time): session.postpone(0, number...number, reason, until: time)
@@ -114,12 +115,12 @@ package final class GatewayChannel {
             case .discard: session.discard(0, number...number)
             }
         }
-        held.removeAll()
+        takenMessages.removeAll()
     }
 
     /// Whether the client has consumers in the session, or deliveries from it that it must acknowledge.
     func holdsMessages(of session: QueueSession) -> Bool {
-        held.contains { $0.session === session } || subscriptions.holdsMessages(of: session)
+        takenMessages.contains { $0.session === session } || subscriptions.holdsMessages(of: session)
     }
 
     // MARK: Ending
@@ -142,15 +143,15 @@ package final class GatewayChannel {
         streams?.end()
         let traffic = traffic
         gateway.statistics.endedTraffic[connection.clientProtocol] += traffic
-        gateway.noteEnded(in: access.vhost) { $0.messages += traffic }
+        gateway.recordEndedTraffic(in: access.vhost) { $0.messages += traffic }
         subscriptions.end()
         namedTransactions.end()
         transaction = nil
         streams = nil
         publisher.end()
-        let open = sessions.values.sorted { $0.id < $1.id }
+        let openSessions = sessions.values.sorted { $0.id < $1.id }
         sessions.removeAll()
-        for session in open { close(session) }
+        for session in openSessions { close(session) }
         for session in streamSessions.values.sorted(by: { $0.id < $1.id }) { session.close() }
         gateway.unregister(self)
         commit?.end()
@@ -178,7 +179,7 @@ package final class GatewayChannel {
 
     /// The message counts since the channel was opened.
     var traffic: MessageTraffic {
-        var traffic = otherTraffic
+        var traffic = unattributedTraffic
         traffic.received = publisher.publishedCount
         if publisher.mode == .confirming {
             traffic.receivedToConfirm = publisher.ledger.next - 1

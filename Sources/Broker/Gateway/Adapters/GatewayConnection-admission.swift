@@ -7,7 +7,7 @@ extension GatewayConnection {
     package var httpCredentials: Credentials? { httpAuthorization.flatMap { Credentials(httpAuthorization: $0) } }
 
     /// Whether the transport supplies the principal, so that any login succeeds, as for a shovel's local end.
-    package var isAuthenticatedByTransport: Bool { output.transport.principal != nil }
+    package var isPreauthenticated: Bool { output.transport.principal != nil }
 
     /// Authenticates the client.
     ///
@@ -25,8 +25,8 @@ extension GatewayConnection {
                 announceLogin(of: user)
                 done(nil)
             case .failure(let error):
-                let refused = refusal(credentials.user, error.description)
-                done(error.isUnavailable ? .unchecked("the login") : refused)
+                let loginRefusal = refusal(credentials.user, error.description)
+                done(error.isUnavailable ? .backendUnavailable("the login") : loginRefusal)
             }
         }
     }
@@ -56,17 +56,17 @@ extension GatewayConnection {
     }
 
     private func logInByTransport() -> Bool {
-        guard let trusted = output.transport.principal else { return false }
-        principal = trusted
+        guard let transportPrincipal = output.transport.principal else { return false }
+        principal = transportPrincipal
         return true
     }
 
     /// Reauthenticates an open connection with a new secret, which must belong to the same user.
     /// Credentials that do not expire have nothing to renew, so the secret is then ignored, as in RabbitMQ.
     package func renewCredentials(secret: [UInt8], _ done: @escaping (Refusal?) -> Void) {
-        let renew = { [self] (renewed: Principal) in
-            do throws(Refusal) { try checkAccess(of: renewed, to: vhost) } catch { return done(error) }
-            principal = renewed
+        let renew = { [self] (renewedPrincipal: Principal) in
+            do throws(Refusal) { try checkAccess(of: renewedPrincipal, to: vhost) } catch { return done(error) }
+            principal = renewedPrincipal
             for channel in channelsInOrder { channel.publisher.routes.removeAll() }
             permissionsChanged()
             wake()
@@ -77,8 +77,9 @@ extension GatewayConnection {
         gateway.authenticate(request(credentials, vhost: vhost)) { [self] result in
             guard isOpen else { return }
             switch result {
-            case .success(let renewed) where renewed.name.hasSameBytes(as: user):
-                return whenDecided(renewed, entering: vhost) { [self] in if isOpen { renew(renewed) } }
+            case .success(let renewedPrincipal) where renewedPrincipal.name.hasSameBytes(as: user):
+                return whenDecided(renewedPrincipal, entering: vhost) { [self] in if isOpen { renew(renewedPrincipal) }
+                }
             case .success: _ = refusal(user, "the new secret belongs to another user")
             case .failure(let error): _ = refusal(user, error.description)
             }
@@ -137,7 +138,7 @@ extension GatewayConnection {
         guard !principal.mayEnter(name, gateway.node.topology) else { return }
         let accessRequest = PermissionRequest.virtualHost(name)
         guard principal.authorization?.decision(on: accessRequest, now: nil) != .unavailable else {
-            throw .unchecked(accessRequest.description)
+            throw .backendUnavailable(accessRequest.description)
         }
         throw .notAllowed("access to vhost '\(name)' refused for user '\(principal.name)'")
     }

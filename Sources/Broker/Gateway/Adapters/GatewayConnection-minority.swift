@@ -5,9 +5,9 @@ import AMQP
 extension GatewayConnection {
     static let minorityReason = "this node cannot reach a majority of the cluster"
 
-    /// Whether the client could use another node. HTTP requests have timeouts, and a shovel's local end cannot move.
-    /// MQTT clients are always disconnected, by the MQTT router.
-    private var canUseOtherNode: Bool { !isOperatorRequest && clientProtocol != .mqtt && !isAuthenticatedByTransport }
+    /// Whether the client could use another node. Excluded are management requests, which time out, MQTT clients,
+    /// which the MQTT router disconnects itself, and a shovel's in-process connection, which cannot move.
+    private var canUseOtherNode: Bool { !isManagementRequest && clientProtocol != .mqtt && !isPreauthenticated }
 
     /// Whether the client has to be told that its node cannot serve it.
     package var isInMinority: Bool { gateway.lease.status.isInMinority && canUseOtherNode }
@@ -22,7 +22,7 @@ extension GatewayConnection {
     /// also calls this for a connection that opens while `isInMinority` is true.
     package func announceMinority() {
         guard canUseOtherNode else { return }
-        heldInput.review()
+        heldInput.recheckWaiters()
         if isInMinority && gateway.configuration.closesConnectionsInMinority || isRefusedInMinority {
             shutDown(GatewayConnection.minorityReason)
         } else if limitsPublishersByCredit {

@@ -20,11 +20,11 @@ package final class GatewayConnection {
         /// A publish waits for the end of the alarm.
         case waiting
         /// A publish is blocked, and the connection is no longer read.
-        case unread
+        case readingPaused
     }
 
     /// The bytes that a client may publish during an alarm, because it learns late that its credit was withdrawn.
-    private static let creditAllowance = 16 << 20
+    private static let alarmByteAllowance = 16 << 20
 
     /// Unique on this node in this incarnation.
     package let id: UInt64
@@ -64,9 +64,9 @@ package final class GatewayConnection {
     /// A queue that the client has tried to publish to, and that has a replica on a node with an alarm.
     private(set) var alarmedQueue: GroupID?
     /// Set by an adapter that stops its publishers by withdrawing their credit. During an alarm the connection is then
-    /// still read, so that its consumers can go on, until it has published `creditAllowance` more bytes.
+    /// still read, so that its consumers can go on, until it has published `alarmByteAllowance` more bytes.
     package var limitsPublishersByCredit = false
-    private var publishedDuringAlarm = 0
+    private var bytesPublishedDuringAlarm = 0
     /// Whether reading is paused because the peer link for this connection's direct replies is congested.
     private var waitsForPeerLink = false
     /// The memory that is reserved for the large bodies that its channels are receiving.
@@ -99,7 +99,7 @@ package final class GatewayConnection {
     package var access: Access { Access(self) }
     package var isOpen: Bool { phase == .open }
     /// Whether this is an operator's HTTP request, which may get messages despite a single active consumer.
-    var isOperatorRequest: Bool { clientProtocol == .http }
+    var isManagementRequest: Bool { clientProtocol == .http }
     package var certificateSubject: CertificateSubject? { output.transport.certificateSubject }
 
     /// The connection as the owner of exclusive queues.
@@ -112,7 +112,7 @@ package final class GatewayConnection {
     /// Logs a routine event. HTTP requests have log lines of their own, so theirs are at the debug level.
     package func log(_ message: Logger.Message, level: Logger.Level = .info) {
         gateway.logger.log(
-            level: isOperatorRequest ? .debug : level, message,
+            level: isManagementRequest ? .debug : level, message,
             metadata: ["connection": "\(endpoints.name)", "user": "\(user)", "vhost": "\(vhost)"])
     }
 
@@ -127,7 +127,7 @@ package final class GatewayConnection {
     // MARK: Flushing
 
     package func markDirty() {
-        if !isDirty { gateway.enlist(self) }
+        if !isDirty { gateway.scheduleFlush(self) }
     }
 
     func flush() {
@@ -176,14 +176,14 @@ package final class GatewayConnection {
         holding size: Int = 0, and isReady: @escaping () -> Bool = { true }, _ resume: @escaping () -> Void
     ) {
         heldInput.wait(holding: size, until: { [self] in !mustAwaitAlarm && isReady() }, resume)
-        if let reason = alarmReason { enter(.waiting, reason) }
+        if let reason = alarmReason { enterAlarmState(.waiting, reason) }
     }
 
-    private func enter(_ state: AlarmState, _ reason: String) {
+    private func enterAlarmState(_ state: AlarmState, _ reason: String) {
         let previous = alarmState
-        guard previous != .unread else { return }
+        guard previous != .readingPaused else { return }
         alarmState = state
-        if state == .unread { holdReading() }
+        if state == .readingPaused { holdReading() }
         if previous == .none && !isInMinority { adapter?.alarmChanged(to: reason) }
     }
 
@@ -192,12 +192,12 @@ package final class GatewayConnection {
 
     /// The reason of the alarm that applies to this connection.
     var alarmReason: String? {
-        unlessExempt(gateway.alarms.reason)
-            ?? alarmedQueue.flatMap { unlessExempt(gateway.queueAlarms.scoped(of: $0).reason) }
+        applicableAlarmReason(gateway.alarms.reason)
+            ?? alarmedQueue.flatMap { applicableAlarmReason(gateway.queueAlarms.perNodeAlarms(of: $0).reason) }
     }
 
     /// A shovel or federation link ignores only a memory alarm that blocks all publishers, as that stops its input.
-    private func unlessExempt(_ reason: String?) -> String? {
+    private func applicableAlarmReason(_ reason: String?) -> String? {
         guard gateway.alarms.reason != nil else { return reason }
         return output.transport.freesMemoryByPublishing && reason == ResourceAlarms.memory.reason ? nil : reason
     }
@@ -205,8 +205,10 @@ package final class GatewayConnection {
     /// Returns whether one of a message's queues has a replica on a node with an alarm. If so, the alarm applies to all
     /// later publishes of this connection.
     package func hitsAlarm(at queues: @autoclosure () -> [GroupID]) -> Bool {
-        guard !gateway.alarms.active.scoped.isEmpty,
-            let queue = queues().first(where: { unlessExempt(gateway.queueAlarms.scoped(of: $0).reason) != nil })
+        guard !gateway.alarms.active.perNodeAlarms.isEmpty,
+            let queue = queues().first(where: {
+                applicableAlarmReason(gateway.queueAlarms.perNodeAlarms(of: $0).reason) != nil
+            })
         else { return false }
         // The adapter is in the middle of a message, so its credit is withdrawn in a later turn.
         if limitsPublishersByCredit, alarmReason == nil {
@@ -217,7 +219,7 @@ package final class GatewayConnection {
     }
 
     /// Updates the alarm state after the alarms or the replicas of `alarmedQueue` have changed.
-    func reviewAlarm() {
+    func updateAlarmState() {
         if alarmReason == nil {
             alarmedQueue = nil
             alarmCleared()
@@ -227,30 +229,30 @@ package final class GatewayConnection {
 
     /// Tells an adapter that limits its publishers by credit that `isPublishingSuspended` may have changed.
     func announceAlarm() {
-        if heldInput.isWaiting, let reason = alarmReason { enter(.waiting, reason) }
+        if heldInput.isWaiting, let reason = alarmReason { enterAlarmState(.waiting, reason) }
         guard limitsPublishersByCredit, isOpen else { return }
-        publishedDuringAlarm = 0
+        bytesPublishedDuringAlarm = 0
         adapter?.alarmChanged(to: isInMinority ? GatewayConnection.minorityReason : alarmReason)
     }
 
     /// Stops reading from a connection whose message could not wait for the end of an alarm.
     func blockForAlarm(_ reason: String, size: Int) {
-        guard alarmState != .unread, alarmReason != nil else { return }
+        guard alarmState != .readingPaused, alarmReason != nil else { return }
         if limitsPublishersByCredit {
-            publishedDuringAlarm += size
-            guard publishedDuringAlarm > GatewayConnection.creditAllowance else { return }
+            bytesPublishedDuringAlarm += size
+            guard bytesPublishedDuringAlarm > GatewayConnection.alarmByteAllowance else { return }
         }
-        enter(.unread, reason)
+        enterAlarmState(.readingPaused, reason)
     }
 
     /// Resumes reading, because the alarm has ended or the connection will publish nothing more.
     package func alarmCleared() {
-        invariant(alarmState != .unread || readingHolds > 0, "an alarm that stops reading has a hold of its own")
-        heldInput.review()
+        invariant(alarmState != .readingPaused || readingHolds > 0, "an alarm that stops reading has a hold of its own")
+        heldInput.recheckWaiters()
         guard isAlarmed else { return }
-        let wasUnread = alarmState == .unread
+        let wasReadingPaused = alarmState == .readingPaused
         alarmState = .none
-        if wasUnread { releaseReading() }
+        if wasReadingPaused { releaseReading() }
         if !isInMinority { adapter?.alarmChanged(to: nil) }
     }
 
@@ -285,7 +287,7 @@ package final class GatewayConnection {
 
     func noteSocketClosed() {
         output.hasLostSocket = true
-        heldInput.review()
+        heldInput.recheckWaiters()
         wake()
     }
 
@@ -314,7 +316,7 @@ package final class GatewayConnection {
     package func disconnected() {
         close()
         if adapter != nil {
-            gateway.noteEnded(in: vhost) { traffic in
+            gateway.recordEndedTraffic(in: vhost) { traffic in
                 traffic.receivedBytes += receivedBytes
                 traffic.sentBytes += output.sentBytes
             }

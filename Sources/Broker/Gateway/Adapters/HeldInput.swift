@@ -14,7 +14,7 @@ package final class HeldInput {
     private(set) var bytes = 0
     /// The bytes that the connection has published to overfull queues; see ``Congestion``.
     var bytesOverBudget = 0
-    private var holdsReading = false
+    private var hasPausedReading = false
     private var waiters: [(size: Int, isOver: () -> Bool, resume: () -> Void)] = []
 
     init(_ connection: GatewayConnection) { self.connection = connection }
@@ -24,18 +24,19 @@ package final class HeldInput {
         guard count != 0 else { return }
         bytes += count
         invariant(bytes >= 0, "an adapter releases only input that it has counted")
-        connection.output.noteGrowth(count)
+        connection.output.adjustMemoryCharge(count)
         let gateway = connection.gateway
-        let hasMemoryAlarm = isWaiting && (gateway.clientMemory.hasMemoryAlarm || gateway.clientBudget.isUnderPressure)
-        let isFull = bytes > min(gateway.configuration.deferredLimit, hasMemoryAlarm ? HeldInput.lowMemoryLimit : .max)
-        guard isFull != holdsReading else { return }
-        holdsReading = isFull
+        let isShortOfMemory = isWaiting && (gateway.clientMemory.hasMemoryAlarm || gateway.clientBudget.isUnderPressure)
+        let isFull = bytes > min(gateway.configuration.deferredLimit, isShortOfMemory ? HeldInput.lowMemoryLimit : .max)
+        guard isFull != hasPausedReading else { return }
+        hasPausedReading = isFull
         if isFull { connection.holdReading() } else { connection.releaseReading() }
     }
 
     package var isWaiting: Bool { !waiters.isEmpty }
 
-    /// Calls `resume` in a later turn, after `review` has found `isOver` true. Until then `size` bytes are counted.
+    /// Calls `resume` in a later turn, after `recheckWaiters` has found `isOver` true. Until then `size` bytes are
+    /// counted.
     func wait(holding size: Int, until isOver: @escaping () -> Bool, _ resume: @escaping () -> Void) {
         waiters.append((size, isOver, resume))
         add(size)
@@ -43,7 +44,7 @@ package final class HeldInput {
     }
 
     /// Rechecks the waiters, because an alarm has ended, a queue has caught up or a channel has closed.
-    func review() {
+    func recheckWaiters() {
         guard isWaiting else { return }
         connection.gateway.node.schedule(after: .zero) { [self, connection] in
             defer { withExtendedLifetime(connection) {} }
@@ -61,13 +62,16 @@ package final class HeldInput {
     var isAbandoned: Bool {
         guard isWaiting, connection.output.hasLostSocket else { return false }
         // A commit has to reach all of its queues.
-        guard connection.channels.values.allSatisfy({ $0.publisher.pace.distribution == nil }) else { return false }
+        guard connection.channels.values.allSatisfy({ $0.publisher.flowControl.distribution == nil }) else {
+            return false
+        }
         let gateway = connection.gateway
-        let isLimited = [UsageOwner.virtualHost(connection.vhost), .user(connection.user)].contains { owner in
+        let isNearConnectionLimit = [UsageOwner.virtualHost(connection.vhost), .user(connection.user)].contains {
+            owner in
             let limit = gateway.node.topology.limits(of: owner).maximum(.connections)
             return limit.map { Int64(gateway.usage.total(Usage(.connections, of: owner))) > $0 / 2 } ?? false
         }
-        return isLimited || gateway.connectionCount.isAbove(gateway.configuration.connectionLimit / 2)
+        return isNearConnectionLimit || gateway.connectionCount.isAbove(gateway.configuration.connectionLimit / 2)
             || gateway.clientBudget.isUnderPressure || connection.ownsExclusiveQueues
             || connection.channels.values.contains { $0.subscriptions.holdsDeliveries || $0.streams != nil }
     }

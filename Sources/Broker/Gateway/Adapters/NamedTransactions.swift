@@ -30,39 +30,40 @@ package final class NamedTransactions {
         var size = 0
         var messageCount = 0
         /// The deliveries that the steps remove from their queues.
-        var claimed = TagSet()
+        var tagsToRemove = TagSet()
         var receipts: [Bytes] = []
     }
 
-    private static let openLimit = 1_024
+    private static let maxOpenTransactions = 1_024
     /// An estimate of the memory that a step or a transaction needs besides its bytes.
     private static let overhead = 128
 
     /// The channel owns this object.
     private unowned let channel: GatewayChannel
-    private var open: [Bytes: Recording] = [:]
+    private var openTransactions: [Bytes: Recording] = [:]
     /// The bytes that are counted in `ClientMemory`.
     private(set) var countedBytes = 0
 
     init(_ channel: GatewayChannel) { self.channel = channel }
 
-    package func isOpen(_ name: Bytes) -> Bool { open[name] != nil }
+    package func isOpen(_ name: Bytes) -> Bool { openTransactions[name] != nil }
 
-    package func messageCount(of name: Bytes) -> Int { open[name]?.messageCount ?? 0 }
+    package func messageCount(of name: Bytes) -> Int { openTransactions[name]?.messageCount ?? 0 }
 
     /// Returns the tags in a range that open transactions are going to remove.
     func claimedTags(in tags: ClosedRange<UInt64>) -> [ClosedRange<UInt64>] {
-        open.values.flatMap { $0.claimed.intersection(tags) }.sorted { $0.lowerBound < $1.lowerBound }
+        openTransactions.values.flatMap { $0.tagsToRemove.intersection(tags) }.sorted { $0.lowerBound < $1.lowerBound }
     }
 
     package func begin(_ name: Bytes) throws(Refusal) {
-        invariant(open[name] == nil, "the adapter has checked that the name is not in use")
-        guard open.count < NamedTransactions.openLimit else {
-            throw .notAllowed("a connection can have at most \(NamedTransactions.openLimit) open transactions")
+        invariant(openTransactions[name] == nil, "the adapter has checked that the name is not in use")
+        guard openTransactions.count < NamedTransactions.maxOpenTransactions else {
+            throw .notAllowed(
+                "a connection can have at most \(NamedTransactions.maxOpenTransactions) open transactions")
         }
         let recording = Recording()
         try reserve(name.count + NamedTransactions.overhead, in: recording)
-        open[name] = recording
+        openTransactions[name] = recording
     }
 
     /// Records a step of an open transaction.
@@ -71,7 +72,7 @@ package final class NamedTransactions {
     ///   - receipt: a value that the commit hands back.
     ///   - hadQueue: the message's queue was a replicated one when the client began to send to it.
     package func add(_ step: Step, receipt: Bytes?, to name: Bytes, hadQueue: Bool = false) throws(Refusal) {
-        guard let recording = open[name] else { return }
+        guard let recording = openTransactions[name] else { return }
         var size = NamedTransactions.overhead
         if case .settleRange(_, _, let annotations) = step { size += annotations.size }
         if case .publish(let exchange, let key, let properties, let body, _) = step {
@@ -87,15 +88,15 @@ package final class NamedTransactions {
             if exchange.isEmpty && channel.access.hasReplicatedQueue(named: key) { hadTarget = true }
         case .settle(let tag, let settlement):
             hadTarget = channel.subscriptions.hasUnsettled(in: tag...tag)
-            if hadTarget && settlement.removesMessage { recording.claimed.insert(tag...tag) }
+            if hadTarget && settlement.removesMessage { recording.tagsToRemove.insert(tag...tag) }
         case .settleRange(let tags, let settlement, _):
-            if settlement.removesMessage { recording.claimed.insert(tags) }
+            if settlement.removesMessage { recording.tagsToRemove.insert(tags) }
         }
         recording.steps.append(RecordedStep(step: step, receipt: receipt, size: size, hadTarget: hadTarget))
     }
 
     package func abort(_ name: Bytes) {
-        if let recording = open.removeValue(forKey: name) { release(recording.size, of: recording) }
+        if let recording = openTransactions.removeValue(forKey: name) { release(recording.size, of: recording) }
     }
 
     /// Commits an open transaction. All earlier publishes of the channel must be confirmed, and the adapter must not
@@ -110,16 +111,16 @@ package final class NamedTransactions {
     package static func commit(
         _ name: Bytes, in channels: [NamedTransactions], _ done: @escaping (Result<[Bytes], Refusal>) -> Void
     ) {
-        let parts = channels.compactMap { owner in owner.open[name].map { (owner: owner, recording: $0) } }
+        let parts = channels.compactMap { owner in owner.openTransactions[name].map { (owner: owner, recording: $0) } }
         guard !parts.isEmpty else { return done(.success([])) }
         let transactions = parts.map { $0.owner.channel.beginTransactions() }
-        var awaited = parts.count
+        var pendingParts = parts.count
         var firstRefusal: Refusal?
         for (owner, recording) in parts where !owner.channel.hasEnded {
             owner.replay(recording) { refusal in
-                awaited -= 1
+                pendingParts -= 1
                 firstRefusal = firstRefusal ?? refusal
-                guard awaited == 0 else { return }
+                guard pendingParts == 0 else { return }
                 if let firstRefusal { return done(.failure(firstRefusal)) }
                 Transaction.commit(transactions) { refusal in
                     if let refusal { return done(.failure(refusal)) }
@@ -198,7 +199,7 @@ package final class NamedTransactions {
     }
 
     func end() {
-        for name in Array(open.keys) { abort(name) }
+        for name in Array(openTransactions.keys) { abort(name) }
         invariant(countedBytes == 0, "the channel's transactions have released all of their memory")
     }
 }

@@ -27,25 +27,25 @@ final class PendingCommit {
         else { return false }
         guard !isCounted else { return true }
         isCounted = gateway.connectionCount.admitCommit(limit: gateway.configuration.connectionLimit)
-        if isCounted { watchTime() }
+        if isCounted { scheduleStallCheck() }
         return isCounted
     }
 
-    private func watchTime() {
+    private func scheduleStallCheck() {
         gateway.node.schedule(after: PendingCommit.checkInterval) { [weak self] in
             guard let self, isCounted else { return }
-            if hasStalled { end() } else { watchTime() }
+            if hasStalled { end() } else { scheduleStallCheck() }
         }
     }
 
     /// Ends the commit, and the channels that stayed open only for it.
     func end() {
-        let released = channels
+        let committedChannels = channels
         channels = []
         if isCounted { gateway.connectionCount.endCommit() }
         isCounted = false
-        for channel in released { channel.commit = nil }
-        for channel in released where channel.hasLostClient { channel.end() }
+        for channel in committedChannels { channel.commit = nil }
+        for channel in committedChannels where channel.hasLostClient { channel.end() }
     }
 }
 

@@ -32,7 +32,7 @@ package final class SerialInput {
     private var hasReservation = false
     private var overtake: ((UnsafeRawBufferPointer) -> Overtaking)?
     /// The bytes from `start` on that `overtake` has kept.
-    private var passedBytes = 0
+    private var overtakenBytes = 0
 
     package init(_ connection: GatewayConnection) { self.connection = connection }
 
@@ -60,15 +60,15 @@ package final class SerialInput {
     /// Lets frames such as acknowledgements pass the pending operation, from the next `receive` on.
     package func allowOvertaking(_ overtake: @escaping (UnsafeRawBufferPointer) -> Overtaking) {
         self.overtake = overtake
-        passedBytes = 0
+        overtakenBytes = 0
     }
 
     /// Executes the frames that may overtake, and removes them so that they do not accumulate during a long operation.
-    private func executeOutOfTurn() {
-        let end = start + passedBytes
+    private func executeOvertakingFrames() {
+        let end = start + overtakenBytes
         var offset = end
         var hasExecuted = false
-        var kept = ByteWriter()
+        var keptFrames = ByteWriter()
         buffer.withUnsafeBytes { bytes in
             scanning: while offset < bytes.count, let overtake {
                 let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
@@ -79,15 +79,17 @@ package final class SerialInput {
                     offset += size
                     hasExecuted = true
                 case .kept(let size):
-                    kept.write(UnsafeRawBufferPointer(rebasing: rest[..<size]))
+                    keptFrames.write(UnsafeRawBufferPointer(rebasing: rest[..<size]))
                     offset += size
-                    passedBytes += size
+                    overtakenBytes += size
                 }
             }
         }
         guard hasExecuted else { return }
-        let old = buffer.take()
-        for part in [old[start..<end], kept.take(), old[offset..<old.count]] { buffer.write(part) }
+        let oldBuffer = buffer.take()
+        for part in [oldBuffer[start..<end], keptFrames.take(), oldBuffer[offset..<oldBuffer.count]] {
+            buffer.write(part)
+        }
         start = 0
     }
 
@@ -114,18 +116,18 @@ package final class SerialInput {
             if isReady { result = buffer.withUnsafeBytes { parse(UnsafeRawBufferPointer(rebasing: $0[start...])) } }
             start += result.consumed
         }
-        if overtake != nil { executeOutOfTurn() }
+        if overtake != nil { executeOvertakingFrames() }
         isParsing = false
         guard !isClosed else {
             buffer = ByteWriter()
             return
         }
         compact()
-        let waiting = buffer.count - start
-        setHeldBytes(isReady ? 0 : waiting)
-        guard isReady, waiting >= LargeBodies.minSize, let channel else { return }
+        let waitingBytes = buffer.count - start
+        setHeldBytes(isReady ? 0 : waitingBytes)
+        guard isReady, waitingBytes >= LargeBodies.minSize, let channel else { return }
         hasReservation = true
-        channel.publisher.reserve(received: waiting, of: max(result.nextSize, waiting))
+        channel.publisher.reserve(received: waitingBytes, of: max(result.nextSize, waitingBytes))
     }
 
     /// Runs `body` on the input that has not been executed. While frames are being parsed, `body` gets no bytes.

@@ -50,7 +50,7 @@ final class SocketQueue {
     /// The bytes of all segments, and those of their heads.
     private var queuedBytes = 0
     private var headBytes = 0
-    private var isReduced = false
+    private var hasReducedHighWater = false
 
     init(_ transport: any ConnectionTransport, _ gateway: GatewayLoop) {
         self.transport = transport
@@ -95,7 +95,7 @@ final class SocketQueue {
         let slice = range.prefix(gateway.clientBudget.isUnderPressure ? SocketQueue.reducedSize : SocketQueue.sliceSize)
         transport.write(head, followedBy: UnsafeRawBufferPointer(rebasing: body[slice]))
         gateway.flushing.sliceAllowance -= slice.count
-        if !isReduced && slice != range && transport.waitingBytes > 0 { setReducedHighWater(true) }
+        if !hasReducedHighWater && slice != range && transport.waitingBytes > 0 { setReducedHighWater(true) }
         return slice.upperBound..<range.upperBound
     }
 
@@ -124,10 +124,10 @@ final class SocketQueue {
     }
 
     /// Lowers the transport's high-water mark, or restores the configured one.
-    func setReducedHighWater(_ isReduced: Bool) {
-        guard isReduced != self.isReduced else { return }
-        self.isReduced = isReduced
-        transport.setHighWater(isReduced ? SocketQueue.reducedSize : gateway.configuration.outputHighWater)
+    func setReducedHighWater(_ hasReducedHighWater: Bool) {
+        guard hasReducedHighWater != self.hasReducedHighWater else { return }
+        self.hasReducedHighWater = hasReducedHighWater
+        transport.setHighWater(hasReducedHighWater ? SocketQueue.reducedSize : gateway.configuration.outputHighWater)
     }
 
     func removeAll() {

@@ -19,7 +19,7 @@ package final class Transaction {
     private(set) var settlements: [(run: AcknowledgedRun, settlement: Settlement)] = []
     var annotations: [(run: AcknowledgedRun, annotations: [Annotation])] = []
     /// The positions in `UnackedRing.heldTags` of the deliveries that the commit removes from their queues.
-    private var removals: [Range<Int>] = []
+    private var removedTagRanges: [Range<Int>] = []
     private var heldCount = 0
     /// Whether a message was addressed to a replicated queue that was deleted before the message was routed.
     var hasLostQueue = false
@@ -34,7 +34,7 @@ package final class Transaction {
     func add(_ runs: [AcknowledgedRun], _ settlement: Settlement) {
         for run in runs { settlements.append((run, settlement)) }
         let held = heldCount..<channel.subscriptions.unacked.heldTags.count
-        if settlement.removesMessage && !held.isEmpty { removals.append(held) }
+        if settlement.removesMessage && !held.isEmpty { removedTagRanges.append(held) }
         heldCount = held.upperBound
     }
 
@@ -49,7 +49,7 @@ package final class Transaction {
     private func forgetSettlements() {
         settlements.removeAll()
         annotations = []
-        removals = []
+        removedTagRanges = []
         heldCount = 0
     }
 
@@ -62,9 +62,9 @@ package final class Transaction {
     /// - Parameter answer: called at most once. If the adapter ends one channel earlier, it must end the others too.
     static func commit(_ parts: [Transaction], _ answer: @escaping (Refusal?) -> Void) {
         invariant(parts.allSatisfy { $0.channel.commit == nil }, "a channel is in one commit at a time")
-        let pending = PendingCommit(of: parts.map(\.channel), on: parts[0].channel.gateway)
+        let pendingCommit = PendingCommit(of: parts.map(\.channel), on: parts[0].channel.gateway)
         let done = { (refusal: Refusal?) in
-            pending.end()
+            pendingCommit.end()
             answer(refusal)
         }
         // Routes made without a lease are checked first. Acknowledgements sent with the messages cannot be undone.
@@ -82,19 +82,19 @@ package final class Transaction {
         let replacedConsumers = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.replacedConsumers } }
         let replacedBefore = replacedConsumers()
         let namedQueues: [GroupID] = parts.flatMap { Array($0.channel.publisher.held.namedQueues) }
-        var awaited = parts.count
+        var pendingParts = parts.count
         var isComplete = true
         for part in parts where !part.channel.hasEnded {
             part.store(settlingIn: parts.count == 1 ? sessions : nil) { isStored in
-                awaited -= 1
+                pendingParts -= 1
                 isComplete = isComplete && isStored
-                guard awaited == 0 else { return }
+                guard pendingParts == 0 else { return }
                 // A deleted queue does not refuse the message, so settling could lose both the input and its result.
-                let losesResult = parts.contains { !$0.removals.isEmpty && $0.isAnyDeleted(namedQueues) }
-                guard isComplete, !losesResult else { return done(partialCommit) }
+                let wouldLosePublish = parts.contains { !$0.removedTagRanges.isEmpty && $0.isAnyDeleted(namedQueues) }
+                guard isComplete, !wouldLosePublish else { return done(partialCommit) }
                 for part in parts { part.settle() }
-                var seen: Set<ObjectIdentifier> = []
-                QueueSession.whenCommitted(sessions.filter { seen.insert(ObjectIdentifier($0)).inserted }) {
+                var seenSessions: Set<ObjectIdentifier> = []
+                QueueSession.whenCommitted(sessions.filter { seenSessions.insert(ObjectIdentifier($0)).inserted }) {
                     done(sessions.isEmpty || replacedConsumers() == replacedBefore ? nil : uncertainCommit)
                 }
             }
@@ -110,7 +110,8 @@ package final class Transaction {
             connection.log("refused a commit: \(PublishOutcome.Reason.staleRoute)", level: .warning)
             return .invalid("the transaction was not committed: \(PublishOutcome.Reason.staleRoute)")
         }
-        guard parts.contains(where: { !$0.removals.isEmpty }), parts.contains(where: \.addressesDeletedQueue) else {
+        guard parts.contains(where: { !$0.removedTagRanges.isEmpty }), parts.contains(where: \.addressesDeletedQueue)
+        else {
             return nil
         }
         return .notFound("the transaction moves a message to a queue that has been deleted")
@@ -119,7 +120,7 @@ package final class Transaction {
     private var removesRevokedDelivery: Bool {
         let table = channel.subscriptions
         guard !table.revoked.isEmpty, !channel.gateway.planted(.commitsRevokedDeliveries) else { return false }
-        return removals.contains { table.unacked.heldTags[$0].contains { table.wasRevoked($0...$0) } }
+        return removedTagRanges.contains { table.unacked.heldTags[$0].contains { table.wasRevoked($0...$0) } }
     }
 
     private var addressesDeletedQueue: Bool { hasLostQueue || isAnyDeleted(Array(channel.publisher.held.namedQueues)) }

@@ -12,7 +12,7 @@ struct UnreadRecords {
     /// The offset in the connection's output at which the last one ends.
     private var end = 0
     /// How much of the output the socket had accepted at the last check, and when that last grew.
-    private var accepted = 0
+    private var acceptedBytes = 0
     private var lastProgress = Instant.zero
 
     mutating func add(_ range: Range<Int>, now: Instant) {
@@ -22,8 +22,8 @@ struct UnreadRecords {
     }
 
     mutating func noteAccepted(_ total: Int, now: Instant) {
-        if total > accepted {
-            accepted = total
+        if total > acceptedBytes {
+            acceptedBytes = total
             lastProgress = now
         }
         bytes = max(0, min(bytes, end - total))

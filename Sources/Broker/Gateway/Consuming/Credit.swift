@@ -22,9 +22,9 @@ package final class Credit {
     private enum Drain {
         case none
         /// The client wants a drain, and the queue has not been asked yet.
-        case wanted
+        case requestedByClient
         /// The queue was asked to drain. `serial` identifies the request.
-        case asked(serial: UInt64)
+        case sentToQueue(serial: UInt64)
         /// The queue has assigned messages up to this delivery number. With `hasMore`, it stopped only at its limit.
         case answered(through: UInt64, ready: UInt64, hasMore: Bool)
 
@@ -48,10 +48,10 @@ package final class Credit {
     package private(set) var isActive: Bool?
 
     /// Every delivery up to this number has arrived or was skipped.
-    private var received: UInt64 = 0
+    private var receivedThrough: UInt64 = 0
     /// The highest delivery number that the queue may assign.
-    private var granted: UInt64 = 0
-    private var waiting = Ring<(number: UInt64, history: DeliveryRecord, message: Bytes)>()
+    private var grantedThrough: UInt64 = 0
+    private var waiting = Ring<(number: UInt64, deliveryRecord: DeliveryRecord, message: Bytes)>()
     /// The client's output, which counts the bytes of the waiting messages of all its subscriptions.
     private let output: ConnectionOutput
     /// When the waiting messages last made progress.
@@ -60,7 +60,7 @@ package final class Credit {
     private var drainCount: UInt64 = 0
     /// Whether the queue last reported this consumer as its single active consumer.
     private var isActiveInQueue = false
-    private var hasAskedActivity = false
+    private var hasQueriedActiveState = false
 
     init(_ subscription: Subscription) {
         self.subscription = subscription
@@ -88,7 +88,7 @@ package final class Credit {
     /// - Parameter drains: the credit is to be used up now; see ``CreditObserver/drained(available:)``.
     package func grant(_ count: UInt64, drains: Bool = false) {
         remaining = count
-        drain = drains ? .wanted : .none
+        drain = drains ? .requestedByClient : .none
         if drains { subscription?.feed?.drainBegan() }
         if count > 0, subscription?.channel.gateway.planted(.ignoresCredit) == true { remaining += 1 }
         resume()
@@ -98,7 +98,7 @@ package final class Credit {
         while let subscription, remaining > 0, !isGateClosed(), let next = waiting.popFirst() {
             output.waitingForCredit -= next.message.count
             waitingSince = nil
-            subscription.passToSubscriber(firstNumber: next.number, next.history, MessageBodies(next.message))
+            subscription.passToSubscriber(firstNumber: next.number, next.deliveryRecord, MessageBodies(next.message))
         }
         subscription?.feed?.wake()
         update()
@@ -108,13 +108,14 @@ package final class Credit {
 
     /// Returns whether a message can be delivered now. If not, it is buffered or requeued.
     @inline(__always)
-    func admits(_ number: UInt64, _ history: DeliveryRecord, _ message: UnsafeRawBufferPointer) -> Bool {
+    func admits(_ number: UInt64, _ deliveryRecord: DeliveryRecord, _ message: UnsafeRawBufferPointer) -> Bool {
         guard remaining == 0 || isGateClosed() else { return true }
-        keep(number, history, message)
+        bufferOrRequeue(number, deliveryRecord, message)
         return false
     }
 
-    private func keep(_ number: UInt64, _ history: DeliveryRecord, _ message: UnsafeRawBufferPointer) {
+    private func bufferOrRequeue(_ number: UInt64, _ deliveryRecord: DeliveryRecord, _ message: UnsafeRawBufferPointer)
+    {
         guard let subscription else { return }
         let limit = subscription.channel.gateway.configuration.backlogLimit
         if output.waitingForCredit >= limit || subscription.channel.gateway.clientBudget.isUnderPressure {
@@ -124,7 +125,7 @@ package final class Credit {
         guard output.waitingForCredit < 4 * limit || subscription.feed != nil else {
             return subscription.requeue(number...number, .unused)
         }
-        waiting.append((number, history, Bytes(copying: message)))
+        waiting.append((number, deliveryRecord, Bytes(copying: message)))
         output.waitingForCredit += message.count
         subscription.channel.connection.wake()
     }
@@ -140,7 +141,7 @@ package final class Credit {
 
     /// Records that no delivery up to this number is still in flight.
     func noteReceived(through number: UInt64) {
-        received = max(received, number)
+        receivedThrough = max(receivedThrough, number)
         update()
     }
 
@@ -151,11 +152,11 @@ package final class Credit {
         observer?.activityChanged(isActive: isActive)
     }
 
-    var wantsDrain: Bool { if case .wanted = drain { true } else { false } }
+    var wantsDrain: Bool { if case .requestedByClient = drain { true } else { false } }
 
     /// Called when the stream has no more messages for now.
     func streamIsExhausted() {
-        if case .wanted = drain, waiting.isEmpty { finishDrain(available: 0) }
+        if case .requestedByClient = drain, waiting.isEmpty { finishDrain(available: 0) }
     }
 
     // MARK: The queue's side
@@ -168,41 +169,44 @@ package final class Credit {
         let configuration = subscription.channel.gateway.configuration
         let isGateClosed = isGateClosed()
         if waiting.isEmpty && !isGateClosed { setOverfull(false) }
-        var ahead = min(remaining, UInt64(configuration.autoAckWindow))
-        ahead -= min(ahead, UInt64(waiting.count))
-        let limit = received + ahead
-        let given = max(granted, received)
+        var unusedCredit = min(remaining, UInt64(configuration.autoAckWindow))
+        unusedCredit -= min(unusedCredit, UInt64(waiting.count))
+        let limit = receivedThrough + unusedCredit
+        let currentLimit = max(grantedThrough, receivedThrough)
         switch drain {
         case .none:
             // More credit is passed on in steps, so that it does not cost a command for each message.
-            guard limit < given || (limit > given && !isGateClosed && 16 * (limit - given) >= ahead) else { return }
-            granted = limit
+            guard
+                limit < currentLimit
+                    || (limit > currentLimit && !isGateClosed && 16 * (limit - currentLimit) >= unusedCredit)
+            else { return }
+            grantedThrough = limit
             session.setCredit(subscription.consumer, limit: limit)
-        case .wanted:
+        case .requestedByClient:
             // Settlements that were not sent to the queue yet would leave deliveries counted in its prefetch limit.
             guard waiting.isEmpty, !isGateClosed, subscription.throttle.flow == .full, !subscription.awaitsSocket else {
                 return
             }
             if subscription.channel.gateway.planted(.drainsEarly) { return finishDrain(available: 0) }
-            askForDrain(limit: limit, in: session, consumer: subscription.consumer)
-        case .asked: return
+            requestDrain(limit: limit, in: session, consumer: subscription.consumer)
+        case .sentToQueue: return
         case .answered(let through, let ready, let hasMore):
-            guard received >= through && waiting.isEmpty else { return }
+            guard receivedThrough >= through && waiting.isEmpty else { return }
             guard hasMore else { return finishDrain(available: ready) }
-            drain = .wanted
+            drain = .requestedByClient
             return update()
         }
-        if !hasAskedActivity { askForActivity(subscription, session) }
+        if !hasQueriedActiveState { queryActiveState(subscription, session) }
     }
 
-    private func askForDrain(limit: UInt64, in session: QueueSession, consumer: UInt32) {
+    private func requestDrain(limit: UInt64, in session: QueueSession, consumer: UInt32) {
         drainCount += 1
         let serial = drainCount
         // The queue withdraws the credit that it cannot use.
-        drain = .asked(serial: serial)
-        granted = 0
+        drain = .sentToQueue(serial: serial)
+        grantedThrough = 0
         session.drain(consumer, limit: limit) { [self] through, ready in
-            guard case .asked(serial) = drain else { return }
+            guard case .sentToQueue(serial) = drain else { return }
             drain = .answered(through: through, ready: ready, hasMore: through >= limit && ready > 0)
             update()
         }
@@ -216,8 +220,8 @@ package final class Credit {
     }
 
     /// The queue reports only changes, so a consumer is inactive unless reported active after its first credit.
-    private func askForActivity(_ subscription: Subscription, _ session: QueueSession) {
-        hasAskedActivity = true
+    private func queryActiveState(_ subscription: Subscription, _ session: QueueSession) {
+        hasQueriedActiveState = true
         guard let queue = subscription.queueRecord,
             subscription.channel.access.topology.effectiveArguments(of: queue)["single-active-consumer"] == .bool(true)
         else { return }
@@ -241,7 +245,7 @@ package final class Credit {
         waitingSince = since
         if now - since >= Credit.gateWaitLimit && subscription.mayRequeue {
             // Withdraw the credit first, or the queue would assign the requeued messages to this consumer again.
-            granted = 0
+            grantedThrough = 0
             session.setCredit(subscription.consumer, limit: 0)
             requeueWaiting(keeping: 0)
         } else if now - since >= Credit.creditWaitLimit {
@@ -252,12 +256,12 @@ package final class Credit {
     }
 
     private func requeueWaiting(keeping count: Int) {
-        var excess: [UInt64] = []
+        var excessNumbers: [UInt64] = []
         while waiting.count > count, let last = waiting.popLast() {
             output.waitingForCredit -= last.message.count
-            excess.append(last.number)
+            excessNumbers.append(last.number)
         }
-        for number in excess.reversed() { subscription?.requeue(number...number, .unused) }
+        for number in excessNumbers.reversed() { subscription?.requeue(number...number, .unused) }
     }
 
     /// Requeues the waiting messages of a subscription that ends.

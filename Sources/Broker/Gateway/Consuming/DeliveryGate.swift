@@ -4,7 +4,7 @@ import Primitives
 package final class DeliveryGate {
     package private(set) var isOpen = true
     /// The subscriptions to resume when the gate opens, in order.
-    private var stalled = Ring<Credit>()
+    private var stalledCredits = Ring<Credit>()
 
     package init() {}
 
@@ -13,7 +13,7 @@ package final class DeliveryGate {
     /// Resumes the subscriptions in order, until the gate is closed again.
     package func open() {
         isOpen = true
-        while isOpen, let credit = stalled.popFirst() {
+        while isOpen, let credit = stalledCredits.popFirst() {
             credit.isStalled = false
             credit.resume()
         }
@@ -22,11 +22,13 @@ package final class DeliveryGate {
     func resumeWhenOpen(_ credit: Credit) {
         guard !credit.isStalled else { return }
         credit.isStalled = true
-        stalled.append(credit)
+        stalledCredits.append(credit)
     }
 
     func remove(_ credit: Credit) {
         guard credit.isStalled else { return }
-        for _ in 0..<stalled.count { if let other = stalled.popFirst(), other !== credit { stalled.append(other) } }
+        for _ in 0..<stalledCredits.count {
+            if let other = stalledCredits.popFirst(), other !== credit { stalledCredits.append(other) }
+        }
     }
 }

@@ -12,9 +12,9 @@ struct LookaheadRequest {
     /// The lookahead that the consumer's rate needs.
     fileprivate(set) var limit: UInt32 = 0
     /// The lookahead last sent to the queue: `limit`, or 0 if the queue has lookahead disabled.
-    fileprivate var requested: UInt32 = 0
-    /// The acknowledgements since the last `reviewLookahead`, which runs about twice a second.
-    fileprivate var recent = 0
+    fileprivate var requestedLimit: UInt32 = 0
+    /// The acknowledgements since the last `adjustLookahead`, which runs about twice a second.
+    fileprivate var recentAcks = 0
 }
 
 extension Subscription {
@@ -26,30 +26,30 @@ extension Subscription {
     @inline(__always)
     func noteAcknowledgements(_ count: Int) {
         guard (1...Lookahead.largestPrefetch).contains(options.prefetch) else { return }
-        pace.lookahead.recent &+= count
-        let needed = neededLookahead(for: pace.lookahead.recent)
-        if needed > pace.lookahead.limit { request(lookahead: needed) }
+        ackRate.lookahead.recentAcks &+= count
+        let neededLimit = neededLookahead(for: ackRate.lookahead.recentAcks)
+        if neededLimit > ackRate.lookahead.limit { request(lookahead: neededLimit) }
     }
 
     /// Lowers the limit once the consumer's rate has halved, and applies policy changes.
-    func reviewLookahead() {
-        let needed = neededLookahead(for: 2 &* pace.lookahead.recent)
-        pace.lookahead.recent = 0
-        if pace.lookahead.limit > 0 { request(lookahead: min(needed, pace.lookahead.limit)) }
+    func adjustLookahead() {
+        let neededLimit = neededLookahead(for: 2 &* ackRate.lookahead.recentAcks)
+        ackRate.lookahead.recentAcks = 0
+        if ackRate.lookahead.limit > 0 { request(lookahead: min(neededLimit, ackRate.lookahead.limit)) }
     }
 
     private func request(lookahead limit: UInt32) {
-        pace.lookahead.limit = limit
+        ackRate.lookahead.limit = limit
         guard state == .active, !options.usesCredit, options.link == 0, let session, !session.handle.isTransient,
             channel.access.topology.isEnabled(.lookahead)
         else { return }
         let isAllowed =
             queueRecord.map(channel.access.topology.deliversAhead) == true
             || channel.gateway.planted(.alwaysDeliversAhead)
-        let allowed = isAllowed ? limit : 0
-        guard allowed != pace.lookahead.requested else { return }
-        pace.lookahead.requested = allowed
-        session.handle.client.lookAhead(session.id, consumer: consumer, allowed)
+        let allowedLimit = isAllowed ? limit : 0
+        guard allowedLimit != ackRate.lookahead.requestedLimit else { return }
+        ackRate.lookahead.requestedLimit = allowedLimit
+        session.handle.client.lookAhead(session.id, consumer: consumer, allowedLimit)
         session.handle.markDirty()
     }
 }

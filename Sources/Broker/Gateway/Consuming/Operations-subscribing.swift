@@ -24,7 +24,7 @@ extension Operations {
         _ answer: @escaping Answer<Subscription>
     ) {
         // A queue answers `forbidden` only because of an exclusive consumer.
-        let attached: Answer<Subscription> = { result in
+        let onAttached: Answer<Subscription> = { result in
             guard case .failure(.forbidden) = result, !retry.isExhausted, isTakeoverPending else {
                 return answer(result)
             }
@@ -33,11 +33,11 @@ extension Operations {
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             guard let channel else { throw .invalid("consuming requires a channel") }
             let asksForOffset = options.arguments[StreamArguments.offsetName] != nil
-            guard record.type == .stream || (asksForOffset && hasLog(record)) else {
+            guard record.type == .stream || (asksForOffset && hasStreamLog(record)) else {
                 // The policy may be so new that this node lacks it, and the consumer would then take live messages.
-                if asksForOffset && topology.isEnabled(.streams) { try checkCurrent() }
+                if asksForOffset && topology.isEnabled(.streams) { try requireCurrentMetadata() }
                 return try channel.subscriptions.subscribe(
-                    to: record, try options.forQueue(), for: subscriber, attached, ifGone: ifGone)
+                    to: record, try options.forQueue(), for: subscriber, onAttached, ifGone: ifGone)
             }
             let arguments = try StreamArguments(options, for: record, now: gateway.node.wallTime)
             read(name, from: arguments.position) { result in

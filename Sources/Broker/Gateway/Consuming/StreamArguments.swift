@@ -38,10 +38,10 @@ struct StreamArguments {
         guard let matchesUnfiltered = (arguments["x-stream-match-unfiltered"] ?? false).boolean else {
             throw invalid("x-stream-match-unfiltered", "expected a boolean")
         }
-        var wanted = arguments["x-stream-filter"].map { [$0] } ?? []
-        if case .array(let items)? = wanted.first { wanted = items }
-        let values = wanted.compactMap(\.longString)
-        guard values.count == wanted.count else {
+        var filterFields = arguments["x-stream-filter"].map { [$0] } ?? []
+        if case .array(let items)? = filterFields.first { filterFields = items }
+        let values = filterFields.compactMap(\.longString)
+        guard values.count == filterFields.count else {
             throw invalid("x-stream-filter", "expected a string or an array of strings")
         }
         guard values.count <= StreamFilter.valueLimit else {

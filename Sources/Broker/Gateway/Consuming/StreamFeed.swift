@@ -10,15 +10,15 @@ import Topology
 
 /// Supplies a subscription with the records of a stream, or of a queue's history, as far as its prefetch count allows.
 ///
-/// The feed turns records into envelopes and delivers them as a queue would, so adapters treat both alike. The
+/// The feed passes records into envelopes and delivers them as a queue would, so adapters treat both alike. The
 /// subscription has no session with the stream, and settling a delivery only makes room for the next one.
 final class StreamFeed {
     /// The size at which a run of envelopes is delivered, so that a backed-up connection is noticed in time.
     private static let runSize = 64 << 10
-    /// The bytes that one turn reads before other connections are served. A record counts for at least `recordCost`.
-    private static let turnBudget = 1 << 20
+    /// The bytes that one pass reads before other connections are served. A record counts for at least `recordCost`.
+    private static let bytesPerPass = 1 << 20
     private static let recordCost = 256
-    /// The delay between turns. It is not zero, or the event loop might run the next turn before polling its sockets.
+    /// The delay between passes. It is not zero, or the event loop might run the next pass before polling its sockets.
     private static let yieldTime = Interval.microseconds(100)
     /// RabbitMQ's Python client runs its message handler too early if transfers arrive together with the `attach`.
     private static let firstTransferDelay = Interval.milliseconds(25)
@@ -26,7 +26,7 @@ final class StreamFeed {
     let isStream: Bool
     private let cursor: StreamCursor
     private let filter: StreamFilter?
-    private let selection: MessageFilter?
+    private let messageFilter: MessageFilter?
     private let readsAMQP10: Bool
     /// The stream's name, which is the routing key of messages from stream protocol clients.
     private let name: Bytes
@@ -37,24 +37,24 @@ final class StreamFeed {
     /// The envelopes of the run that is being collected.
     private var run = ByteWriter()
     private var lengths: [Int] = []
-    /// The bytes that the current turn may still read.
-    private var budget = 0
-    /// Whether the next turn is scheduled, or waits for the client to read.
-    private var isTurnPending = false
+    /// The bytes that the current pass may still read.
+    private var byteBudget = 0
+    /// Whether the next pass is scheduled, or waits for the client to read.
+    private var isPassPending = false
     private var hasReportedSkip = false
     /// Offsets that cannot be unpacked. A shovel stops there, because it must not skip records.
-    private var unreadable: Range<UInt64>?
+    private var unreadableOffsets: Range<UInt64>?
     /// Counts drains. Each one refreshes the stream's end offset, which a cursor without credit does not track.
     private var drainsBegun = 0
-    private var drainsAsked = 0
-    private var drainsAnswered = 0
+    private var drainsRefreshing = 0
+    private var drainsRefreshed = 0
 
-    /// Schedules the first delivery for a later turn.
+    /// Schedules the first delivery for a later pass.
     init(_ cursor: StreamCursor, filter: StreamFilter?, for subscription: Subscription) {
         self.cursor = cursor
         self.filter = filter
         self.subscription = subscription
-        selection = subscription.options.filter.isEmpty ? nil : subscription.options.filter
+        messageFilter = subscription.options.filter.isEmpty ? nil : subscription.options.filter
         readsAMQP10 = subscription.options.readsAMQP10
         isStream = cursor.queue.type == .stream
         name = Bytes(cursor.queue.name)
@@ -79,38 +79,38 @@ final class StreamFeed {
         return snapshot
     }
 
-    // MARK: Turns
+    // MARK: Passes
 
-    /// Schedules a turn, because there may be new records or new credit. All acknowledgements that were read from the
-    /// socket together share that turn.
+    /// Schedules a pass, because there may be new records or new credit. All acknowledgements that were read from the
+    /// socket together share that pass.
     func wake(after delay: Interval = .zero) {
-        guard !isTurnPending, let subscription else { return }
-        isTurnPending = true
-        subscription.channel.gateway.node.schedule(after: delay) { [self] in runTurn() }
+        guard !isPassPending, let subscription else { return }
+        isPassPending = true
+        subscription.channel.gateway.node.schedule(after: delay) { [self] in runDeliveryPass() }
     }
 
     /// Continues after the client has read its backlog.
     func resume() {
-        isTurnPending = false
+        isPassPending = false
         wake()
     }
 
-    private func runTurn() {
+    private func runDeliveryPass() {
         invariant(lengths.isEmpty, "every collected run was delivered in its own turn")
-        isTurnPending = false
-        budget = StreamFeed.turnBudget
-        while let subscription, subscription.state == .active, budget > 0 {
+        isPassPending = false
+        byteBudget = StreamFeed.bytesPerPass
+        while let subscription, subscription.state == .active, byteBudget > 0 {
             guard subscription.output.canWriteRecords() else {
-                isTurnPending = true
+                isPassPending = true
                 return subscription.output.throttled.append(subscription)
             }
-            if let unreadable { return end(subscription, at: unreadable) }
+            if let unreadableOffsets { return end(subscription, at: unreadableOffsets) }
             let allowance = subscription.streamAllowance
             guard allowance > 0 else { return }
-            collect(atMost: allowance, for: subscription)
+            collectEnvelopes(atMost: allowance, for: subscription)
             guard !lengths.isEmpty else {
-                if let unreadable { return end(subscription, at: unreadable) }
-                if budget > 0, let credit = subscription.credit, credit.wantsDrain { continueDrain(credit) }
+                if let unreadableOffsets { return end(subscription, at: unreadableOffsets) }
+                if byteBudget > 0, let credit = subscription.credit, credit.wantsDrain { continueDrain(credit) }
                 break
             }
             let bodies = MessageBodies(run.take(), lengths: lengths)
@@ -119,7 +119,7 @@ final class StreamFeed {
             subscription.deliver(firstNumber: subscription.deliveredCount + 1, DeliveryRecord(), bodies)
             subscription.output.noteRecords(from: start)
         }
-        if budget <= 0 { wake(after: StreamFeed.yieldTime) }
+        if byteBudget <= 0 { wake(after: StreamFeed.yieldTime) }
     }
 
     // MARK: Draining
@@ -127,29 +127,29 @@ final class StreamFeed {
     func drainBegan() { drainsBegun += 1 }
 
     private func continueDrain(_ credit: Credit) {
-        guard cursor.isAtEnd, drainsAsked == drainsAnswered else { return }
-        guard drainsAnswered < drainsBegun else { return credit.streamIsExhausted() }
-        drainsAsked = drainsBegun
+        guard cursor.isAtEnd, drainsRefreshing == drainsRefreshed else { return }
+        guard drainsRefreshed < drainsBegun else { return credit.streamIsExhausted() }
+        drainsRefreshing = drainsBegun
         cursor.refreshEnd { [self] in
-            drainsAnswered = drainsAsked
+            drainsRefreshed = drainsRefreshing
             wake()
         }
     }
 
     // MARK: Collecting a run
 
-    private func collect(atMost limit: Int, for subscription: Subscription) {
+    private func collectEnvelopes(atMost limit: Int, for subscription: Subscription) {
         var hasCapacity: Bool {
-            lengths.count < limit && run.count < StreamFeed.runSize && budget > 0 && unreadable == nil
+            lengths.count < limit && run.count < StreamFeed.runSize && byteBudget > 0 && unreadableOffsets == nil
         }
         while hasCapacity, var current = nextChunk() {
             let data = current.chunk.data
             data.withUnsafeBytes { bytes in
                 while hasCapacity && !current.isAtEnd {
-                    budget -= StreamFeed.recordCost
+                    byteBudget -= StreamFeed.recordCost
                     switch current.next(in: bytes) {
                     case .record(let offset, let range) where offset >= cursor.position:
-                        budget -= range.count
+                        byteBudget -= range.count
                         append(
                             UnsafeRawBufferPointer(rebasing: bytes[range]), current.chunk.format, offset: offset,
                             maxSize: subscription.channel.connection.propertiesLimit)
@@ -170,9 +170,9 @@ final class StreamFeed {
             cursor.noteUse()
             return rest
         }
-        while budget > 0, let chunk = cursor.load() {
+        while byteBudget > 0, let chunk = cursor.load() {
             if chunk.format == .envelopes || filter?.mayMatch(chunk.filter) ?? true { return ChunkRecords(chunk) }
-            budget -= StreamFeed.recordCost
+            byteBudget -= StreamFeed.recordCost
             cursor.advance(to: chunk.endOffset)
         }
         return nil
@@ -184,37 +184,37 @@ final class StreamFeed {
     private func append(_ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, maxSize: Int) {
         let start = run.count
         if format == .amqp10 {
-            guard isSelected(record) else { return }
+            guard matchesMessageFilter(record) else { return }
             if !readsAMQP10 || !run.appendEnvelope(keeping: record, stream: name, offset: offset) {
                 MessageConversion.appendEnvelope(ofAMQP10: record, stream: name, offset: offset, to: &run)
             }
         } else if let envelope = try? MessageView(record) {
             if let filter, !filter.matches(envelope.header("x-stream-filter-value")?.stringBytes) { return }
-            guard isSelected(envelope) else { return }
+            guard matchesMessageFilter(envelope) else { return }
             let append = { MessageConversion.appendEnvelope($0, offset: offset, to: &self.run) }
             if readsAMQP10 { append(envelope) } else { envelope.withAMQP091(append) }
         } else {
-            guard selection == nil else { return }
+            guard messageFilter == nil else { return }
             MessageConversion.appendBareEnvelope(body: record, stream: name, offset: offset, to: &run)
         }
         if run.count - start > maxSize && !propertiesFit(maxSize, ofEnvelopeAt: start) {
-            wrap(record, format, offset: offset, replacingEnvelopeAt: start)
+            wrapAsBody(record, format, offset: offset, replacingEnvelopeAt: start)
         }
         lengths.append(run.count - start)
     }
 
-    private func isSelected(_ message: UnsafeRawBufferPointer) -> Bool {
-        guard let selection else { return true }
-        budget -= selection.cost(forMessageOf: message.count)
+    private func matchesMessageFilter(_ message: UnsafeRawBufferPointer) -> Bool {
+        guard let messageFilter else { return true }
+        byteBudget -= messageFilter.cost(forMessageOf: message.count)
         let now = subscription.map { Int64(clamping: $0.channel.gateway.node.wallTime.milliseconds) }
-        return (try? AMQP10Message(message)).map { selection.matches($0, now: now) } ?? false
+        return (try? AMQP10Message(message)).map { messageFilter.matches($0, now: now) } ?? false
     }
 
-    private func isSelected(_ envelope: MessageView) -> Bool {
-        guard selection != nil, envelope.format == .amqp091 else { return isSelected(envelope.body) }
+    private func matchesMessageFilter(_ envelope: MessageView) -> Bool {
+        guard messageFilter != nil, envelope.format == .amqp091 else { return matchesMessageFilter(envelope.body) }
         var converted = ByteWriter()
         MessageConversion.appendAMQP10(of: envelope, to: &converted)
-        return converted.withUnsafeBytes(isSelected)
+        return converted.withUnsafeBytes(matchesMessageFilter)
     }
 
     private func propertiesFit(_ maxSize: Int, ofEnvelopeAt start: Int) -> Bool {
@@ -226,7 +226,7 @@ final class StreamFeed {
 
     /// Delivers a message with oversized properties as a body, in AMQP 1.0 encoding. A queue would keep such a message
     /// for another consumer, but skipping it in a stream would leave a gap.
-    private func wrap(
+    private func wrapAsBody(
         _ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, replacingEnvelopeAt start: Int
     ) {
         var message = ByteWriter()
@@ -235,8 +235,8 @@ final class StreamFeed {
         } else {
             message.write(record)
         }
-        let earlier = run.take()
-        run.write(earlier[0..<start])
+        let collectedBytes = run.take()
+        run.write(collectedBytes[0..<start])
         message.take().withUnsafeBytes {
             MessageConversion.appendEnvelope(wrapping: $0, stream: name, offset: offset, to: &run)
         }
@@ -254,7 +254,7 @@ final class StreamFeed {
     private func reportSkip(of offsets: Range<UInt64>, _ subscription: Subscription) {
         guard offsets.upperBound > cursor.startOffset else { return }
         if subscription.options.link != 0 || subscription.options.knownStream != nil {
-            unreadable = offsets
+            unreadableOffsets = offsets
             return
         }
         guard !hasReportedSkip else { return }

@@ -81,7 +81,7 @@ package struct OutgoingMessage {
 package struct DeliveryRun: ~Copyable {
     package let subscription: Subscription
     package let isRedelivered: Bool
-    package let history: DeliveryRecord
+    package let deliveryRecord: DeliveryRecord
     private let bodies: MessageBodies
     private let bytes: UnsafeRawBufferPointer
     private let firstNumber: UInt64
@@ -95,15 +95,15 @@ package struct DeliveryRun: ~Copyable {
     private var converted = Bytes()
 
     init(
-        _ subscription: Subscription, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies,
+        _ subscription: Subscription, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies,
         bytes: UnsafeRawBufferPointer
     ) {
         self.subscription = subscription
         self.firstNumber = firstNumber
-        self.history = history
+        self.deliveryRecord = deliveryRecord
         self.bodies = bodies
         self.bytes = bytes
-        isRedelivered = history.redelivered
+        isRedelivered = deliveryRecord.redelivered
         propertiesLimit = subscription.channel.connection.propertiesLimit
         count = bodies.endIndex
     }
@@ -114,17 +114,21 @@ package struct DeliveryRun: ~Copyable {
 
     /// Returns the next delivery in the format of AMQP 0-9-1, skipping messages that the client must not get now.
     package mutating func next() -> OutgoingMessage? {
-        while let (number, stored) = nextAdmitted() {
-            guard let envelope = stored.format == .amqp091 ? stored : convert(stored, number: number) else { continue }
+        while let (number, storedMessage) = nextAdmitted() {
+            guard
+                let envelope = storedMessage.format == .amqp091 ? storedMessage : convert(storedMessage, number: number)
+            else { continue }
             var properties = envelope.properties
-            if history.acquiredCount > 0 || properties.count > propertiesLimit {
-                guard let amended = envelope.properties(history, maxSize: propertiesLimit) else {
-                    if stored.format != .amqp091 { subscription.withheld.remember(size: properties.count, of: stored) }
+            if deliveryRecord.acquiredCount > 0 || properties.count > propertiesLimit {
+                guard let fittedProperties = envelope.properties(deliveryRecord, maxSize: propertiesLimit) else {
+                    if storedMessage.format != .amqp091 {
+                        subscription.withheld.remember(size: properties.count, of: storedMessage)
+                    }
                     subscription.withhold(number, .tooLarge(properties.count))
                     continue
                 }
-                amendedProperties = amended
-                properties = amended.withUnsafeBytes { $0 }
+                amendedProperties = fittedProperties
+                properties = fittedProperties.withUnsafeBytes { $0 }
             }
             return OutgoingMessage(
                 tag: subscription.record(number, envelope, isRedelivered: isRedelivered), exchange: envelope.exchange,
@@ -154,7 +158,7 @@ package struct DeliveryRun: ~Copyable {
             let message = UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + length])
             index += 1
             offset += length
-            guard subscription.admits(number, history, message) else { continue }
+            guard subscription.admits(number, deliveryRecord, message) else { continue }
             do throws(UnreadableMessage) {
                 return (number, try MessageView(message))
             } catch {
@@ -167,9 +171,9 @@ package struct DeliveryRun: ~Copyable {
     /// Converts a message to AMQP 0-9-1. If its properties are known not to fit, withholds it and returns nil.
     @inline(never)
     private mutating func convert(_ envelope: MessageView, number: UInt64) -> MessageView? {
-        let known = subscription.withheld.knownSize(of: envelope)
-        if let size = known ?? MessageConversion.headerSize(of: envelope, exceeding: propertiesLimit) {
-            if known == nil { subscription.withheld.remember(size: size, of: envelope) }
+        let knownSize = subscription.withheld.knownSize(of: envelope)
+        if let size = knownSize ?? MessageConversion.headerSize(of: envelope, exceeding: propertiesLimit) {
+            if knownSize == nil { subscription.withheld.remember(size: size, of: envelope) }
             subscription.withhold(number, .tooLarge(size))
             return nil
         }

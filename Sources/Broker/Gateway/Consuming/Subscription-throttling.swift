@@ -39,10 +39,10 @@ extension Subscription {
     /// received, so the queue never assigns its whole backlog at once.
     func slideLimit() {
         guard let limit = slidingLimit, state == .active else { return }
-        let held = outstanding
+        let unsettledCount = outstanding
         let headroom = Int(Subscription.headroom)
-        guard held + headroom / 2 > Int(limit) || held + 4 * headroom < Int(limit) else { return }
-        slidingLimit = UInt32(clamping: held + headroom)
+        guard unsettledCount + headroom / 2 > Int(limit) || unsettledCount + 4 * headroom < Int(limit) else { return }
+        slidingLimit = UInt32(clamping: unsettledCount + headroom)
         updateWindow()
     }
 
@@ -78,19 +78,23 @@ extension Subscription {
     /// they stay assigned, because a requeued message is marked as redelivered.
     private func awaitIdleConsumers(during pause: UInt32) {
         channel.gateway.node.schedule(after: Subscription.holdTime) { [weak self] in
-            guard let self, isStillPaused(pause), let queue = queueRecord, !channel.gateway.isOrdered(queue) else {
+            guard let self, isStillPaused(pause), let queue = queueRecord,
+                !channel.gateway.hasSingleActiveConsumer(queue)
+            else {
                 return
             }
             channel.gateway.queues.counts(of: queue) { [self] answer in
                 guard isStillPaused(pause) else { return }
                 // In a work queue, the unsent messages may be blocking ready ones.
-                let mayBlock = session?.handle.workQueue?.mayBlock == true
-                guard let counts = answer.counts, counts.ready == 0 || mayBlock, counts.consumers > 1, mayRequeue else {
+                let mayBlockConsumers = session?.handle.workQueue?.mayBlockConsumers == true
+                guard let counts = answer.counts, counts.ready == 0 || mayBlockConsumers, counts.consumers > 1,
+                    mayRequeue
+                else {
                     return awaitIdleConsumers(during: pause)
                 }
                 if let last = session?.returnHeld(consumer) { credit?.noteReceived(through: last) }
                 // The queue may assign another message, which would block its message group.
-                if mayBlock { awaitIdleConsumers(during: pause) }
+                if mayBlockConsumers { awaitIdleConsumers(during: pause) }
             }
         }
     }
@@ -126,8 +130,9 @@ extension Subscription {
     /// with delayed retries would reorder it.
     var mayRequeue: Bool {
         guard let arguments = queueArguments else { return false }
-        let delays = arguments["delayed-retry-type"]
-        return !Subscription.hasLengthLimit(arguments) && delays != .string("all") && delays != .string("returned")
+        let retryType = arguments["delayed-retry-type"]
+        return !Subscription.hasLengthLimit(arguments) && retryType != .string("all")
+            && retryType != .string("returned")
     }
 
     private func reduceFlow() {

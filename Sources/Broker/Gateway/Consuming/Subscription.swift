@@ -48,14 +48,14 @@ package final class Subscription: QueueConsumer {
     /// The current limit for a consumer without a prefetch count; nil if the queue's limit applies. See `slideLimit`.
     var slidingLimit: UInt32?
     /// Completes the pending `Operations.subscribe`.
-    var attached: Operations.Answer<Subscription>?
+    var onAttached: Operations.Answer<Subscription>?
     private(set) var outstanding = 0
     /// No delivery of this subscription up to this tag is unsettled.
     var settledThrough: UInt64 = 0
     private(set) var deliveredCount: UInt64 = 0
     private var redeliveredCount: UInt64 = 0
     var acknowledgedCount: UInt64 = 0
-    var pace = ConsumerRate()
+    var ackRate = ConsumerRate()
     var positionOffset: UInt64?
     /// Auto-acknowledged deliveries that are in the output and not settled.
     private var unsettledAutoAcks: ClosedRange<UInt64>?
@@ -97,16 +97,16 @@ package final class Subscription: QueueConsumer {
     /// Reports that the queue has accepted the consumer.
     func activate() {
         state = .active
-        attached.take()?(.success(self))
+        onAttached.take()?(.success(self))
     }
 
-    func deliver(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
+    func deliver(firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {
         if state == .attaching { activate() }
-        passToSubscriber(firstNumber: firstNumber, history, bodies)
+        passToSubscriber(firstNumber: firstNumber, deliveryRecord, bodies)
         credit?.noteReceived(through: firstNumber + UInt64(bodies.endIndex) - 1)
     }
 
-    func passToSubscriber(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
+    func passToSubscriber(firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {
         guard state == .active, let subscriber else {
             for number in firstNumber..<firstNumber + UInt64(bodies.endIndex) { requeue(number...number, .unused) }
             return
@@ -115,7 +115,8 @@ package final class Subscription: QueueConsumer {
         let hidesCounts = (isClassic && !options.readsAMQP10) || options.link != 0
         bodies.bytes.withUnsafeBytes { bytes in
             var run = DeliveryRun(
-                self, firstNumber: firstNumber, hidesCounts ? history.uncounted : history, bodies, bytes: bytes)
+                self, firstNumber: firstNumber, hidesCounts ? deliveryRecord.uncounted : deliveryRecord, bodies,
+                bytes: bytes)
             subscriber.deliver(&run)
         }
         output.didWrite()
@@ -125,10 +126,10 @@ package final class Subscription: QueueConsumer {
 
     /// Returns whether flow control lets a message go to the client now. If not, it was requeued or is kept for later.
     @inline(__always)
-    func admits(_ number: UInt64, _ history: DeliveryRecord, _ message: UnsafeRawBufferPointer) -> Bool {
+    func admits(_ number: UInt64, _ deliveryRecord: DeliveryRecord, _ message: UnsafeRawBufferPointer) -> Bool {
         if output.bytes.count >= ConnectionOutput.spillSize { output.spill() }
         if (output.isBackedUp || throttle.flow != .full) && requeuesExcess(number) { return false }
-        return !options.usesCredit || credit?.admits(number, history, message) == true
+        return !options.usesCredit || credit?.admits(number, deliveryRecord, message) == true
     }
 
     /// Records a delivery to a consumer, and returns its tag.
@@ -151,8 +152,8 @@ package final class Subscription: QueueConsumer {
             outstanding += 1
             return table.unacked.append(source: slot, number: number, time: channel.gateway.deliveryTime)
         }
-        if let open = unsettledAutoAcks, open.upperBound + 1 == number {
-            unsettledAutoAcks = open.lowerBound...number
+        if let unsettledRange = unsettledAutoAcks, unsettledRange.upperBound + 1 == number {
+            unsettledAutoAcks = unsettledRange.lowerBound...number
         } else {
             settleAutoAcked()
             unsettledAutoAcks = number...number
@@ -175,7 +176,7 @@ package final class Subscription: QueueConsumer {
     var awaitsSocket: Bool { unsettledAutoAcks != nil }
 
     /// Whether deliveries that the client does not read keep a work queue from serving its other consumers.
-    var blocksQueue: Bool { awaitsSocket && timeout != nil && session?.handle.workQueue?.mayBlock == true }
+    var blocksQueue: Bool { awaitsSocket && timeout != nil && session?.handle.workQueue?.mayBlockConsumers == true }
 
     /// Requeues auto-acknowledged deliveries that the socket has not accepted in time. Returns whether it did.
     func expireAutoAcked() -> Bool {
@@ -242,11 +243,11 @@ package final class Subscription: QueueConsumer {
     // MARK: Management
 
     func count(into traffic: inout MessageTraffic) {
-        var own = DeliveryTraffic()
-        if isAutoAck { own.toAutoAckConsumers = deliveredCount } else { own.toConsumers = deliveredCount }
-        own.redelivered = redeliveredCount
-        own.acknowledged = acknowledgedCount
-        traffic[feed?.isStream == true ? .stream : isClassic ? .classic : .quorum] += own
+        var deliveries = DeliveryTraffic()
+        if isAutoAck { deliveries.toAutoAckConsumers = deliveredCount } else { deliveries.toConsumers = deliveredCount }
+        deliveries.redelivered = redeliveredCount
+        deliveries.acknowledged = acknowledgedCount
+        traffic[feed?.isStream == true ? .stream : isClassic ? .classic : .quorum] += deliveries
     }
 
     var snapshot: ConsumerSnapshot {
@@ -258,7 +259,7 @@ package final class Subscription: QueueConsumer {
         snapshot.arguments = options.arguments
         snapshot.timeout = timeout
         snapshot.unacknowledged = outstanding
-        snapshot.pace = pace
+        snapshot.ackRate = ackRate
         snapshot.isBlocked = isClassic && options.prefetch != 0 && outstanding >= options.prefetch
         snapshot.stream = feed?.snapshot(consumed: deliveredCount)
         if feed == nil { snapshot.id = session?.name(of: consumer) }

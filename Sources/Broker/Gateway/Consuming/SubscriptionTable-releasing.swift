@@ -9,20 +9,20 @@ extension SubscriptionTable {
 
     /// Ends a subscription at once, and requeues its unsettled deliveries without counting a failure.
     ///
-    /// - Parameter kept: ranges of tags that open transactions are going to settle. The caller repeats the call when
-    ///   those have ended.
-    package func release(_ subscription: Subscription, keeping kept: [ClosedRange<UInt64>]) {
+    /// - Parameter keptTags: ranges of tags that open transactions are going to settle. The caller repeats the call
+    ///   when those have ended.
+    package func release(_ subscription: Subscription, keeping keptTags: [ClosedRange<UInt64>]) {
         if subscription.state == .active { stop(subscription) }
         // No client can settle the timed-out deliveries any more.
         unacked.take(tags: 1...UInt64.max, of: UnackedRing.expired) { _, _ in }
         guard self[slot: subscription.slot] === subscription else { return }
         // The messages of a stream or a deleted queue are not redelivered.
-        let requeued = subscription.session == nil ? [] : unacked.tags(of: subscription.slot)
+        let requeuedTags = subscription.session == nil ? [] : unacked.tags(of: subscription.slot)
         var runs: [ClosedRange<UInt64>] = []
-        for tags in (1...unacked.next).subtracting(kept) {
+        for tags in (1...unacked.next).subtracting(keptTags) {
             unacked.take(tags: tags, of: subscription.slot) { runs.append($1) }
         }
-        revoked.insert(requeued.filter { !unacked.isLive($0) })
+        revoked.insert(requeuedTags.filter { !unacked.isLive($0) })
         for numbers in runs { subscription.apply(.requeue(.unused), to: numbers) }
     }
 
@@ -54,7 +54,7 @@ extension SubscriptionTable {
     ///   declared neither as a quorum queue nor with a delivery limit.
     func requeueAll(isOrderly: Bool) {
         unacked.restoreHeld()
-        var handled: Set<UInt32> = []
+        var requeuedSlots: Set<UInt32> = []
         var exemptByQueue: [String: Bool] = [:]
         func isExempt(_ subscription: Subscription) -> Bool {
             guard isOrderly else { return false }
@@ -66,14 +66,14 @@ extension SubscriptionTable {
             subscription.credit?.end()
             guard isExempt(subscription) else { continue }
             // This includes messages in flight, which the queue would count as failed when the session closes.
-            handled.insert(subscription.slot)
+            requeuedSlots.insert(subscription.slot)
             subscription.requeue(1...CommandLimits.number, .unused)
         }
         for run in takeAll() {
             guard let subscription = self[slot: run.slot] else { continue }
             if subscription.state == .getting {
                 subscription.apply(.requeue(isExempt(subscription) ? .unused : .failed), to: run.numbers)
-            } else if handled.insert(run.slot).inserted {
+            } else if requeuedSlots.insert(run.slot).inserted {
                 let oldest = run.numbers.lowerBound
                 if topology.isEnabled(.orderedRetries) || channel.gateway.planted(.ignoresFeatureLevel) {
                     subscription.requeue(oldest...CommandLimits.number, .lost)
@@ -88,20 +88,21 @@ extension SubscriptionTable {
     /// Like `requeueAll`, but ends the subscriptions, and keeps the deliveries that a commit is about to settle.
     func requeueAllButHeld(isOrderly: Bool) {
         for subscription in consumers { stop(subscription) }
-        let loss: ReturnReason = topology.isEnabled(.orderedRetries) ? .lost : .failed
+        let lossReason: ReturnReason = topology.isEnabled(.orderedRetries) ? .lost : .failed
         // The queue counts one failed delivery per range, so adjacent runs are joined.
-        var joined: [AcknowledgedRun] = []
+        var joinedRuns: [AcknowledgedRun] = []
         for run in takeAll().sorted(by: { ($0.slot, $0.numbers.lowerBound) < ($1.slot, $1.numbers.lowerBound) }) {
-            if let last = joined.last, last.slot == run.slot, last.numbers.upperBound + 1 == run.numbers.lowerBound {
-                joined[joined.count - 1].numbers = last.numbers.lowerBound...run.numbers.upperBound
+            if let last = joinedRuns.last, last.slot == run.slot, last.numbers.upperBound + 1 == run.numbers.lowerBound
+            {
+                joinedRuns[joinedRuns.count - 1].numbers = last.numbers.lowerBound...run.numbers.upperBound
             } else {
-                joined.append(run)
+                joinedRuns.append(run)
             }
         }
-        for run in joined {
+        for run in joinedRuns {
             guard let subscription = self[slot: run.slot] else { continue }
             let isExempt = isOrderly && hasOnlyDefaultLimit(subscription.queueRecord)
-            apply(.requeue(isExempt ? .unused : subscription.state == .getting ? .failed : loss), to: run)
+            apply(.requeue(isExempt ? .unused : subscription.state == .getting ? .failed : lossReason), to: run)
         }
     }
 

@@ -48,15 +48,15 @@ package final class SubscriptionTable {
 
     /// - Parameter ifGone: called instead of `answer` if the queue turns out to be deleted.
     func subscribe(
-        to queue: QueueRecord, _ requested: SubscriptionOptions, for subscriber: any Subscriber,
+        to queue: QueueRecord, _ requestedOptions: SubscriptionOptions, for subscriber: any Subscriber,
         _ answer: @escaping Operations.Answer<Subscription>, ifGone: @escaping () -> Void
     ) throws(Refusal) {
-        let options = try checked(requested)
+        let options = try withUniqueTag(requestedOptions)
         let priority: Int32 = try options.number("x-priority") ?? 0
         if options.isExclusive, queue.hasClassicRules, queue.declaredType == .classic,
             topology.effectiveArguments(of: queue)["single-active-consumer"] == .bool(true)
         {
-            throw exclusiveUse(of: queue.name)
+            throw exclusiveUseRefusal(of: queue.name)
         }
         let subscription = try register(queue, options, for: subscriber, answer)
         var consumer = ConsumerOptions(
@@ -67,16 +67,16 @@ package final class SubscriptionTable {
         let session = channel.session(for: queue.group)
         subscription.session = session
         subscription.consumer = session.attach(subscription, consumer) { [self, channel] result in
-            if case .done = result { return attached(subscription) }
+            if case .done = result { return finishAttaching(subscription) }
             if !channel.hasEnded {
-                subscription.attached = nil
+                subscription.onAttached = nil
                 subscription.session = nil
                 remove(subscription)
                 free(subscription)
             }
             let resource = TopologyResource.queue(queue.name, vhost: channel.access.vhost)
             switch result {
-            case .outcome(.consumerRefused(.exclusive)): answer(.failure(exclusiveUse(of: queue.name)))
+            case .outcome(.consumerRefused(.exclusive)): answer(.failure(exclusiveUseRefusal(of: queue.name)))
             case .outcome(.consumerRefused): answer(.failure(.conflict("\(resource) accepts no more consumers")))
             case .done, .outcome, .queueGone: ifGone()
             }
@@ -90,9 +90,9 @@ package final class SubscriptionTable {
         for subscriber: any Subscriber, _ answer: @escaping Operations.Answer<Subscription>
     ) {
         do throws(Refusal) {
-            let subscription = try register(cursor.queue, try checked(options), for: subscriber, answer)
+            let subscription = try register(cursor.queue, try withUniqueTag(options), for: subscriber, answer)
             subscription.feed = StreamFeed(cursor, filter: filter, for: subscription)
-            attached(subscription)
+            finishAttaching(subscription)
         } catch {
             cursor.close()
             answer(.failure(error))
@@ -100,8 +100,8 @@ package final class SubscriptionTable {
     }
 
     /// Generates a consumer tag if the options have none, and refuses a tag that is in use.
-    private func checked(_ requested: SubscriptionOptions) throws(Refusal) -> SubscriptionOptions {
-        var options = requested
+    private func withUniqueTag(_ requestedOptions: SubscriptionOptions) throws(Refusal) -> SubscriptionOptions {
+        var options = requestedOptions
         if options.tag.isEmpty { options.tag = gateway.uniqueName("amq.ctag-") }
         guard byTag[options.tag] == nil else { throw .notAllowed("attempt to reuse consumer tag '\(options.tag)'") }
         return options
@@ -114,20 +114,21 @@ package final class SubscriptionTable {
         if let limit = gateway.configuration.consumersPerChannel, byTag.count >= limit {
             throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
         }
-        let subscription = add(queue, options, ownTimeout: try options.number("x-consumer-timeout"), state: .attaching)
+        let subscription = add(
+            queue, options, consumerArgumentTimeout: try options.number("x-consumer-timeout"), state: .attaching)
         subscription.subscriber = subscriber
-        subscription.attached = answer
+        subscription.onAttached = answer
         byTag[options.tag] = subscription
         return subscription
     }
 
     var topology: Topology { gateway.node.topology }
 
-    private func exclusiveUse(of queue: String) -> Refusal {
+    private func exclusiveUseRefusal(of queue: String) -> Refusal {
         .forbidden("queue '\(queue)' in vhost '\(channel.access.vhost)' in exclusive use")
     }
 
-    private func attached(_ subscription: Subscription) {
+    private func finishAttaching(_ subscription: Subscription) {
         channel.announce("consumer.created", subscription.snapshot)
         if subscription.state == .attaching { subscription.activate() }
         // The permission may have been revoked while the queue's answer was in flight.
@@ -135,22 +136,23 @@ package final class SubscriptionTable {
     }
 
     /// Tracks the message of a single get, and returns its delivery tag.
-    package func track(_ got: FetchedMessage, isAutoAck: Bool) -> UInt64 {
+    package func track(_ fetched: FetchedMessage, isAutoAck: Bool) -> UInt64 {
         let options = SubscriptionOptions(tag: "", acknowledgement: isAutoAck ? .automatic : .individual)
-        let subscription = add(got.queue, options, ownTimeout: nil, state: .getting)
-        subscription.session = got.session
-        return subscription.track(got.number)
+        let subscription = add(fetched.queue, options, consumerArgumentTimeout: nil, state: .getting)
+        subscription.session = fetched.session
+        return subscription.track(fetched.number)
     }
 
     /// Returns a delivery tag for a message that is not from a queue and needs no settlement.
     package func skipTag() -> UInt64 { unacked.skip() }
 
     private func add(
-        _ queue: QueueRecord, _ options: SubscriptionOptions, ownTimeout: UInt64?, state: Subscription.State
+        _ queue: QueueRecord, _ options: SubscriptionOptions, consumerArgumentTimeout: UInt64?,
+        state: Subscription.State
     ) -> Subscription {
         let slot = freeSlots.popLast() ?? UInt32(slots.count)
         if Int(slot) == slots.count { slots.append(nil) }
-        let timeout = ownTimeout ?? acknowledgementTimeout(of: queue)
+        let timeout = consumerArgumentTimeout ?? acknowledgementTimeout(of: queue)
         if state == .attaching { gateway.declarer.reportIgnoredSettings(of: queue) }
         let subscription = Subscription(
             channel, slot: slot, queue: queue, options, timeout: timeout == 0 ? nil : timeout, state: state)
@@ -175,7 +177,7 @@ package final class SubscriptionTable {
         guard self[slot: subscription.slot] === subscription else { return }
         invariant(subscription.outstanding == 0, "no unsettled delivery refers to a freed slot")
         slots[Int(subscription.slot)] = nil
-        subscription.count(into: &channel.otherTraffic)
+        subscription.count(into: &channel.unattributedTraffic)
         freeSlots.append(subscription.slot)
     }
 
@@ -241,19 +243,19 @@ package final class SubscriptionTable {
 
     @inline(__always)
     private func applyToRuns(_ settlement: Settlement) {
-        var taken: [AcknowledgedRun] = []
-        swap(&taken, &runs)
+        var settledRuns: [AcknowledgedRun] = []
+        swap(&settledRuns, &runs)
         if let transaction = channel.transaction {
-            transaction.add(taken, settlement)
+            transaction.add(settledRuns, settlement)
         } else {
-            for run in taken {
+            for run in settledRuns {
                 guard let subscription = self[slot: run.slot] else { continue }
                 subscription.apply(settlement, to: run.numbers)
                 if case .settle = settlement { subscription.noteAcknowledgements(run.numbers.count) }
             }
         }
-        taken.removeAll(keepingCapacity: true)
-        swap(&taken, &runs)
+        settledRuns.removeAll(keepingCapacity: true)
+        swap(&settledRuns, &runs)
     }
 
     @inline(__always)
@@ -351,13 +353,13 @@ package final class SubscriptionTable {
     func endedByQueue(_ subscription: Subscription) {
         guard !channel.hasEnded else { return }
         let subscriber = subscription.state == .active ? subscription.subscriber : nil
-        let attached = subscription.attached.take()
+        let onAttached = subscription.onAttached.take()
         if byTag[subscription.tag] === subscription { channel.announce("consumer.deleted", subscription.snapshot) }
         remove(subscription)
         if subscription.outstanding == 0 { free(subscription) }
         subscriber?.subscriptionEnded(subscription, .endedByQueue)
         // An exclusive consumer replaced this one before the client learned that it had subscribed.
-        attached?(.failure(exclusiveUse(of: subscription.queue)))
+        onAttached?(.failure(exclusiveUseRefusal(of: subscription.queue)))
     }
 
     // MARK: Time
@@ -375,12 +377,12 @@ package final class SubscriptionTable {
                 guard !channel.hasEnded else { return false }
             }
             subscription.requeueWithheld(now: now)
-            subscription.reviewLookahead()
-            subscription.pace.sample(
+            subscription.adjustLookahead()
+            subscription.ackRate.sample(
                 at: now, delivered: subscription.deliveredCount, acknowledged: subscription.acknowledgedCount,
                 held: subscription.outstanding)
             if subscription.credit?.tick(now: now) == true { isActive = true }
-            if !subscription.withheld.isEmpty || subscription.pace.needsSample {
+            if !subscription.withheld.isEmpty || subscription.ackRate.needsSample {
                 isActive = true
             }
         }
@@ -392,23 +394,25 @@ package final class SubscriptionTable {
 
     /// Requeues deliveries that were not acknowledged in time, and ends their subscriptions.
     private func expireDeliveries() {
-        guard unacked.count > 0, let shortest = slots.lazy.compactMap({ $0?.timeout }).min() else { return }
-        var overdue: [AcknowledgedRun] = []
-        unacked.expire(now: gateway.deliveryTime, least: UInt32(clamping: shortest / GatewayLoop.deliveryTimeUnit)) {
+        guard unacked.count > 0, let shortestTimeout = slots.lazy.compactMap({ $0?.timeout }).min() else { return }
+        var overdueRuns: [AcknowledgedRun] = []
+        unacked.expire(
+            now: gateway.deliveryTime, least: UInt32(clamping: shortestTimeout / GatewayLoop.deliveryTimeUnit)
+        ) {
             [slots] slot, age in
             guard let timeout = slots[Int(slot)]?.timeout else { return false }
             return UInt64(age) * GatewayLoop.deliveryTimeUnit >= timeout
         } _: { slot, number in
-            if let last = overdue.last, last.slot == slot, last.numbers.upperBound + 1 == number {
-                overdue[overdue.count - 1].numbers = last.numbers.lowerBound...number
+            if let last = overdueRuns.last, last.slot == slot, last.numbers.upperBound + 1 == number {
+                overdueRuns[overdueRuns.count - 1].numbers = last.numbers.lowerBound...number
             } else {
-                overdue.append(AcknowledgedRun(slot: slot, numbers: number...number))
+                overdueRuns.append(AcknowledgedRun(slot: slot, numbers: number...number))
             }
         }
-        if !overdue.isEmpty { revoked.insert(unacked.tags(of: UnackedRing.expired)) }
-        let late = Set(overdue.map(\.slot)).sorted().compactMap { self[slot: $0] }
-        for run in overdue { apply(.requeue(.unused), to: run) }
-        for subscription in late where !channel.hasEnded { timedOut(subscription) }
+        if !overdueRuns.isEmpty { revoked.insert(unacked.tags(of: UnackedRing.expired)) }
+        let timedOutSubscriptions = Set(overdueRuns.map(\.slot)).sorted().compactMap { self[slot: $0] }
+        for run in overdueRuns { apply(.requeue(.unused), to: run) }
+        for subscription in timedOutSubscriptions where !channel.hasEnded { timedOut(subscription) }
     }
 
     private func timedOut(_ subscription: Subscription) {
@@ -437,7 +441,7 @@ package final class SubscriptionTable {
         for case let subscription? in slots {
             remove(subscription)
             subscription.session = nil
-            subscription.attached = nil
+            subscription.onAttached = nil
         }
         slots = []
         freeSlots = []

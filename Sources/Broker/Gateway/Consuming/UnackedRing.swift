@@ -28,11 +28,11 @@ package struct UnackedRing: Sendable {
     /// The ring is not compacted below this length.
     private static let minCompaction = 1_024
 
-    /// The deliveries from the tag `base` on.
+    /// The deliveries from the tag `firstTag` on.
     private var items = Ring<Item>()
-    private var base: UInt64 = 1
-    /// Deliveries that were moved out of `items`, by ascending tag. All tags are below `base`.
-    private var older = Ring<(tag: UInt64, item: Item)>()
+    private var firstTag: UInt64 = 1
+    /// Deliveries that were moved out of `items`, by ascending tag. All tags are below `firstTag`.
+    private var compactedItems = Ring<(tag: UInt64, item: Item)>()
     /// The length of `items` at which its gaps are counted next.
     private var nextCompaction = UnackedRing.minCompaction
     /// The tags that the open transaction has acknowledged.
@@ -44,16 +44,16 @@ package struct UnackedRing: Sendable {
 
     package init() {}
 
-    package var next: UInt64 { base + UInt64(items.count) }
+    package var next: UInt64 { firstTag + UInt64(items.count) }
 
     /// How many items take up memory, gaps included.
-    package var storedCount: Int { items.count + older.count }
+    package var storedCount: Int { items.count + compactedItems.count }
 
     /// Uses up a tag for a delivery that needs no acknowledgement.
     package mutating func skip() -> UInt64 {
         let tag = next
         if items.isEmpty {
-            base += 1
+            firstTag += 1
         } else {
             items.append(Item(source: UnackedRing.gap, time: 0, number: 0))
             if items.count >= nextCompaction { compact() }
@@ -100,8 +100,12 @@ package struct UnackedRing: Sendable {
     package func hasOutstanding(in tags: ClosedRange<UInt64>) -> Bool {
         let end = min(tags.upperBound, next - 1) + 1
         guard tags.lowerBound < end else { return false }
-        return (olderIndex(of: tags.lowerBound)..<olderIndex(of: end)).contains { !older[$0].item.isAcknowledged }
-            || (max(tags.lowerBound, base)..<max(end, base)).contains { !items[Int($0 - base)].isAcknowledged }
+        return (compactedIndex(of: tags.lowerBound)..<compactedIndex(of: end)).contains {
+            !compactedItems[$0].item.isAcknowledged
+        }
+            || (max(tags.lowerBound, firstTag)..<max(end, firstTag)).contains {
+                !items[Int($0 - firstTag)].isAcknowledged
+            }
     }
 
     /// Whether the open transaction has acknowledged the delivery.
@@ -116,8 +120,10 @@ package struct UnackedRing: Sendable {
 
     /// Returns the tags of a source's outstanding and held deliveries, in ascending order.
     func tags(of source: UInt32) -> [UInt64] {
-        (0..<older.count).filter { older[$0].item.source & ~UnackedRing.held == source }.map { older[$0].tag }
-            + (0..<items.count).filter { items[$0].source & ~UnackedRing.held == source }.map { base + UInt64($0) }
+        (0..<compactedItems.count).filter { compactedItems[$0].item.source & ~UnackedRing.held == source }.map {
+            compactedItems[$0].tag
+        }
+            + (0..<items.count).filter { items[$0].source & ~UnackedRing.held == source }.map { firstTag + UInt64($0) }
     }
 
     package mutating func takeAll(_ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void) {
@@ -151,15 +157,15 @@ package struct UnackedRing: Sendable {
         _ emit: (_ source: UInt32, _ number: UInt64) -> Void
     ) {
         for position in 0..<storedCount {
-            let index = position - older.count
-            let item = index < 0 ? older[position].item : items[index]
+            let index = position - compactedItems.count
+            let item = index < 0 ? compactedItems[position].item : items[index]
             // Gaps have no time.
             if item.isAcknowledged || item.source == UnackedRing.expired { continue }
             let age = now &- item.time
             guard age >= least else { return }
             guard isOverdue(item.source, age) else { continue }
             if index < 0 {
-                older[position].item.source = UnackedRing.expired
+                compactedItems[position].item.source = UnackedRing.expired
             } else {
                 items[index].source = UnackedRing.expired
             }
@@ -194,58 +200,63 @@ extension UnackedRing {
 
     @inline(__always)
     private func isOutstanding(_ tag: UInt64) -> Bool {
-        if tag >= base { return tag < next && !items[Int(tag - base)].isAcknowledged }
-        let index = olderIndex(of: tag)
-        return index < older.count && older[index].tag == tag && !older[index].item.isAcknowledged
+        if tag >= firstTag { return tag < next && !items[Int(tag - firstTag)].isAcknowledged }
+        let index = compactedIndex(of: tag)
+        return index < compactedItems.count && compactedItems[index].tag == tag
+            && !compactedItems[index].item.isAcknowledged
     }
 
     private func storedSource(of tag: UInt64) -> UInt32? {
-        if tag >= base { return tag < next ? items[Int(tag - base)].source : nil }
-        let index = olderIndex(of: tag)
-        return index < older.count && older[index].tag == tag ? older[index].item.source : nil
+        if tag >= firstTag { return tag < next ? items[Int(tag - firstTag)].source : nil }
+        let index = compactedIndex(of: tag)
+        return index < compactedItems.count && compactedItems[index].tag == tag
+            ? compactedItems[index].item.source : nil
     }
 
-    /// The index of the first item in `older` whose tag is not below `tag`.
-    private func olderIndex(of tag: UInt64) -> Int {
+    /// The index of the first item in `compactedItems` whose tag is not below `tag`.
+    private func compactedIndex(of tag: UInt64) -> Int {
         var low = 0
-        var high = older.count
+        var high = compactedItems.count
         while low < high {
             let middle = (low + high) / 2
-            if older[middle].tag < tag { low = middle + 1 } else { high = middle }
+            if compactedItems[middle].tag < tag { low = middle + 1 } else { high = middle }
         }
         return low
     }
 
     /// The source field of a tag that is stored.
     private subscript(held tag: UInt64) -> UInt32 {
-        get { tag >= base ? items[Int(tag - base)].source : older[olderIndex(of: tag)].item.source }
+        get {
+            tag >= firstTag ? items[Int(tag - firstTag)].source : compactedItems[compactedIndex(of: tag)].item.source
+        }
         set {
-            guard tag < base else { return items[Int(tag - base)].source = newValue }
-            let index = olderIndex(of: tag)
-            precondition(older[index].tag == tag, "a held delivery is never dropped")
-            older[index].item.source = newValue
+            guard tag < firstTag else { return items[Int(tag - firstTag)].source = newValue }
+            let index = compactedIndex(of: tag)
+            precondition(compactedItems[index].tag == tag, "a held delivery is never dropped")
+            compactedItems[index].item.source = newValue
         }
     }
 
     @inline(__always)
     private mutating func takeRuns(
-        from first: UInt64, before end: UInt64, of only: UInt32?, _ isHeld: Bool,
+        from first: UInt64, before end: UInt64, of sourceFilter: UInt32?, _ isHeld: Bool,
         _ emit: (UInt32, ClosedRange<UInt64>) -> Void
     ) {
         var run = OpenRun()
-        if first < base && !older.isEmpty {
-            for index in olderIndex(of: first)..<olderIndex(of: end) where !older[index].item.isAcknowledged {
-                let (tag, item) = older[index]
-                guard only == nil || item.source == only else { continue }
+        if first < firstTag && !compactedItems.isEmpty {
+            for index in compactedIndex(of: first)..<compactedIndex(of: end)
+            where !compactedItems[index].item.isAcknowledged {
+                let (tag, item) = compactedItems[index]
+                guard sourceFilter == nil || item.source == sourceFilter else { continue }
                 let source = markAcknowledged(item, tag: tag, isHeld)
-                older[index].item.source = source
+                compactedItems[index].item.source = source
                 run.add(item, emit)
             }
         }
-        for index in Int(max(first, base) - base)..<Int(max(end, base) - base) {
+        for index in Int(max(first, firstTag) - firstTag)..<Int(max(end, firstTag) - firstTag) {
             let item = items[index]
-            guard !item.isAcknowledged, only == nil || item.source == only else { continue }
-            let source = markAcknowledged(item, tag: base &+ UInt64(truncatingIfNeeded: index), isHeld)
+            guard !item.isAcknowledged, sourceFilter == nil || item.source == sourceFilter else { continue }
+            let source = markAcknowledged(item, tag: firstTag &+ UInt64(truncatingIfNeeded: index), isHeld)
             items[index].source = source
             run.add(item, emit)
         }
@@ -264,26 +275,28 @@ extension UnackedRing {
     }
 
     private mutating func dropGaps() {
-        while older.first?.item.source == UnackedRing.gap { older.popFirst() }
+        while compactedItems.first?.item.source == UnackedRing.gap { compactedItems.popFirst() }
         while let item = items.first, item.source == UnackedRing.gap {
             items.popFirst()
-            base += 1
+            firstTag += 1
         }
     }
 
-    /// Empties `items` into `older` if most of them are gaps. The next check comes after at least as many deliveries
-    /// as are stored, so the cost per delivery is constant.
+    /// Empties `items` into `compactedItems` if most of them are gaps. The next check comes after at least as many
+    /// deliveries as are stored, so the cost per delivery is constant.
     @inline(never)
     private mutating func compact() {
         let gaps = (0..<items.count).count { items[$0].source == UnackedRing.gap }
         if 2 * gaps > items.count {
             var kept = Ring<(tag: UInt64, item: Item)>()
-            for index in 0..<older.count where older[index].item.source != UnackedRing.gap { kept.append(older[index]) }
-            for index in 0..<items.count where items[index].source != UnackedRing.gap {
-                kept.append((base + UInt64(index), items[index]))
+            for index in 0..<compactedItems.count where compactedItems[index].item.source != UnackedRing.gap {
+                kept.append(compactedItems[index])
             }
-            older = kept
-            base = next
+            for index in 0..<items.count where items[index].source != UnackedRing.gap {
+                kept.append((firstTag + UInt64(index), items[index]))
+            }
+            compactedItems = kept
+            firstTag = next
             items.removeAll()
         }
         nextCompaction = max(UnackedRing.minCompaction, 2 * storedCount)

@@ -10,45 +10,47 @@ struct WithheldDeliveries {
     fileprivate static let delays = Interval.seconds(1)...Interval.seconds(4)
 
     fileprivate var numbers: [UInt64] = []
-    /// When the withheld messages are requeued.
-    fileprivate var due = Instant.zero
+    fileprivate var requeueTime = Instant.zero
     /// How long the next messages are withheld.
     fileprivate var delay = WithheldDeliveries.delays.lowerBound
 
     /// The converted sizes of oversized messages, by fingerprint. A requeued message returns with a new delivery
     /// number, and should not be converted again.
-    private var oversized: [UInt64: Int] = [:]
+    private var oversizedSizes: [UInt64: Int] = [:]
 
     var isEmpty: Bool { numbers.isEmpty }
 
     /// Returns the converted size of a message that is known to be too large for the client.
     @inline(__always)
-    func knownSize(of envelope: MessageView) -> Int? { oversized.isEmpty ? nil : oversized[envelope.fingerprint] }
+    func knownSize(of envelope: MessageView) -> Int? {
+        oversizedSizes.isEmpty ? nil : oversizedSizes[envelope.fingerprint]
+    }
 
     mutating func remember(size: Int, of envelope: MessageView) {
         // Most of the cached messages have left the queue by now.
-        if oversized.count >= max(256, 2 * numbers.count) { oversized = [:] }
-        oversized[envelope.fingerprint] = size
+        if oversizedSizes.count >= max(256, 2 * numbers.count) { oversizedSizes = [:] }
+        oversizedSizes[envelope.fingerprint] = size
     }
 }
 
 extension Subscription {
     func withhold(_ number: UInt64, _ reason: UndeliverableReason) {
         session?.logUndeliverable(reason, in: queue)
-        if withheld.isEmpty { withheld.due = channel.gateway.now + withheld.delay }
+        if withheld.isEmpty { withheld.requeueTime = channel.gateway.now + withheld.delay }
         withheld.numbers.append(number)
         session?.setPrefetch(consumer, window) {}
     }
 
     /// The most unsettled messages that the queue may assign to this consumer; 0 leaves the limit to the queue.
     var window: UInt32 {
-        let wanted = throttle.flow == .full ? outstandingLimit : 1
-        guard !withheld.isEmpty else { return wanted }
-        return UInt32(clamping: Int(wanted == 0 ? QueueSettings().defaultPrefetch : wanted) + withheld.numbers.count)
+        let baseWindow = throttle.flow == .full ? outstandingLimit : 1
+        guard !withheld.isEmpty else { return baseWindow }
+        return UInt32(
+            clamping: Int(baseWindow == 0 ? QueueSettings().defaultPrefetch : baseWindow) + withheld.numbers.count)
     }
 
     func requeueWithheld(now: Instant) {
-        guard !withheld.isEmpty, now >= withheld.due else { return }
+        guard !withheld.isEmpty, now >= withheld.requeueTime else { return }
         withheld.delay = min(withheld.delay + withheld.delay, WithheldDeliveries.delays.upperBound)
         requeueWithheld()
     }

@@ -32,7 +32,7 @@ final class BacklogFetcher {
         guard !source.isListedInFetcher else { return }
         source.isListedInFetcher = true
         let topology = source.handle.gateway.node.topology
-        if source.routes?.changedIn != topology.generation {
+        if source.routes?.changedGeneration != topology.generation {
             source.routes = DeadLetterRouteTracker(of: source.handle.group, in: topology)
         }
         sources.append(source)
@@ -49,12 +49,14 @@ final class BacklogFetcher {
         }
         sources.removeAll { !$0.isListedInFetcher }
         let now = publisher.gateway.now
-        var claimed = sources.compactMap(\.fetch).filter { now - $0.startedAt < BacklogFetcher.timeout }.map(\.target)
+        var busyTargets = sources.compactMap(\.fetch).filter { now - $0.startedAt < BacklogFetcher.timeout }.map(
+            \.target)
         let limit = BacklogFetcher.batchLimit - publisher.drainingOutboxCount
-        for source in sources where claimed.count < limit && source.fetch == nil && now >= source.nextFetch {
-            guard source.bridgedBytes == 0, let (target, numbers) = nextBatch(of: source, besides: claimed, publisher)
+        for source in sources where busyTargets.count < limit && source.fetch == nil && now >= source.nextFetch {
+            guard source.bridgedBytes == 0,
+                let (target, numbers) = nextBatch(of: source, besides: busyTargets, publisher)
             else { continue }
-            claimed.append(target)
+            busyTargets.append(target)
             sources.removeAll { $0 === source }
             sources.append(source)
             source.beginFetch(of: numbers, for: target)
@@ -62,26 +64,32 @@ final class BacklogFetcher {
     }
 
     private func nextBatch(
-        of source: DeadLetterSource, besides claimed: [GroupID?], _ publisher: DeadLetterPublisher
+        of source: DeadLetterSource, besides busyTargets: [GroupID?], _ publisher: DeadLetterPublisher
     ) -> (target: GroupID?, numbers: [UInt64])? {
         let topology = publisher.gateway.node.topology
         let waiting = source.backlog.waiting
         let deadLetters = source.backlog.numbers
         let hasDeletedTarget = waiting.keys.contains { topology.queue(group: $0) == nil }
-        let isOutdated = hasDeletedTarget || source.backlog.scan.routedIn < (source.routes?.changedIn ?? 0)
+        let isOutdated =
+            hasDeletedTarget || source.backlog.scan.routedGeneration < (source.routes?.changedGeneration ?? 0)
         source.backlog.scan.advance(
             over: deadLetters, targets: waiting.keys, isOutdated: isOutdated, generation: topology.generation,
             now: publisher.gateway.now)
-        var due = waiting.filter { target, numbers in
-            !claimed.contains(target) && topology.queue(group: target) != nil
+        var dueByTarget = waiting.filter { target, numbers in
+            !busyTargets.contains(target) && topology.queue(group: target) != nil
                 && publisher.outbox(for: target).demand(from: source) > 0
                 && publisher.isNext(numbers.lowest, of: source, for: target)
         }
-        if !source.backlog.scan.remaining.isEmpty { due[BacklogFetcher.scanKey] = source.backlog.scan.remaining }
-        guard let turn = due.keys.filter({ $0 > source.lastTurn }).min() ?? due.keys.min(), let numbers = due[turn]
+        if !source.backlog.scan.remaining.isEmpty {
+            dueByTarget[BacklogFetcher.scanKey] = source.backlog.scan.remaining
+        }
+        guard let nextTarget = dueByTarget.keys.filter({ $0 > source.lastFetchTarget }).min() ?? dueByTarget.keys.min(),
+            let numbers = dueByTarget[nextTarget]
         else { return nil }
-        source.lastTurn = turn
-        guard turn != BacklogFetcher.scanKey else { return (nil, source.backlog.batch(of: numbers)) }
-        return (turn, source.backlog.batch(of: numbers, limit: publisher.outbox(for: turn).demand(from: source)))
+        source.lastFetchTarget = nextTarget
+        guard nextTarget != BacklogFetcher.scanKey else { return (nil, source.backlog.batch(of: numbers)) }
+        return (
+            nextTarget, source.backlog.batch(of: numbers, limit: publisher.outbox(for: nextTarget).demand(from: source))
+        )
     }
 }

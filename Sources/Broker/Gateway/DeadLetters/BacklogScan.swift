@@ -19,7 +19,7 @@ struct BacklogScan {
     private static let refreshInterval = Interval.seconds(300)
 
     /// The oldest topology generation that routed a dead letter that is not in `remaining`.
-    var routedIn = UInt64.max
+    var routedGeneration = UInt64.max
     /// The dead letters that the current scan has not routed yet.
     private(set) var remaining = RangeSet<UInt64>()
     private var startedAt: Instant?
@@ -28,13 +28,13 @@ struct BacklogScan {
     private var pauseEnd = Instant.zero
 
     /// The route gains from before the current scan started, and those since then.
-    private var current: Set<RouteGain> = []
-    private var upcoming: Set<RouteGain> = []
+    private var currentGains: Set<RouteGain> = []
+    private var upcomingGains: Set<RouteGain> = []
     /// The route gains that recurred during the last scan. They are not postponed again, or a queue whose bindings keep
     /// changing would never get a dead letter.
-    private var overdue: Set<RouteGain> = []
+    private var overdueGains: Set<RouteGain> = []
 
-    mutating func note(_ gain: RouteGain) { upcoming.insert(gain) }
+    mutating func note(_ gain: RouteGain) { upcomingGains.insert(gain) }
 
     mutating func pass(_ number: UInt64) { remaining.remove(number) }
 
@@ -43,8 +43,8 @@ struct BacklogScan {
     }
 
     private func allows(_ number: UInt64, _ gain: RouteGain) -> Bool {
-        guard current.contains(gain) else { return !upcoming.contains(gain) }
-        return number <= remaining.lowest && (overdue.contains(gain) || !upcoming.contains(gain))
+        guard currentGains.contains(gain) else { return !upcomingGains.contains(gain) }
+        return number <= remaining.lowest && (overdueGains.contains(gain) || !upcomingGains.contains(gain))
     }
 
     /// Ends a scan that is complete, and starts one that is due.
@@ -59,19 +59,20 @@ struct BacklogScan {
         guard remaining.isEmpty else { return }
         if let startedAt {
             pauseEnd = now + Interval(nanoseconds: (now - startedAt).nanoseconds * BacklogScan.pauseFactor)
-            overdue = current.intersection(upcoming)
-            current = []
+            overdueGains = currentGains.intersection(upcomingGains)
+            currentGains = []
             self.startedAt = nil
         }
         let refresh = nextRefresh ?? now + BacklogScan.refreshInterval
         nextRefresh = refresh
-        guard isOutdated || !upcoming.isEmpty || routedIn != generation && now >= refresh, now >= earliestStart,
+        guard isOutdated || !upcomingGains.isEmpty || routedGeneration != generation && now >= refresh,
+            now >= earliestStart,
             now >= pauseEnd || targets.contains(where: { !allows(.max, to: $0) })
         else { return }
         remaining = deadLetters
-        routedIn = generation
-        current = upcoming
-        upcoming = []
+        routedGeneration = generation
+        currentGains = upcomingGains
+        upcomingGains = []
         startedAt = now
         nextRefresh = nil
         earliestStart = now + BacklogScan.interval

@@ -15,9 +15,9 @@ struct DeadLetter {
     /// The routing keys that the message was published with, including those of its `CC` header.
     private let keys: [Bytes]
     /// The routing keys of the `BCC` header.
-    private let hiddenKeys: [Bytes]
+    private let bccKeys: [Bytes]
     /// Whether an earlier queue's dead-letter routing key has replaced the `CC` keys.
-    private let isRerouted: Bool
+    private let hasReplacedCCKeys: Bool
     /// Entries of `x-death`, which are tables unless a publisher sent them.
     private var deaths: [FieldValue]
     /// The number of leading entries of `deaths` that the broker wrote itself.
@@ -28,7 +28,7 @@ struct DeadLetter {
     ///   - isMarked: whether stored messages record how many `x-death` entries the broker wrote.
     /// - Throws: if the stored properties are malformed.
     init(
-        _ envelope: MessageView, queue: String, reason: DeathReason, history: DeliveryRecord?, time: UInt64,
+        _ envelope: MessageView, queue: String, reason: DeathReason, deliveryRecord: DeliveryRecord?, time: UInt64,
         isMarked: Bool
     ) throws(Refusal) {
         self.queue = queue
@@ -36,19 +36,21 @@ struct DeadLetter {
         self.time = time
         properties = try BasicProperties(checking: envelope.properties)
         var keys = [Bytes(copying: envelope.routingKey)]
-        hiddenKeys = envelope.furtherKeys?.hidden ?? []
-        isRerouted = envelope.furtherKeys?.replaceCopies ?? false
-        if !isRerouted { keys += properties.headers?["CC"]?.keys ?? [] }
+        bccKeys = envelope.extraRoutingKeys?.hidden ?? []
+        hasReplacedCCKeys = envelope.extraRoutingKeys?.ignoresCCHeader ?? false
+        if !hasReplacedCCKeys { keys += properties.headers?["CC"]?.keys ?? [] }
         self.keys = keys
         deaths = []
         ownDeaths = 0
-        if case .array(let known)? = properties.headers?["x-death"] { deaths = known }
+        if case .array(let existing)? = properties.headers?["x-death"] { deaths = existing }
         ownDeaths = isMarked ? min(envelope.deaths, deaths.count) : deaths.count
         record(exchange: String(decoding: envelope.exchange, as: UTF8.self))
-        guard let history else { return }
+        guard let deliveryRecord else { return }
         // The delivery counts do not include the delivery that was rejected.
         let last: Int64 = reason == .rejected ? 1 : 0
-        for (name, count) in envelope.countHeaders(history, adding: last) { set(name.description, .int64(count)) }
+        for (name, count) in envelope.countHeaders(deliveryRecord, adding: last) {
+            set(name.description, .int64(count))
+        }
     }
 
     /// Encodes the property flags and list. Properties that the broker does not change keep the publisher's encoding.
@@ -77,9 +79,10 @@ struct DeadLetter {
     /// Records this death in `x-death`, which has one entry with a count for each queue and reason, newest first.
     private mutating func record(exchange: String) {
         var death = FieldTable()
-        if let known = deaths.firstIndex(where: { $0.isDeath(in: queue) && $0.table?["reason"]?.text == reason.name }) {
-            death = deaths.remove(at: known).table ?? FieldTable()
-            if known < ownDeaths { ownDeaths -= 1 }
+        if let existing = deaths.firstIndex(where: { $0.isDeath(in: queue) && $0.table?["reason"]?.text == reason.name }
+        ) {
+            death = deaths.remove(at: existing).table ?? FieldTable()
+            if existing < ownDeaths { ownDeaths -= 1 }
             death["count"] = .int64((death["count"]?.integer ?? 0) &+ 1)
         } else {
             death["count"] = .int64(1)
@@ -104,21 +107,26 @@ struct DeadLetter {
 
     /// Returns `override` if it is set, or else the message's own routing keys.
     /// - Parameter override: the queue's `x-dead-letter-routing-key`.
-    func routingKeys(override: Bytes?) -> [Bytes] { override.map { [$0] } ?? keys + hiddenKeys }
+    func routingKeys(override: Bytes?) -> [Bytes] { override.map { [$0] } ?? keys + bccKeys }
 
     /// The data that the target queue stores to reproduce `routingKeys` later; nil if the headers are sufficient.
-    func extraKeys(override: Bytes?) -> FurtherKeys? {
-        let replaceCopies = isRerouted || override != nil && properties.headers?["CC"] != nil
-        let hidden = override == nil ? hiddenKeys : []
-        return replaceCopies || !hidden.isEmpty ? FurtherKeys(hidden: hidden, replaceCopies: replaceCopies) : nil
+    func extraKeys(override: Bytes?) -> ExtraRoutingKeys? {
+        let ignoresCCHeader = hasReplacedCCKeys || override != nil && properties.headers?["CC"] != nil
+        let hidden = override == nil ? bccKeys : []
+        return ignoresCCHeader || !hidden.isEmpty
+            ? ExtraRoutingKeys(hidden: hidden, ignoresCCHeader: ignoresCCHeader) : nil
     }
 
     /// Detects a dead-letter cycle: the message was in `target` before, and no consumer has had it since.
     func isCycling(to target: String) -> Bool {
-        let own = deaths.prefix(ownDeaths)
-        guard !reason.isByConsumers, let last = own.firstIndex(where: { $0.isDeath(in: target) }) else { return false }
-        let consumers = DeathReason.allCases.filter(\.isByConsumers).map(\.name)
-        return own[...last].allSatisfy { death in !consumers.contains { $0 == death.table?["reason"]?.text } }
+        let brokerDeaths = deaths.prefix(ownDeaths)
+        guard !reason.isByConsumers, let last = brokerDeaths.firstIndex(where: { $0.isDeath(in: target) }) else {
+            return false
+        }
+        let consumerReasons = DeathReason.allCases.filter(\.isByConsumers).map(\.name)
+        return brokerDeaths[...last].allSatisfy { death in
+            !consumerReasons.contains { $0 == death.table?["reason"]?.text }
+        }
     }
 }
 

@@ -16,7 +16,7 @@ struct DeadLetterBacklog {
     private(set) var bodyBytes = 0
     /// The dead letters that wait for each target, excluding those in its outbox. No set is empty.
     private(set) var waiting: [GroupID: RangeSet<UInt64>] = [:]
-    private var stored: [GroupID: RangeSet<UInt64>] = [:]
+    private var storedByTarget: [GroupID: RangeSet<UInt64>] = [:]
     private var largeSizes: [UInt64: Int] = [:]
     var scan = BacklogScan()
 
@@ -37,8 +37,8 @@ struct DeadLetterBacklog {
     }
 
     mutating func insert(_ number: UInt64, _ deadLetter: UnsettledDeadLetter) {
-        scan.routedIn = min(scan.routedIn, deadLetter.routedIn)
-        for queue in deadLetter.storedIn { stored[queue, default: RangeSet()].insert(number) }
+        scan.routedGeneration = min(scan.routedGeneration, deadLetter.routedGeneration)
+        for queue in deadLetter.storedIn { storedByTarget[queue, default: RangeSet()].insert(number) }
         guard !numbers.contains(number) else { return }
         numbers.insert(number)
         count += 1
@@ -60,7 +60,7 @@ struct DeadLetterBacklog {
         numbers.remove(number)
         largeSizes[number] = nil
         scan.pass(number)
-        for queue in storingQueues(of: number) { stored.remove(number, at: queue) }
+        for queue in storingQueues(of: number) { storedByTarget.remove(number, at: queue) }
     }
 
     mutating func wait(_ number: UInt64, for target: GroupID, _ deadLetter: UnsettledDeadLetter) {
@@ -86,7 +86,7 @@ struct DeadLetterBacklog {
     func targets(of number: UInt64) -> [GroupID] { numbers.contains(number) ? waiting.keys(with: number) : [] }
 
     /// The queues that have stored the dead letter, unordered.
-    func storingQueues(of number: UInt64) -> [GroupID] { stored.keys(with: number) }
+    func storingQueues(of number: UInt64) -> [GroupID] { storedByTarget.keys(with: number) }
 
     /// Whether no earlier dead letter waits for the target, or could do so after the scan.
     func isNext(_ number: UInt64, for target: GroupID) -> Bool {

@@ -15,7 +15,7 @@ final class DeadLetterOutbox {
         /// The dead letter's trace name; nil if it was routed before.
         var trace: String?
         /// The item's contribution to `fetchedBytes`.
-        let weight: Int
+        let fetchedSize: Int
     }
 
     private static let windowLimit = 1_024
@@ -57,7 +57,7 @@ final class DeadLetterOutbox {
     /// publishers, so their dead letters would keep filling the node.
     private func isOpen(to source: DeadLetterSource) -> Bool {
         !isHalted && gateway.now >= nextAttempt
-            && gateway.queueAlarms.scoped(of: group, from: source.handle.group).isEmpty
+            && gateway.queueAlarms.perNodeAlarms(of: group, from: source.handle.group).isEmpty
     }
 
     /// The number of blocked dead letters to fetch now.
@@ -80,9 +80,9 @@ final class DeadLetterOutbox {
         guard isOpen(to: deadLetter.source), !isFetched || fetchedBytes < DeadLetterBacklog.fetchBytes else {
             return publisher.postpone(deadLetter, for: group)
         }
-        let weight = isFetched ? max(size, DeadLetterBacklog.smallSize) : 0
-        fetchedBytes += weight
-        waiting.append(Item(deadLetter: deadLetter, trace: trace, weight: weight))
+        let fetchedSize = isFetched ? max(size, DeadLetterBacklog.smallSize) : 0
+        fetchedBytes += fetchedSize
+        waiting.append(Item(deadLetter: deadLetter, trace: trace, fetchedSize: fetchedSize))
         send()
     }
 
@@ -93,8 +93,8 @@ final class DeadLetterOutbox {
         halt()
         // Sent dead letters cannot be withdrawn. If memory allows, mark them blocked so they delay no other target.
         let size = (0..<inFlight.count).reduce(0) { $0 + (inFlight[$1].deadLetter.unsettled?.message.count ?? 0) }
-        let others = publisher.stalledBytes - stalledBytes
-        guard others == 0 || others + size <= DeadLetterOutbox.stalledLimit else { return }
+        let otherStalledBytes = publisher.stalledBytes - stalledBytes
+        guard otherStalledBytes == 0 || otherStalledBytes + size <= DeadLetterOutbox.stalledLimit else { return }
         stalledBytes = max(stalledBytes, size, 1)
         for index in 0..<inFlight.count where inFlight[index].deadLetter.unsettled != nil {
             let deadLetter = inFlight[index].deadLetter
@@ -119,7 +119,7 @@ final class DeadLetterOutbox {
 
     private func send(_ item: Item, to target: PublishTarget) {
         guard let deadLetter = item.deadLetter.unsettled, let routed = deadLetter.routed else {
-            fetchedBytes -= item.weight
+            fetchedBytes -= item.fetchedSize
             return
         }
         var options = PublishOptions(priority: routed.priority, expiration: routed.expiration)
@@ -139,31 +139,31 @@ final class DeadLetterOutbox {
         let isSent = routed.withParts(of: deadLetter.message) { head, body in
             target.publish(head, body, options, checksKey: checksKey, floor: floor, trace: item.trace) {
                 [self] outcome in
-                answered(item, size: size, isStored: outcome == .stored)
+                handleAnswer(item, size: size, isStored: outcome == .stored)
             }
         }
         guard isSent else {
-            fetchedBytes -= item.weight
-            return refused(item.deadLetter, size: size)
+            fetchedBytes -= item.fetchedSize
+            return handleRefusal(item.deadLetter, size: size)
         }
         if inFlight.isEmpty { lastUse = gateway.now }
         inFlight.append(item)
     }
 
-    private func answered(_ item: Item, size: Int, isStored: Bool) {
+    private func handleAnswer(_ item: Item, size: Int, isStored: Bool) {
         precondition(!inFlight.isEmpty, "each letter in flight is answered once")
         invariant(
             inFlight.first?.deadLetter.number == item.deadLetter.number, "dead letters are answered in the order sent")
-        invariant(fetchedBytes >= item.weight, "a fetched dead letter is counted until it is answered")
+        invariant(fetchedBytes >= item.fetchedSize, "a fetched dead letter is counted until it is answered")
         inFlight.popFirst()
-        fetchedBytes -= item.weight
+        fetchedBytes -= item.fetchedSize
         lastUse = gateway.now
         if isStored || gateway.planted(.settlesRefusedLetters) {
             window = min(window + 1, DeadLetterOutbox.windowLimit)
             backoff = DeadLetterOutbox.backoff.lowerBound
             publisher.stored(item.deadLetter, by: group)
         } else if canEverFit(size) {
-            refused(item.deadLetter, size: size)
+            handleRefusal(item.deadLetter, size: size)
         } else {
             publisher.rejected(item.deadLetter, by: group)
         }
@@ -173,12 +173,12 @@ final class DeadLetterOutbox {
             stalledBytes = 0
         }
         send()
-        if item.weight > 0 && fetchedBytes == 0 || !isStored && inFlight.isEmpty {
+        if item.fetchedSize > 0 && fetchedBytes == 0 || !isStored && inFlight.isEmpty {
             publisher.fetcher.run(for: publisher)
         }
     }
 
-    private func refused(_ deadLetter: DeadLetterID, size: Int) {
+    private func handleRefusal(_ deadLetter: DeadLetterID, size: Int) {
         if !isHalted { backOff(size: size) }
         window = 1
         publisher.postpone(deadLetter, for: group)
@@ -189,7 +189,7 @@ final class DeadLetterOutbox {
     private func halt() {
         isHalted = !inFlight.isEmpty
         while let item = waiting.popFirst() {
-            fetchedBytes -= item.weight
+            fetchedBytes -= item.fetchedSize
             publisher.postpone(item.deadLetter, for: group)
         }
     }
@@ -197,8 +197,8 @@ final class DeadLetterOutbox {
     /// Every attempt writes the dead letter to the queue's log, so the maximum backoff grows with its size.
     private func backOff(size: Int) {
         nextAttempt = gateway.now + backoff
-        let longest = DeadLetterOutbox.backoff.upperBound.nanoseconds * UInt64(min(max(size >> 20, 1), 8))
-        backoff = min(backoff + backoff, Interval(nanoseconds: longest))
+        let maxBackoff = DeadLetterOutbox.backoff.upperBound.nanoseconds * UInt64(min(max(size >> 20, 1), 8))
+        backoff = min(backoff + backoff, Interval(nanoseconds: maxBackoff))
     }
 
     /// A dead letter that exceeds the queue's byte limit must not block later ones.

@@ -38,11 +38,11 @@ final class DeadLetterPublisher {
     /// The sum of the `bridgedBytes` of all sources.
     private var bridgedBytes = 0
     /// The last topology generation whose changes were passed to the backlogs.
-    private var notedGeneration: UInt64 = 0
+    private var announcedGeneration: UInt64 = 0
     /// The sources with dead letters to route, in round-robin order.
-    private var busy = Ring<DeadLetterSource>()
+    private var sourcesToRoute = Ring<DeadLetterSource>()
     /// The number of dead letters that may be routed before the next break; 0 during a break.
-    private var allowance = DeadLetterPublisher.routingBatchSize
+    private var routingAllowance = DeadLetterPublisher.routingBatchSize
     private var isRouting = false
     private var lastSweep = Instant.zero
     private var nextCycleWarning = Instant.zero
@@ -51,10 +51,10 @@ final class DeadLetterPublisher {
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     func serve(_ group: GroupID) {
-        if let known = sources[group] {
+        if let existing = sources[group] {
             // The queue requests a consumer although this node has one. Replace that consumer if it is stale.
-            guard gateway.now - known.lastUse >= DeadLetterPublisher.staleTimeout else { return }
-            end(known)
+            guard gateway.now - existing.lastUse >= DeadLetterPublisher.staleTimeout else { return }
+            end(existing)
         }
         let handle = gateway.queues.handle(for: group)
         let source = handle.open { DeadLetterSource(handle: handle, session: $0, now: gateway.now) }
@@ -66,13 +66,15 @@ final class DeadLetterPublisher {
         sources[group] = source
     }
 
-    func receive(_ bodies: MessageBodies, from first: UInt64, _ history: DeliveryRecord, of source: DeadLetterSource) {
+    func receive(
+        _ bodies: MessageBodies, from first: UInt64, _ deliveryRecord: DeliveryRecord, of source: DeadLetterSource
+    ) {
         guard isCurrent(source) else { return }
         source.lastUse = gateway.now
         source.adaptPrefetch(to: bodies.map(\.count).max() ?? 0)
-        for (offset, body) in bodies.enumerated() { source.add(body, number: first + UInt64(offset), history) }
+        for (offset, body) in bodies.enumerated() { source.add(body, number: first + UInt64(offset), deliveryRecord) }
         updatePause(source)
-        enlist(source)
+        scheduleRouting(source)
     }
 
     private func isCurrent(_ source: DeadLetterSource) -> Bool { sources[source.handle.group] === source }
@@ -84,42 +86,42 @@ final class DeadLetterPublisher {
     // MARK: Routing
 
     /// Routes a source's queued dead letters, immediately or after the current `routingPause`.
-    func enlist(_ source: DeadLetterSource) {
-        guard !source.isListed, !source.unrouted.isEmpty || !source.synced.isEmpty else { return }
-        source.isListed = true
-        busy.append(source)
-        routeSome()
+    func scheduleRouting(_ source: DeadLetterSource) {
+        guard !source.isQueuedForRouting, !source.unrouted.isEmpty || !source.metadataChecked.isEmpty else { return }
+        source.isQueuedForRouting = true
+        sourcesToRoute.append(source)
+        routeBatch()
     }
 
-    private func routeSome() {
-        guard !isRouting, allowance > 0 else { return }
+    private func routeBatch() {
+        guard !isRouting, routingAllowance > 0 else { return }
         isRouting = true
         var hasEndedFetch = false
-        while allowance > 0, let source = busy.first {
-            let isSynced = !source.synced.isEmpty
-            guard let number = isSynced ? source.synced.popFirst() : source.unrouted.popFirst() else {
-                source.isListed = false
+        while routingAllowance > 0, let source = sourcesToRoute.first {
+            let isSynced = !source.metadataChecked.isEmpty
+            guard let number = isSynced ? source.metadataChecked.popFirst() : source.unrouted.popFirst() else {
+                source.isQueuedForRouting = false
                 source.reportBacklog()
-                busy.popFirst()
+                sourcesToRoute.popFirst()
                 continue
             }
-            allowance -= 1
+            routingAllowance -= 1
             let deadLetter = DeadLetterID(source: source, number: number)
             let wasFetching = source.fetch != nil
             publish(deadLetter, isSynced: isSynced)
-            answered(deadLetter)
+            recordAnswer(deadLetter)
             if wasFetching && source.fetch == nil { hasEndedFetch = true }
         }
         isRouting = false
-        if allowance == 0 { yieldTurn() }
+        if routingAllowance == 0 { pauseRouting() }
         if hasEndedFetch { fetcher.run(for: self) }
     }
 
-    private func yieldTurn() {
-        if let source = busy.popFirst() { busy.append(source) }
+    private func pauseRouting() {
+        if let source = sourcesToRoute.popFirst() { sourcesToRoute.append(source) }
         gateway.node.schedule(after: DeadLetterPublisher.routingPause) { [weak self] in
-            self?.allowance = DeadLetterPublisher.routingBatchSize
-            self?.routeSome()
+            self?.routingAllowance = DeadLetterPublisher.routingBatchSize
+            self?.routeBatch()
         }
     }
 
@@ -128,12 +130,12 @@ final class DeadLetterPublisher {
     /// - Parameter isSynced: whether a metadata check has succeeded since the dead letter arrived.
     private func publish(_ id: DeadLetterID, isSynced: Bool) {
         let source = id.source
-        guard let known = id.unsettled else { return }
+        guard let existing = id.unsettled else { return }
         // The local metadata may not contain the queue yet.
         guard let record = gateway.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
         let deadLetter: OutgoingDeadLetter
         do throws(OutgoingDeadLetter.Failure) {
-            deadLetter = try OutgoingDeadLetter(known, of: record, on: gateway)
+            deadLetter = try OutgoingDeadLetter(existing, of: record, on: gateway)
         } catch {
             switch error {
             case .noExchange: return end(source)
@@ -142,7 +144,7 @@ final class DeadLetterPublisher {
             }
         }
         let (routing, keys) = (deadLetter.route, deadLetter.keys)
-        let isUnsent = known.storedIn.isEmpty && known.pending.isEmpty
+        let isUnsent = existing.storedIn.isEmpty && existing.pending.isEmpty
         let isFetched = source.backlog.numbers.contains(id.number)
         if isFetched && bridgedBytes >= DeadLetterPublisher.byteLimit
             && routing.queues.last == DeadLetterPublisher.bridge
@@ -150,11 +152,11 @@ final class DeadLetterPublisher {
             return noteUnknownRoute(id)
         }
         if isUnsent {
-            let knowsNames =
+            let foundAllNamedQueues =
                 !deadLetter.usesDefaultExchange || keys.count == 1 || routing.queues.count >= Set(keys).count
-            let knowsRoutes =
-                record.isTransient || knowsNames && (deadLetter.usesDefaultExchange || gateway.lease.isHeld)
-            guard isSynced || knowsRoutes && routing.hasKnownTarget && source.awaitingSync.isEmpty else {
+            let areRoutesCurrent =
+                record.isTransient || foundAllNamedQueues && (deadLetter.usesDefaultExchange || gateway.lease.isHeld)
+            guard isSynced || areRoutesCurrent && routing.hasKnownTarget && source.awaitingSync.isEmpty else {
                 return publishAfterSync(id)
             }
             if routing.queues.isEmpty && deadLetter.needsTarget {
@@ -164,32 +166,32 @@ final class DeadLetterPublisher {
             }
         }
         let isFirstRoute = isUnsent && source.backlog.targets(of: id.number).isEmpty
-        source.noteRouted(id.number, isIncomplete: false)
-        if routing.isAccountedFor { source.deadLetters[id.number]?.isAccountedFor = true }
+        source.noteRouted(id.number, awaitsTopologyChange: false)
+        if routing.countsAsRouted { source.deadLetters[id.number]?.countsAsRouted = true }
         if let cycleQueue = routing.cycleQueue, isFirstRoute {
             gateway.statistics.deadLetters.droppedInCycle += 1
             logCycle(from: record.name, to: cycleQueue, vhost: record.vhost)
         }
         let trace = deadLetter.trace.flatMap { isFirstRoute && source.isNew($0, id.number) ? $0 : nil }
         if let trace {
-            note(.deadLettered, of: trace, at: record)
-            if routing.queues.isEmpty { note(.unrouted, of: trace, at: record) }
+            recordTrace(.deadLettered, of: trace, at: record)
+            if routing.queues.isEmpty { recordTrace(.unrouted, of: trace, at: record) }
         }
         source.deadLetters[id.number]?.routed = deadLetter.routed
-        for queue in routing.queues where !known.storedIn.contains(queue) && !known.pending.contains(queue) {
+        for queue in routing.queues where !existing.storedIn.contains(queue) && !existing.pending.contains(queue) {
             if queue == DeadLetterPublisher.bridge {
-                let message = deadLetter.routed.withParts(of: known.message) { $0.message(body: $1) }
+                let message = deadLetter.routed.withParts(of: existing.message) { $0.message(body: $1) }
                 publishToBridge(
                     id, message, in: record.vhost, isFetched: isFetched, keys: deadLetter.needsTarget ? keys : nil)
                 continue
             }
             if gateway.planted(.buriesEarly) {
-                deadLetter.routed.withParts(of: known.message) { _ = targets.target(queue, gateway).publish($0, $1) }
+                deadLetter.routed.withParts(of: existing.message) { _ = targets.target(queue, gateway).publish($0, $1) }
                 continue
             }
             source.deadLetters[id.number]?.expectAnswer(of: queue)
             if isNext(id.number, of: source, for: queue) {
-                outbox(for: queue).add(id, size: known.message.count, isFetched: isFetched, trace: trace)
+                outbox(for: queue).add(id, size: existing.message.count, isFetched: isFetched, trace: trace)
             } else {
                 postpone(id, for: queue)
             }
@@ -217,16 +219,16 @@ final class DeadLetterPublisher {
                 // The dead letter's target queues may have been deleted since it was routed.
                 guard let keys, let deadLetter = id.unsettled, deadLetter.storedIn.isEmpty,
                     deadLetter.pending.count == 1,
-                    !deadLetter.isIncomplete, source.backlog.targets(of: id.number).isEmpty
+                    !deadLetter.awaitsTopologyChange, source.backlog.targets(of: id.number).isEmpty
                 else { break }
                 if generation == gateway.node.topology.generation {
-                    source.deadLetters[id.number]?.isIncomplete = true
+                    source.deadLetters[id.number]?.awaitsTopologyChange = true
                     source.backlog.noteUnroutable(id.number, keys: keys)
                 } else {
                     publishAfterSync(id)
                 }
             }
-            answered(id, by: DeadLetterPublisher.bridge)
+            recordAnswer(id, by: DeadLetterPublisher.bridge)
         }
     }
 
@@ -234,12 +236,12 @@ final class DeadLetterPublisher {
     func isNext(_ number: UInt64, of source: DeadLetterSource, for queue: GroupID) -> Bool {
         // The topology may change shortly before the changes are announced.
         source.backlog.isEmpty
-            || notedGeneration == gateway.node.topology.generation && source.backlog.isNext(number, for: queue)
+            || announcedGeneration == gateway.node.topology.generation && source.backlog.isNext(number, for: queue)
     }
 
     func topologyChanged(_ changes: [TopologyChange]) {
         let topology = gateway.node.topology
-        notedGeneration = topology.generation
+        announcedGeneration = topology.generation
         for source in fetcher.sources {
             source.routes?.note(changes, in: topology, backlog: &source.backlog)
         }
@@ -248,7 +250,7 @@ final class DeadLetterPublisher {
     var drainingOutboxCount: Int { outboxes.values.count { $0.isDraining } }
 
     func outbox(for queue: GroupID) -> DeadLetterOutbox {
-        if let known = outboxes[queue] { return known }
+        if let existing = outboxes[queue] { return existing }
         let outbox = DeadLetterOutbox(queue, publisher: self)
         outboxes[queue] = outbox
         return outbox
@@ -264,21 +266,21 @@ final class DeadLetterPublisher {
 
     /// Runs a metadata check for the waiting dead letters. Only one runs at a time, because answers can be reordered.
     private func syncMetadata(of source: DeadLetterSource) {
-        let asked = source.awaitingSync
-        gateway.confirmMetadata { [self] isKnown in
+        let checkedNumbers = source.awaitingSync
+        gateway.confirmMetadata { [self] isMetadataConfirmed in
             guard isCurrent(source) else { return }
-            for number in asked {
-                if isKnown {
-                    source.synced.append(number)
+            for number in checkedNumbers {
+                if isMetadataConfirmed {
+                    source.metadataChecked.append(number)
                 } else {
                     let deadLetter = DeadLetterID(source: source, number: number)
                     noteUnknownRoute(deadLetter)
-                    answered(deadLetter)
+                    recordAnswer(deadLetter)
                 }
             }
-            source.awaitingSync.removeFirst(asked.count)
+            source.awaitingSync.removeFirst(checkedNumbers.count)
             if !source.awaitingSync.isEmpty { syncMetadata(of: source) }
-            enlist(source)
+            scheduleRouting(source)
         }
     }
 
@@ -300,7 +302,7 @@ final class DeadLetterPublisher {
             metadata: ["queue": "\(queue)", "back_to": "\(target)", "vhost": "\(vhost)"])
     }
 
-    private func note(_ step: TraceStep, of trace: String, at queue: QueueRecord) {
+    private func recordTrace(_ step: TraceStep, of trace: String, at queue: QueueRecord) {
         gateway.tracing.journal.note(
             TraceRecord(
                 trace: trace, at: gateway.node.instant, step: step, vhost: queue.vhost, queue: queue.name))
@@ -309,26 +311,27 @@ final class DeadLetterPublisher {
     // MARK: Answers
 
     /// Records a target's answer, or the end of routing. After the last answer, the dead letter is settled or blocked.
-    private func answered(_ deadLetter: DeadLetterID, by queue: GroupID? = nil) {
+    private func recordAnswer(_ deadLetter: DeadLetterID, by queue: GroupID? = nil) {
         let source = deadLetter.source
-        guard var known = deadLetter.unsettled else { return }
-        precondition(known.open > 0, "a letter gets one answer from each of its queues")
+        guard var existing = deadLetter.unsettled else { return }
+        precondition(existing.open > 0, "a letter gets one answer from each of its queues")
         invariant(
-            queue.map { known.pending.contains($0) } ?? true, "only a target that was sent the dead letter answers")
-        invariant(known.open >= known.pending.count, "a dead letter is not settled while a target has yet to answer")
-        known.open -= 1
-        known.pending.removeAll { $0 == queue }
-        source.deadLetters[deadLetter.number] = known
-        guard known.open == 0 else { return }
-        guard !known.isIncomplete, source.backlog.targets(of: deadLetter.number).isEmpty else {
+            queue.map { existing.pending.contains($0) } ?? true, "only a target that was sent the dead letter answers")
+        invariant(
+            existing.open >= existing.pending.count, "a dead letter is not settled while a target has yet to answer")
+        existing.open -= 1
+        existing.pending.removeAll { $0 == queue }
+        source.deadLetters[deadLetter.number] = existing
+        guard existing.open == 0 else { return }
+        guard !existing.awaitsTopologyChange, source.backlog.targets(of: deadLetter.number).isEmpty else {
             return source.block(deadLetter.number)
         }
-        if !known.storedIn.isEmpty {
-            if known.routed?.isDeadLetter ?? true { gateway.statistics.deadLetters.deadLettered += 1 }
-        } else if !known.isAccountedFor {
+        if !existing.storedIn.isEmpty {
+            if existing.routed?.isDeadLetter ?? true { gateway.statistics.deadLetters.deadLettered += 1 }
+        } else if !existing.countsAsRouted {
             gateway.statistics.deadLetters.unroutableDeadLetters += 1
         }
-        known.routed?.storeInHistoryQueues(known.message, gateway.internalPublisher)
+        existing.routed?.storeInHistoryQueues(existing.message, gateway.internalPublisher)
         source.settled(deadLetter.number)
         updatePause(source)
         source.handle.client.settle(
@@ -339,28 +342,28 @@ final class DeadLetterPublisher {
     func stored(_ deadLetter: DeadLetterID, by queue: GroupID) {
         deadLetter.source.deadLetters[deadLetter.number]?.storedIn.append(queue)
         if deadLetter.source.backlog.lastBlockingQueue == queue { deadLetter.source.backlog.lastBlockingQueue = nil }
-        answered(deadLetter, by: queue)
+        recordAnswer(deadLetter, by: queue)
     }
 
     /// Blocks a dead letter that `queue` cannot take now. It is fetched again when that queue's outbox has room.
     func postpone(_ deadLetter: DeadLetterID, for queue: GroupID) {
-        guard let known = deadLetter.unsettled else { return }
+        guard let existing = deadLetter.unsettled else { return }
         // Its bytes stay counted until its other targets have answered, or their outboxes would be unbounded.
-        deadLetter.source.backlog.wait(deadLetter.number, for: queue, known)
+        deadLetter.source.backlog.wait(deadLetter.number, for: queue, existing)
         fetcher.add(deadLetter.source)
-        answered(deadLetter, by: queue)
+        recordAnswer(deadLetter, by: queue)
     }
 
     /// Blocks a dead letter that `queue` cannot take until the topology changes.
     func rejected(_ deadLetter: DeadLetterID, by queue: GroupID) {
-        deadLetter.source.deadLetters[deadLetter.number]?.isIncomplete = true
+        deadLetter.source.deadLetters[deadLetter.number]?.awaitsTopologyChange = true
         deadLetter.source.backlog.lastBlockingQueue = queue
         deadLetter.source.backlog.hasOversizedDeadLetter = true
-        answered(deadLetter, by: queue)
+        recordAnswer(deadLetter, by: queue)
     }
 
     private func noteIncomplete(_ deadLetter: DeadLetterID) {
-        deadLetter.source.noteRouted(deadLetter.number, isIncomplete: true)
+        deadLetter.source.noteRouted(deadLetter.number, awaitsTopologyChange: true)
     }
 
     /// The dead letter may match any queue, so later dead letters wait until the next scan has routed it.
@@ -374,7 +377,7 @@ final class DeadLetterPublisher {
     /// Retries blocked dead letters, and releases idle sources, outboxes and targets.
     func tick(now: Instant) {
         guard !sources.isEmpty || !outboxes.isEmpty || !targets.isEmpty || !fetcher.sources.isEmpty else { return }
-        notedGeneration = gateway.node.topology.generation
+        announcedGeneration = gateway.node.topology.generation
         if now - lastSweep >= DeadLetterPublisher.sweepInterval { sweep(now: now) }
         for (_, outbox) in outboxes.sorted(by: { $0.key < $1.key }) { outbox.tick() }
         fetcher.run(for: self)

@@ -16,10 +16,13 @@ struct DeadLetterRouteTracker {
             canReread = topology.isEnabled(.orderedRetries)
             guard let queue = topology.queue(group: group) else { return }
             vhost = queue.vhost
-            let all = topology.effectiveArguments(of: queue)
-            arguments = [all["dead-letter-exchange"], all["dead-letter-routing-key"], all["dead-letter-strategy"]]
-            guard case .string(let first)? = arguments[0] else { return }
-            exchanges = topology.reachableExchanges(from: first, vhost: vhost)
+            let queueArguments = topology.effectiveArguments(of: queue)
+            arguments = [
+                queueArguments["dead-letter-exchange"], queueArguments["dead-letter-routing-key"],
+                queueArguments["dead-letter-strategy"],
+            ]
+            guard case .string(let deadLetterExchange)? = arguments[0] else { return }
+            exchanges = topology.reachableExchanges(from: deadLetterExchange, vhost: vhost)
         }
 
         func reaches(_ exchange: String, in vhost: String) -> Bool {
@@ -30,12 +33,12 @@ struct DeadLetterRouteTracker {
     private let group: GroupID
     private var inputs: Inputs
     /// A dead letter that was routed before this topology generation may now have a different route.
-    private(set) var changedIn: UInt64
+    private(set) var changedGeneration: UInt64
 
     init(of group: GroupID, in topology: Topology) {
         self.group = group
         inputs = Inputs(of: group, in: topology)
-        changedIn = topology.generation
+        changedGeneration = topology.generation
     }
 
     /// Tells the backlog's scan which queues may have gained a route.
@@ -70,7 +73,7 @@ struct DeadLetterRouteTracker {
             inputs = current
         }
         let mayFitNow = mayChangeInputs && backlog.hasOversizedDeadLetter
-        if mayLoseRoute || mayFitNow || !gains.isEmpty { changedIn = topology.generation }
+        if mayLoseRoute || mayFitNow || !gains.isEmpty { changedGeneration = topology.generation }
         for gain in gains where !backlog.isEmpty { backlog.scan.note(gain) }
     }
 }

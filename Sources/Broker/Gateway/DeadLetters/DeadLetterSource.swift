@@ -16,39 +16,38 @@ final class DeadLetterSource {
     let session: SessionID
     /// The dead letters in memory, by number. A blocked one is here only while it is being routed or sent.
     var deadLetters: [UInt64: UnsettledDeadLetter] = [:]
-    /// The size of the `deadLetters` that have `usesWindow` set.
+    /// The size of the `deadLetters` that have `countsTowardsByteLimit` set.
     private(set) var bytes = 0 { didSet { publisher.bytes += bytes - oldValue } }
     /// The size of the fetched dead letters that the topic bridge has not answered. No fetch starts until it is 0.
     var bridgedBytes = 0
     /// The dead letters to route, in order.
     var unrouted = Ring<UInt64>()
     /// Dead letters whose metadata check has succeeded. They are routed before `unrouted`.
-    var synced = Ring<UInt64>()
+    var metadataChecked = Ring<UInt64>()
     /// Whether the publisher lists this source as having dead letters to route.
-    var isListed = false
+    var isQueuedForRouting = false
     /// Dead letters that wait for a metadata check, in order.
     var awaitingSync: [UInt64] = []
     /// The delivery numbers of unsettled traced dead letters, by trace name, so that a retry is not traced again.
     private var traces: [String: UInt64] = [:]
     var lastUse: Instant
     private var prefetch = DeadLetterSource.minPrefetch
-    /// The size in bytes of the largest dead letter so far.
-    private var largest = 1
+    private var largestSize = 1
     private var isPaused = false
 
     var backlog = DeadLetterBacklog()
     /// Kept up to date only while the `BacklogFetcher` lists this source.
     var routes: DeadLetterRouteTracker?
     /// The backlog as last reported to the queue.
-    private var reported = BlockedDeadLetters()
+    private var reportedBacklog = BlockedDeadLetters()
     private(set) var fetch: BacklogFetch?
     /// No fetch starts before this time.
     private(set) var nextFetch = Instant.zero
     /// The delivery number for the next copy.
-    private var nextCopy: UInt64 = 1
-    /// Whether the `BacklogFetcher` lists this source. `lastTurn` is the target of the source's last fetch.
+    private var nextCopyNumber: UInt64 = 1
+    /// Whether the `BacklogFetcher` lists this source. `lastFetchTarget` is the target of the source's last fetch.
     var isListedInFetcher = false
-    var lastTurn = GroupID.topology
+    var lastFetchTarget = GroupID.topology
     /// For each consumer, the offset that converts the numbers of its next delivery to `UnsettledDeadLetter.identity`.
     private var identityOffsets: [UInt32: UInt64] = [:]
     var floor = FloorReader()
@@ -57,8 +56,8 @@ final class DeadLetterSource {
     private var recalledEarly: Set<UInt64> = []
     /// The ID under which targets deduplicate these dead letters. It is read once the metadata has the queue.
     private(set) lazy var publisherID: UInt64 = {
-        let created = handle.gateway.node.topology.queue(group: handle.group)?.createdAt ?? .zero
-        return Bytes("dead letters of \(handle.group.rawValue) \(created.milliseconds)").withUnsafeBytes {
+        let createdAt = handle.gateway.node.topology.queue(group: handle.group)?.createdAt ?? .zero
+        return Bytes("dead letters of \(handle.group.rawValue) \(createdAt.milliseconds)").withUnsafeBytes {
             JobKey(hashing: $0, seed: 0).low
         }
     }()
@@ -72,25 +71,26 @@ final class DeadLetterSource {
     /// Records a trace ID, and returns whether it was new.
     func isNew(_ trace: String, _ number: UInt64) -> Bool { traces.updateValue(number, forKey: trace) == nil }
 
-    func add(_ message: Bytes, number: UInt64, _ history: DeliveryRecord) {
+    func add(_ message: Bytes, number: UInt64, _ deliveryRecord: DeliveryRecord) {
         lastReceived = number
         guard recalledEarly.remove(number) == nil else { return }
         let deadLetter = UnsettledDeadLetter(
-            message, history, identity: identityOffsets[DeadLetterSource.consumer].map { number &+ $0 })
-        let known = deadLetters.updateValue(deadLetter, forKey: number)
-        precondition(known == nil, "the queue client lets each delivery through once")
+            message, deliveryRecord, identity: identityOffsets[DeadLetterSource.consumer].map { number &+ $0 })
+        let previous = deadLetters.updateValue(deadLetter, forKey: number)
+        precondition(previous == nil, "the queue client lets each delivery through once")
         bytes += message.count
         unrouted.append(number)
     }
 
     /// Sets the prefetch count to the number of largest-size dead letters that fit into `targetBytesInFlight`.
     func adaptPrefetch(to size: Int) {
-        largest = max(largest, size)
-        let fitting = UInt32(clamping: DeadLetterSource.targetBytesInFlight / largest)
-        let wanted = min(max(fitting, DeadLetterSource.minPrefetch), handle.gateway.configuration.deadLetterWindow)
-        guard wanted != prefetch else { return }
-        prefetch = wanted
-        _ = handle.client.setPrefetch(session, consumer: DeadLetterSource.consumer, wanted)
+        largestSize = max(largestSize, size)
+        let fittingCount = UInt32(clamping: DeadLetterSource.targetBytesInFlight / largestSize)
+        let newPrefetch = min(
+            max(fittingCount, DeadLetterSource.minPrefetch), handle.gateway.configuration.deadLetterWindow)
+        guard newPrefetch != prefetch else { return }
+        prefetch = newPrefetch
+        _ = handle.client.setPrefetch(session, consumer: DeadLetterSource.consumer, newPrefetch)
         handle.markDirty()
     }
 
@@ -115,8 +115,8 @@ final class DeadLetterSource {
     }
 
     private func releaseWindow(of number: UInt64) {
-        guard let deadLetter = deadLetters[number], deadLetter.usesWindow else { return }
-        deadLetters[number]?.usesWindow = false
+        guard let deadLetter = deadLetters[number], deadLetter.countsTowardsByteLimit else { return }
+        deadLetters[number]?.countsTowardsByteLimit = false
         bytes -= deadLetter.message.count
     }
 
@@ -132,10 +132,10 @@ final class DeadLetterSource {
         deadLetters = [:]
         bytes = 0
         backlog = DeadLetterBacklog()
-        reported = BlockedDeadLetters()
+        reportedBacklog = BlockedDeadLetters()
         fetch = nil
         unrouted.removeAll()
-        synced.removeAll()
+        metadataChecked.removeAll()
     }
 
     // MARK: Blocked letters
@@ -156,13 +156,13 @@ final class DeadLetterSource {
 
     /// Reports a changed backlog to the queue, so that blocked dead letters do not use up the prefetch.
     func reportBacklog() {
-        guard backlog.count + reported.count > 0, canReread else { return }
+        guard backlog.count + reportedBacklog.count > 0, canReread else { return }
         let report = BlockedDeadLetters(
             count: backlog.count, bytes: backlog.bodyBytes,
             queue: backlog.blockingQueue.flatMap { handle.gateway.node.topology.queue(group: $0)?.name },
             routingKey: backlog.unroutable?.key)
-        guard report != reported else { return }
-        reported = report
+        guard report != reportedBacklog else { return }
+        reportedBacklog = report
         handle.client.report(report, of: session, consumer: DeadLetterSource.consumer)
         handle.markDirty()
     }
@@ -171,27 +171,27 @@ final class DeadLetterSource {
     func beginFetch(of numbers: [UInt64], for target: GroupID?) {
         invariant(self.fetch == nil && !numbers.isEmpty, "a source has one fetch at a time, which is not empty")
         var fetch = BacklogFetch(target: target, startedAt: handle.gateway.now, numbers: Set(numbers))
-        var absent = RangeSet<UInt64>()
-        for number in numbers where deadLetters[number] == nil { absent.insert(number) }
-        for range in absent.ranges {
+        var notInMemory = RangeSet<UInt64>()
+        for number in numbers where deadLetters[number] == nil { notInMemory.insert(number) }
+        for range in notInMemory.ranges {
             fetch.sequence = handle.client.reread(
-                session, consumer: DeadLetterSource.consumer, ClosedRange(range), numberedFrom: nextCopy)
+                session, consumer: DeadLetterSource.consumer, ClosedRange(range), numberedFrom: nextCopyNumber)
             for number in range {
-                fetch.originals[nextCopy] = number
-                nextCopy += 1
+                fetch.originals[nextCopyNumber] = number
+                nextCopyNumber += 1
             }
         }
         self.fetch = fetch
-        if absent.isEmpty { routeFetched() } else { handle.markDirty() }
+        if notInMemory.isEmpty { routeFetched() } else { handle.markDirty() }
     }
 
-    private func receiveCopies(_ bodies: MessageBodies, from first: UInt64, _ history: DeliveryRecord) {
+    private func receiveCopies(_ bodies: MessageBodies, from first: UInt64, _ deliveryRecord: DeliveryRecord) {
         for (offset, body) in bodies.enumerated() {
             let copy = first + UInt64(offset)
             guard let number = fetch?.originals[copy] else { continue }
-            var deadLetter = UnsettledDeadLetter(body, history, identity: identityOffsets[0].map { copy &+ $0 })
+            var deadLetter = UnsettledDeadLetter(body, deliveryRecord, identity: identityOffsets[0].map { copy &+ $0 })
             deadLetter.open = 0
-            deadLetter.usesWindow = false
+            deadLetter.countsTowardsByteLimit = false
             deadLetter.storedIn = backlog.storingQueues(of: number)
             fetch?.copies[number] = deadLetter
         }
@@ -212,15 +212,15 @@ final class DeadLetterSource {
             unrouted.append(number)
         }
         if fetch?.numbers.isEmpty == true { fetch = nil }
-        publisher.enlist(self)
+        publisher.scheduleRouting(self)
     }
 
     /// Replaces the result of a dead letter's last routing.
     ///
     /// - Parameter isIncomplete: the dead letter must wait for a topology change.
-    func noteRouted(_ number: UInt64, isIncomplete: Bool) {
-        deadLetters[number]?.isIncomplete = isIncomplete
-        deadLetters[number]?.routedIn = handle.gateway.node.topology.generation
+    func noteRouted(_ number: UInt64, awaitsTopologyChange: Bool) {
+        deadLetters[number]?.awaitsTopologyChange = awaitsTopologyChange
+        deadLetters[number]?.routedGeneration = handle.gateway.node.topology.generation
         backlog.clearRoute(of: number)
         guard fetch?.sequence == nil else { return }
         fetch?.numbers.remove(number)
@@ -240,13 +240,13 @@ struct DeadLetterID {
 extension DeadLetterSource: QueueSessionDelegate {
     private var publisher: DeadLetterPublisher { handle.gateway.deadLetters }
 
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {
         defer { identityOffsets[consumer] = nil }
-        guard consumer != 0 else { return receiveCopies(bodies, from: firstNumber, history) }
-        publisher.receive(bodies, from: firstNumber, history, of: self)
+        guard consumer != 0 else { return receiveCopies(bodies, from: firstNumber, deliveryRecord) }
+        publisher.receive(bodies, from: firstNumber, deliveryRecord, of: self)
     }
 
-    func locate(_ consumer: UInt32, offset: UInt64) { identityOffsets[consumer] = offset }
+    func setPositionOffset(_ consumer: UInt32, offset: UInt64) { identityOffsets[consumer] = offset }
 
     func applied(through: UInt64) {
         if let sequence = fetch?.sequence, sequence <= through { routeFetched() }

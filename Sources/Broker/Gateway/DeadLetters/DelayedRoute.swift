@@ -15,10 +15,10 @@ package struct DelayedRoute {
 
     /// The delayed-message exchanges on the message's route.
     let exchanges: [String]
-    /// The hashes (`mark(of:byIdentity:)`) of the queues that already have the message.
+    /// The hashes (`queueHash(of:byIdentity:)`) of the queues that already have the message.
     private var receivers: Set<UInt64> = []
     /// The IDs of the receivers that can be deleted automatically: node-local queues, and queues that expire.
-    private var temporary: Set<UInt64> = []
+    private var temporaryQueueIDs: Set<UInt64> = []
     /// The exchanges' earlier choices. Choosing again would duplicate the message, unless the chosen queue is gone.
     private var decisions: [RouteDecision] = []
     /// Lets a later target recognize the message if its publisher has sent it there again.
@@ -43,67 +43,73 @@ package struct DelayedRoute {
             streams = queues.filter { $0.type == .stream && downstream.contains($0.group) }.map(\.group)
         }
         // An older node that takes a backup converts only the marks of temporary queues.
-        let marksAll = topology.isEnabled(.routeMarksByIdentity) && !gateway.planted(.marksQueuesByName)
+        let hashesAllByIdentity = topology.isEnabled(.routeMarksByIdentity) && !gateway.planted(.marksQueuesByName)
         for queue in queues where !streams.contains(queue.group) {
             let isTemporary =
                 queue.isTransient
                 || topology.maySet("x-expires", of: queue) && gateway.effectiveArguments(of: queue)["expires"] != nil
-            receivers.insert(DelayedRoute.mark(of: queue, byIdentity: isTemporary || marksAll))
-            if isTemporary { temporary.insert(queue.id) }
+            receivers.insert(DelayedRoute.queueHash(of: queue, byIdentity: isTemporary || hashesAllByIdentity))
+            if isTemporary { temporaryQueueIDs.insert(queue.id) }
         }
         if routing.bridgeSubscribers == .present { receivers.insert(DelayedRoute.bridge) }
-        let onward = exchanges.filter { !$0.hasSameBytes(as: routing.exchangeName) }
+        let downstreamExchanges = exchanges.filter { !$0.hasSameBytes(as: routing.exchangeName) }
         guard
-            receivers.isEmpty || !temporary.isEmpty || !streams.isEmpty || routing.hasUsedAlternate
-                || onward.contains(where: { route($0, [])?.queues.isEmpty == true })
+            receivers.isEmpty || !temporaryQueueIDs.isEmpty || !streams.isEmpty || routing.hasUsedAlternate
+                || downstreamExchanges.contains(where: { route($0, [])?.queues.isEmpty == true })
         else { return nil }
         decisions = routing.decisions
     }
 
     /// Hashes a queue's name. `byIdentity` distinguishes it from a later queue of that name. Backups use the name.
-    private static func mark(of queue: QueueRecord, byIdentity: Bool) -> UInt64 {
+    private static func queueHash(of queue: QueueRecord, byIdentity: Bool) -> UInt64 {
         let seed = byIdentity ? queue.createdAt.milliseconds << 20 ^ queue.id : 0
         return Bytes(queue.name).withUnsafeBytes { JobKey(hashing: $0, seed: seed).low }
     }
 
     private func hasReceived(_ group: GroupID, in topology: Topology) -> Bool {
         guard let queue = topology.queue(group: group) else { return false }
-        return [false, true].contains { receivers.contains(DelayedRoute.mark(of: queue, byIdentity: $0)) }
+        return [false, true].contains { receivers.contains(DelayedRoute.queueHash(of: queue, byIdentity: $0)) }
     }
 
     /// The current targets of the exchanges that do not have the message yet.
     func remainder(in topology: Topology, route: (String, [RouteDecision]) -> Routing?) -> DeadLetterTargets {
-        var rest = DeadLetterTargets()
+        var remainingTargets = DeadLetterTargets()
         var (visited, queues, reachesBridge) = (Set<Bytes>(), Set<GroupID>(), false)
-        let kept = decisions.filter {
-            guard case .queue(let group) = $0.destination, temporary.contains(group.rawValue) else { return true }
+        let keptDecisions = decisions.filter {
+            guard case .queue(let group) = $0.destination, temporaryQueueIDs.contains(group.rawValue) else {
+                return true
+            }
             return hasReceived(group, in: topology)
         }
         for exchange in exchanges where !visited.contains(Bytes(exchange)) {
-            guard let routing = route(exchange, kept) else { continue }
+            guard let routing = route(exchange, keptDecisions) else { continue }
             visited.formUnion(routing.delayedExchanges.map { Bytes($0) })
-            if !routing.queues.isEmpty || routing.bridgeSubscribers == .present { rest.hasKnownTarget = true }
+            if !routing.queues.isEmpty || routing.bridgeSubscribers == .present {
+                remainingTargets.hasKnownTarget = true
+            }
             queues.formUnion(routing.queues.filter { !hasReceived($0, in: topology) })
             if routing.reachesBridge && !receivers.contains(DelayedRoute.bridge) { reachesBridge = true }
         }
-        rest.queues = queues.sorted() + (reachesBridge ? [DeadLetterPublisher.bridge] : [])
-        rest.isAccountedFor = rest.hasKnownTarget || !kept.isEmpty
-        return rest
+        remainingTargets.queues = queues.sorted() + (reachesBridge ? [DeadLetterPublisher.bridge] : [])
+        remainingTargets.countsAsRouted = remainingTargets.hasKnownTarget || !keptDecisions.isEmpty
+        return remainingTargets
     }
 
     /// Converts copies for a backup. The durable queues that have a message are restored with it, and can then be
     /// recognized only by their names.
     package static func saved(_ copies: [Bytes], of vhost: String, in topology: Topology) -> [Bytes] {
-        let durable = topology.queues(vhost: vhost).filter { !$0.isTransient }
-        let byMark = Dictionary(durable.map { (mark(of: $0, byIdentity: true), $0) }) { first, _ in first }
+        let durableQueues = topology.queues(vhost: vhost).filter { !$0.isTransient }
+        let queuesByHash = Dictionary(durableQueues.map { (queueHash(of: $0, byIdentity: true), $0) }) { first, _ in
+            first
+        }
         return copies.map { copy in
             copy.withUnsafeBytes { buffer in
                 guard let view = try? MessageView(buffer), let scan = try? PropertyScan(view.properties),
                     var route = view.decodedProperties.flatMap(DelayedRoute.init(in:))
                 else { return copy }
-                for queue in route.receivers.compactMap({ byMark[$0] }) {
-                    route.receivers.insert(mark(of: queue, byIdentity: false))
-                    route.temporary.remove(queue.id)
+                for queue in route.receivers.compactMap({ queuesByHash[$0] }) {
+                    route.receivers.insert(queueHash(of: queue, byIdentity: false))
+                    route.temporaryQueueIDs.remove(queue.id)
                 }
                 return head(of: view, scan, with: route.encoded()).message(body: view.body)
             }
@@ -121,9 +127,9 @@ extension DelayedRoute {
         writer.writeVarint(UInt64(exchanges.count))
         for name in exchanges { writer.writeLengthPrefixed(name) }
         writer.writeVarint(UInt64(receivers.count))
-        for mark in receivers.sorted() { writer.write(mark) }
-        writer.writeVarint(UInt64(temporary.count))
-        for id in temporary.sorted() { writer.writeVarint(id) }
+        for queueHash in receivers.sorted() { writer.write(queueHash) }
+        writer.writeVarint(UInt64(temporaryQueueIDs.count))
+        for id in temporaryQueueIDs.sorted() { writer.writeVarint(id) }
         writer.writeVarint(UInt64(decisions.count))
         for decision in decisions {
             writer.writeLengthPrefixed(decision.exchange)
@@ -148,7 +154,7 @@ extension DelayedRoute {
         for _ in 0..<(try reader.readVarint()) { names.append(try reader.readString()) }
         exchanges = names
         for _ in 0..<(try reader.readVarint()) { receivers.insert(try reader.read()) }
-        for _ in 0..<(try reader.readVarint()) { temporary.insert(try reader.readVarint()) }
+        for _ in 0..<(try reader.readVarint()) { temporaryQueueIDs.insert(try reader.readVarint()) }
         for _ in 0..<(try reader.readVarint()) {
             let (exchange, queue) = (try reader.readString(), try reader.readVarint())
             decisions.append(
@@ -181,7 +187,8 @@ extension DelayedRoute {
         }
         var head = EnvelopeHead()
         head.begin(
-            exchange: view.exchange, routingKey: view.routingKey, furtherKeys: view.furtherKeys, format: view.format)
+            exchange: view.exchange, routingKey: view.routingKey, extraRoutingKeys: view.extraRoutingKeys,
+            format: view.format)
         properties.withUnsafeBytes { head.finish(properties: $0) }
         return head
     }

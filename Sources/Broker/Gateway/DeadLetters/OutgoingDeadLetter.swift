@@ -26,11 +26,13 @@ struct OutgoingDeadLetter {
         self = try deadLetter.message.withUnsafeBytes { buffer throws(Failure) in
             guard let envelope = try? MessageView(buffer) else { throw .unreadable }
             if queue.isDelayQueue { return try OutgoingDeadLetter(due: envelope, in: queue.vhost, gateway) }
-            return try OutgoingDeadLetter(dead: envelope, deadLetter.history, in: queue, gateway)
+            return try OutgoingDeadLetter(dead: envelope, deadLetter.deliveryRecord, in: queue, gateway)
         }
     }
 
-    private init(dead envelope: MessageView, _ history: DeliveryRecord, in queue: QueueRecord, _ gateway: GatewayLoop)
+    private init(
+        dead envelope: MessageView, _ deliveryRecord: DeliveryRecord, in queue: QueueRecord, _ gateway: GatewayLoop
+    )
         throws(Failure)
     {
         let topology = gateway.node.topology
@@ -38,9 +40,10 @@ struct OutgoingDeadLetter {
         guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { throw .noExchange }
         let override = arguments["dead-letter-routing-key"]?.key
         let isMarked = topology.isEnabled(.deathCounts)
-        guard let reason = history.death,
+        guard let reason = deliveryRecord.death,
             let deadLetter = try? DeadLetter(
-                envelope, queue: queue.name, reason: reason, history: queue.hasClassicRules ? nil : history,
+                envelope, queue: queue.name, reason: reason,
+                deliveryRecord: queue.hasClassicRules ? nil : deliveryRecord,
                 time: gateway.node.wallTime.milliseconds / 1_000, isMarked: isMarked)
         else { throw .unreadable }
         let keys = deadLetter.routingKeys(override: override)
@@ -49,14 +52,14 @@ struct OutgoingDeadLetter {
         {
             deadLetter.routingProperties(of: envelope)
         }
-        let furtherKeys =
+        let extraRoutingKeys =
             topology.isEnabled(.deadLettersBeforeDeletion) ? deadLetter.extraKeys(override: override) : nil
         var head = EnvelopeHead()
         Bytes(exchange).withUnsafeBytes { exchange in
             keys[0].withUnsafeBytes { key in
                 head.begin(
                     exchange: exchange, routingKey: key, deaths: isMarked ? deadLetter.ownDeaths : 0,
-                    furtherKeys: furtherKeys, format: envelope.format)
+                    extraRoutingKeys: extraRoutingKeys, format: envelope.format)
             }
         }
         deadLetter.encodedProperties(from: envelope).withUnsafeBytes { head.finish(properties: $0) }
@@ -73,18 +76,18 @@ struct OutgoingDeadLetter {
 
     private init(due envelope: MessageView, in vhost: String, _ gateway: GatewayLoop) throws(Failure) {
         guard let scan = try? PropertyScan(envelope.properties), let properties = envelope.decodedProperties,
-            let delayed = DelayedRoute(in: properties)
+            let delayedRoute = DelayedRoute(in: properties)
         else { throw .unreadable }
         let key = Bytes(copying: envelope.routingKey)
-        let otherKeys = (properties.headers?["CC"]?.keys ?? []) + (envelope.furtherKeys?.hidden ?? [])
+        let otherKeys = (properties.headers?["CC"]?.keys ?? []) + (envelope.extraRoutingKeys?.hidden ?? [])
         keys = [key] + otherKeys
-        route = delayed.remainder(in: gateway.node.topology) { exchange, decisions in
+        route = delayedRoute.remainder(in: gateway.node.topology) { exchange, decisions in
             gateway.routeInternally(to: exchange, in: vhost, key: key, otherKeys: otherKeys, keeping: decisions) {
                 envelope.routingProperties ?? properties
             }
         }
         // A delayed cancellation must not cancel newer jobs, so it skips the queues that would act on it.
-        if envelope.routingProperties?.headers?["x-cancel"]?.isAffirmative == true {
+        if envelope.routingProperties?.headers?["x-cancel"]?.isTruthy == true {
             route.queues.removeAll { gateway.node.topology.replacesJobs(in: $0) }
         }
         if gateway.planted(.dropsDueMessages) { route.queues = [] }
@@ -92,7 +95,8 @@ struct OutgoingDeadLetter {
         routed = RoutedDeadLetter(
             head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
             bodyLength: envelope.body.count, priority: properties.priority, historyQueues: [],
-            expiration: try? scan.expirationMilliseconds(in: envelope.properties), publishingID: delayed.publishingID,
+            expiration: try? scan.expirationMilliseconds(in: envelope.properties),
+            publishingID: delayedRoute.publishingID,
             isDeadLetter: false)
     }
 }
@@ -104,7 +108,7 @@ extension DeadLetterTargets {
             guard let name = topology.queue(group: group)?.name else { continue }
             if deadLetter.isCycling(to: name) {
                 cycleQueue = name
-                isAccountedFor = true
+                countsAsRouted = true
             } else {
                 queues.append(group)
                 hasKnownTarget = true

@@ -4,31 +4,31 @@ import QuorumQueue
 
 struct UnsettledDeadLetter {
     /// A smaller dead letter is copied, because a slice would keep its whole log entry in memory.
-    private static let copiedSize = 512 << 10
+    private static let copyThreshold = 512 << 10
 
     let message: Bytes
-    let history: DeliveryRecord
+    let deliveryRecord: DeliveryRecord
     /// The number that its queue assigned, which is the same on every node; nil for queues of older releases.
     let identity: UInt64?
     /// The number of outstanding answers from target queues, plus one while the dead letter is being routed.
     var open = 1
     var storedIn: [GroupID] = []
-    /// See `DeadLetterTargets.isAccountedFor`.
-    var isAccountedFor = false
+    /// See `DeadLetterTargets.countsAsRouted`.
+    var countsAsRouted = false
     /// The target queues that have not answered yet.
     var pending: [GroupID] = []
     /// Whether the dead letter has no route, or a target cannot take it until the topology changes.
-    var isIncomplete = false
+    var awaitsTopologyChange = false
     /// Whether the dead letter counts against the byte limits of its source and of the node.
-    var usesWindow = true
+    var countsTowardsByteLimit = true
     /// The result of its last routing, and the generation of the topology at that time.
     var routed: RoutedDeadLetter?
-    var routedIn: UInt64 = 0
+    var routedGeneration: UInt64 = 0
 
-    init(_ message: Bytes, _ history: DeliveryRecord, identity: UInt64?) {
+    init(_ message: Bytes, _ deliveryRecord: DeliveryRecord, identity: UInt64?) {
         self.message =
-            message.count < UnsettledDeadLetter.copiedSize ? message.withUnsafeBytes { Bytes(copying: $0) } : message
-        self.history = history
+            message.count < UnsettledDeadLetter.copyThreshold ? message.withUnsafeBytes { Bytes(copying: $0) } : message
+        self.deliveryRecord = deliveryRecord
         self.identity = identity
     }
 
@@ -46,7 +46,7 @@ struct DeadLetterTargets {
     /// Whether there is a queue, or a subscriber that is known to match.
     var hasKnownTarget = false
     /// Whether the dead letter counts as routed even if no queue stores it: it is in a cycle, or its targets have it.
-    var isAccountedFor = false
+    var countsAsRouted = false
     /// A queue that is omitted, because the dead letter would return to it in an endless cycle.
     var cycleQueue: String?
 }

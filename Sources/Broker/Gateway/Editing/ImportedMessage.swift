@@ -23,22 +23,22 @@ package struct ImportedMessage: Sendable {
     package init(
         _ envelope: Bytes, due: WallTime, now: WallTime, id: PublishingID, into queue: QueueRecord, isTrusted: Bool
     ) throws {
-        var (stored, claims) = (envelope, [MessageClaim]())
+        var (storedEnvelope, claims) = (envelope, [MessageClaim]())
         do {
             try envelope.withUnsafeBytes { buffer in
                 let view = try MessageView(buffer)
                 let (exchange, key) = (Bytes(copying: view.exchange), Bytes(copying: view.routingKey))
                 claims = try ImportedMessage.users(of: view)
                 // A dead letter is routed by all of its keys.
-                let copies = try BasicProperties(checking: view.properties).headers?["CC"]?.keys ?? []
-                for key in [key] + copies + (view.furtherKeys?.hidden ?? []) {
+                let ccKeys = try BasicProperties(checking: view.properties).headers?["CC"]?.keys ?? []
+                for key in [key] + ccKeys + (view.extraRoutingKeys?.hidden ?? []) {
                     claims.append(.address(exchange: exchange, routingKey: key))
                 }
                 // Remove the `x-death` entries' trusted status: a redrive relies on it, and it could look like a cycle.
                 guard view.deaths > 0, !isTrusted || view.death(in: queue.name, trustsHeaders: false) != nil else {
                     return
                 }
-                stored = view.envelopeWithoutDeaths
+                storedEnvelope = view.envelopeWithoutDeaths
             }
         } catch UnreadableMessage.unknownFormat(let format) where isTrusted {
             // A newer format is stored unchanged, as in a restore. Lower format numbers are stream records.
@@ -47,7 +47,7 @@ package struct ImportedMessage: Sendable {
             }
         }
         self.claims = claims
-        content = try RestoredMessage(stored, due: due, now: now, id: id)
+        content = try RestoredMessage(storedEnvelope, due: due, now: now, id: id)
         // After refusing one dead letter, a queue refuses the following ones. This keeps the imports in order.
         content.options.isDeadLetter = true
     }
@@ -64,9 +64,10 @@ package struct ImportedMessage: Sendable {
             throw Refusal.invalid("the properties are larger than \(propertiesLimit) bytes")
         }
         guard view.format == .amqp10 else { return try user(in: view.properties) }
-        var own = ByteWriter()
-        try ArrivedMessage(view.body, now: WallTime(milliseconds: .max)).appendBrokerProperties(to: &own)
-        return try user(in: view.properties) + own.take().withUnsafeBytes { try user(in: $0) }
+        var sectionProperties = ByteWriter()
+        try InboundAMQP10Message(view.body, now: WallTime(milliseconds: .max)).appendBrokerProperties(
+            to: &sectionProperties)
+        return try user(in: view.properties) + sectionProperties.take().withUnsafeBytes { try user(in: $0) }
     }
 
     package var bodyLength: Int { content.bodyLength }
@@ -76,11 +77,11 @@ extension Access {
     /// Checks that the user could have published messages with these claims. Continues after a failed check, so that a
     /// login backend is asked about all of them together.
     package func check(_ claims: [MessageClaim]) throws(Refusal) {
-        var first: Refusal?
+        var firstRefusal: Refusal?
         for claim in claims {
-            do { try check(claim) } catch { first = first ?? error }
+            do { try check(claim) } catch { firstRefusal = firstRefusal ?? error }
         }
-        if let first { throw first }
+        if let firstRefusal { throw firstRefusal }
     }
 
     private func check(_ claim: MessageClaim) throws(Refusal) {

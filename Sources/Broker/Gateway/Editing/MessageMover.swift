@@ -28,7 +28,7 @@ package struct MessageMover {
     private let status: MessageStatus
     private let order: MoveOrder
     /// The publisher ID under which the destination deduplicates moves from this source.
-    private let publisher: UInt64
+    private let publisherID: UInt64
     /// Whether the source numbers each move. False while some nodes support only `MoveReceipt`.
     package var asksForNumbers: Bool
 
@@ -37,7 +37,7 @@ package struct MessageMover {
         self.source = MessageEditor(gateway, queue: source.group)
         self.status = status
         self.order = order
-        publisher = Bytes("moves from \(source.id) \(source.createdAt.milliseconds)").withUnsafeBytes {
+        publisherID = Bytes("moves from \(source.id) \(source.createdAt.milliseconds)").withUnsafeBytes {
             JobKey(hashing: $0, seed: 0).low
         }
         asksForNumbers = gateway.node.topology.isEnabled(.numberedMoves)
@@ -87,20 +87,20 @@ package struct MessageMover {
     func forward(_ messages: [MovingMessage], floor: DeadLetterFloor?, _ answer: @escaping (MoveOutcome) -> Void) {
         guard !messages.isEmpty else { return answer(MoveOutcome()) }
         // Keep only the IDs, so that the bodies are freed before the source answers.
-        let names = messages.map { (id: $0.id, number: $0.number) }
+        let moveIDs = messages.map { (id: $0.id, number: $0.number) }
         guard let destination, let handle = gateway.queues.existing(destination.group) else {
-            return end(names, areStored: names.map { _ in false }, .destinationGone, answer)
+            return end(moveIDs, areStored: moveIDs.map { _ in false }, .destinationGone, answer)
         }
         BatchSession.run(at: handle, until: .allApplied) { session in
             messages.map { publish($0, floor: floor, to: handle, isStream: destination.type == .stream, in: session) }
         } answer: { batch in
             let areStored = batch.acceptances
             switch batch.end {
-            case nil: end(names, areStored: areStored, areStored.contains(false) ? .full : nil, answer)
-            case .lost: end(names, areStored: areStored, .inDoubt, answer)
+            case nil: end(moveIDs, areStored: areStored, areStored.contains(false) ? .full : nil, answer)
+            case .lost: end(moveIDs, areStored: areStored, .inDoubt, answer)
             case .queueGone:
-                let rest = repeatElement(false, count: names.count - areStored.count)
-                end(names, areStored: areStored + rest, .destinationGone, answer)
+                let rest = repeatElement(false, count: moveIDs.count - areStored.count)
+                end(moveIDs, areStored: areStored + rest, .destinationGone, answer)
             }
         }
     }
@@ -125,8 +125,8 @@ package struct MessageMover {
                 if isStream { options.publishingID = receipt.publishingID }
                 return send(JobHeader(key: receipt.key, action: .receipt), floor: nil)
             }
-            options.publishingID = PublishingID(publisher: publisher, number: message.number)
-            let rule = message.isDeadLetter || status == .parked ? nil : handle.workQueue?.jobs
+            options.publishingID = PublishingID(publisher: publisherID, number: message.number)
+            let rule = message.isDeadLetter || status == .parked ? nil : handle.workQueue?.jobRule
             return send(rule?.header(copying: bytes, .move) ?? JobHeader(key: .absent, action: .move), floor: floor)
         }
     }
@@ -137,8 +137,8 @@ package struct MessageMover {
         _ answer: @escaping (MoveOutcome) -> Void
     ) {
         let edits = zip(messages, areStored).map { message, isStored in
-            let unnumbered: MessageEdit.Action = isStored ? .finishMove : .release(destination: order.destination)
-            let action = message.number == 0 ? unnumbered : .endMove(number: message.number, isStored: isStored)
+            let unnumberedAction: MessageEdit.Action = isStored ? .finishMove : .release(destination: order.destination)
+            let action = message.number == 0 ? unnumberedAction : .endMove(number: message.number, isStored: isStored)
             return MessageEdit(action, in: status, ids: [message.id])
         }
         let moved = zip(messages, areStored).filter(\.1).map(\.0.id)

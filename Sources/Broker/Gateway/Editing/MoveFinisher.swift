@@ -12,31 +12,32 @@ final class MoveFinisher {
     private static let batchesPerDestination = 4
 
     /// The paths with a batch in flight. One batch per path keeps reports from piling up while a queue is down.
-    private var busy: Set<Path> = []
+    private var busyPaths: Set<Path> = []
 
     func finish(_ move: OverdueMove, from source: GroupID, on gateway: GatewayLoop) {
         let target = move.order.destination
         let path = Path(source: source, destination: target)
         guard let record = gateway.node.topology.queue(group: source),
-            busy.count(where: { $0.destination == target }) < MoveFinisher.batchesPerDestination,
-            busy.insert(path).inserted
+            busyPaths.count(where: { $0.destination == target }) < MoveFinisher.batchesPerDestination,
+            busyPaths.insert(path).inserted
         else { return }
         let mover = MessageMover(gateway, from: record, in: move.status, move.order)
-        let done = { [self] in _ = busy.remove(path) }
+        let done = { [self] in _ = busyPaths.remove(path) }
         guard let destination = gateway.node.topology.queue(group: GroupID(target)) else {
-            let names = move.messages.map { (id: $0.id, number: $0.number) }
+            let moveIDs = move.messages.map { (id: $0.id, number: $0.number) }
             // The destination may be so new that this node's metadata lacks it.
             return gateway.confirmMetadata { isCurrent in
                 guard isCurrent, gateway.node.topology.queue(group: GroupID(target)) == nil else { return done() }
-                mover.end(names, areStored: names.map { _ in false }, nil) { _ in done() }
+                mover.end(moveIDs, areStored: moveIDs.map { _ in false }, nil) { _ in done() }
             }
         }
         gateway.queues.counts(of: destination) { answer in
             guard answer != .timeout else { return done() }
-            let messages = move.messages.compactMap { stored in
+            let messages = move.messages.compactMap { overdueMessage in
                 var message = MovingMessage(
-                    stored.envelope, id: stored.id, delay: stored.delay, to: destination.name, move.order.address)
-                message?.number = stored.number
+                    overdueMessage.envelope, id: overdueMessage.id, delay: overdueMessage.delay, to: destination.name,
+                    move.order.address)
+                message?.number = overdueMessage.number
                 return message
             }
             mover.forward(messages, floor: move.floor) { _ in done() }

@@ -17,8 +17,8 @@ package struct MovedMessage: Sendable {
     }
 
     /// Nil if the message cannot be read, or has no valid `x-death` entry for the requested address.
-    package init?(_ stored: Bytes, to queue: String, _ address: MoveOrder.Address) {
-        let moved = stored.withUnsafeBytes { buffer -> Bytes? in
+    package init?(_ storedEnvelope: Bytes, to queue: String, _ address: MoveOrder.Address) {
+        let moved = storedEnvelope.withUnsafeBytes { buffer -> Bytes? in
             guard let view = try? MessageView(buffer) else { return nil }
             switch address {
             case .destination: return view.envelope(exchange: Bytes(), routingKey: Bytes(queue))
@@ -45,9 +45,10 @@ package struct MovedMessage: Sendable {
             properties = view.decodedProperties
             properties?.expiration = String(ttl)
         }
-        let hidden = view.furtherKeys?.hidden ?? []
+        let bccKeys = view.extraRoutingKeys?.hidden ?? []
         return view.envelope(
-            exchange: exchange, routingKey: key, furtherKeys: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden),
+            exchange: exchange, routingKey: key,
+            extraRoutingKeys: bccKeys.isEmpty ? nil : ExtraRoutingKeys(hidden: bccKeys),
             properties: properties?.encoded())
     }
 }
@@ -55,20 +56,22 @@ package struct MovedMessage: Sendable {
 extension MoveOrder.Address {
     /// The address for a plain move. It stays unchanged if either queue groups messages by routing key.
     package init(from source: QueueRecord, to destination: QueueRecord, in topology: Topology) {
-        let isNeeded = [source, destination].contains { queue in
+        let keepsRoutingKey = [source, destination].contains { queue in
             guard case .string(let text)? = topology.effectiveArguments(of: queue)[WorkQueueKey.groupBy.rawValue] else {
                 return false
             }
             return GroupKeySource(text) == GroupKeySource("routing-key")
         }
-        self = isNeeded ? .unchanged : .destination
+        self = keepsRoutingKey ? .unchanged : .destination
     }
 }
 
 extension MessageView {
     /// A copy with the same address, as if a publisher had sent it.
     var envelopeWithoutDeaths: Bytes {
-        envelope(exchange: Bytes(copying: exchange), routingKey: Bytes(copying: routingKey), furtherKeys: furtherKeys)
+        envelope(
+            exchange: Bytes(copying: exchange), routingKey: Bytes(copying: routingKey),
+            extraRoutingKeys: extraRoutingKeys)
     }
 
     /// The oldest entry of `x-death` for a queue.
@@ -78,13 +81,15 @@ extension MessageView {
     }
 
     /// A copy with another address, as if a publisher had sent it.
-    func envelope(exchange: Bytes, routingKey: Bytes, furtherKeys: FurtherKeys? = nil, properties: Bytes? = nil)
+    func envelope(
+        exchange: Bytes, routingKey: Bytes, extraRoutingKeys: ExtraRoutingKeys? = nil, properties: Bytes? = nil
+    )
         -> Bytes
     {
         var head = EnvelopeHead()
         exchange.withUnsafeBytes { exchange in
             routingKey.withUnsafeBytes {
-                head.begin(exchange: exchange, routingKey: $0, furtherKeys: furtherKeys, format: format)
+                head.begin(exchange: exchange, routingKey: $0, extraRoutingKeys: extraRoutingKeys, format: format)
             }
         }
         if let properties {

@@ -6,9 +6,9 @@ struct LateRoutes {
     private static let limit = 1_024
 
     /// The index of each exchange's last such route, by its virtual host and name.
-    private var latest: [[Bytes]: LogIndex] = [:]
+    private var lastIndexByExchange: [[Bytes]: LogIndex] = [:]
     /// The index of the last new route that may affect any exchange.
-    private var latestGlobal = LogIndex.zero
+    private var lastGlobalIndex = LogIndex.zero
     /// The cached results of `affects` since the last topology change.
     private var cachedResults: [UnleasedRoute.Origin: Bool] = [:]
 
@@ -16,11 +16,13 @@ struct LateRoutes {
         cachedResults = [:]
         guard !hasLease else { return }
         for route in changes.compactMap({ NewRoute($0, in: topology) }) {
-            if latest.count >= Self.limit { (latest, latestGlobal) = ([:], latest.values.reduce(latestGlobal, max)) }
+            if lastIndexByExchange.count >= Self.limit {
+                (lastIndexByExchange, lastGlobalIndex) = ([:], lastIndexByExchange.values.reduce(lastGlobalIndex, max))
+            }
             if let vhost = route.vhost {
-                latest[[Bytes(vhost)] + (route.exchange.map { [Bytes($0)] } ?? [])] = topology.lastApplied
+                lastIndexByExchange[[Bytes(vhost)] + (route.exchange.map { [Bytes($0)] } ?? [])] = topology.lastApplied
             } else {
-                latestGlobal = topology.lastApplied
+                lastGlobalIndex = topology.lastApplied
             }
         }
     }
@@ -28,12 +30,14 @@ struct LateRoutes {
     /// Whether a message from `origin` can reach a route that was added after it was routed. A route that was removed
     /// again does not count, because the unconfirmed message could equally have arrived after the removal.
     mutating func affects(_ origin: UnleasedRoute.Origin, in topology: Topology) -> Bool {
-        if let answer = cachedResults[origin] { return answer }
-        let reached = topology.reachableExchanges(
+        if let isAffected = cachedResults[origin] { return isAffected }
+        let reachable = topology.reachableExchanges(
             from: String(decoding: origin.exchange), vhost: String(decoding: origin.vhost))
-        let names = [[origin.vhost], [origin.vhost, origin.exchange]] + reached.keys.map { [origin.vhost, $0] }
-        let answer = names.reduce(latestGlobal) { max($0, latest[$1] ?? .zero) } > origin.applied
-        cachedResults[origin] = answer
-        return answer
+        let lookupKeys =
+            [[origin.vhost], [origin.vhost, origin.exchange]] + reachable.keys.map { [origin.vhost, $0] }
+        let isAffected =
+            lookupKeys.reduce(lastGlobalIndex) { max($0, lastIndexByExchange[$1] ?? .zero) } > origin.applied
+        cachedResults[origin] = isAffected
+        return isAffected
     }
 }

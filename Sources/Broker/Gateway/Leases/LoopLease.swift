@@ -49,15 +49,15 @@ package final class LoopLease {
     package private(set) var status = LeaseStatus()
     private var hasHeldCommands = false
     /// The deletions that are not fenced yet.
-    private var deletions: [QueueName: LogIndex] = [:]
+    private var unfencedDeletions: [QueueName: LogIndex] = [:]
     /// The index of the last snapshot. It does not say which queues were deleted, so any name may be affected.
     private var snapshotIndex: LogIndex
-    private var declarations: [Declaration] = []
+    private var waitingDeclarations: [Declaration] = []
     private var missedRoutes = MissedRoutes()
     private var lateRoutes = LateRoutes()
     private var partitionNotifier = PartitionNotifier()
     /// The commits that wait for a lease, by the serial number of a channel.
-    private var commits: [UInt64: () -> Void] = [:]
+    private var waitingCommits: [UInt64: () -> Void] = [:]
     /// The expiry of the last lease for which the cached routes were invalidated.
     private var invalidatedExpiry = Instant.distantFuture
 
@@ -92,7 +92,7 @@ package final class LoopLease {
     }
 
     func holdConfirm(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
-        missedRoutes.hold(tag, of: publisher, route)
+        missedRoutes.delayConfirm(tag, of: publisher, route)
         // The lease may be back already: a message for many queues is numbered in a later turn than it is routed.
         if isHeld { gateway.node.schedule(after: .zero) { [gateway] in gateway.lease.resumeIfHeld() } }
     }
@@ -105,25 +105,25 @@ package final class LoopLease {
 
     /// Calls `action` once the loop has a lease, unless the channel ends first.
     func whenHeld(for channel: GatewayChannel, _ action: @escaping () -> Void) {
-        invariant(commits[channel.serial] == nil, "a waiting commit's callback is not overwritten")
-        if isHeld { action() } else { commits[channel.serial] = action }
+        invariant(waitingCommits[channel.serial] == nil, "a waiting commit's callback is not overwritten")
+        if isHeld { action() } else { waitingCommits[channel.serial] = action }
     }
 
     private func resumeIfHeld() {
         guard isHeld else { return }
         invalidatedExpiry = .distantFuture
         // A confirm can complete a commit, and the client's next publish then follows at once.
-        let (routes, waiting) = (missedRoutes, commits)
-        (missedRoutes, commits) = (MissedRoutes(), [:])
+        let (routes, waiting) = (missedRoutes, waitingCommits)
+        (missedRoutes, waitingCommits) = (MissedRoutes(), [:])
         routes.release(on: gateway)
         for (_, action) in waiting.sorted(by: { $0.key < $1.key }) { action() }
     }
 
     /// Answers true when no node can use an earlier queue of this name any more, or false after a timeout.
     package func whenFenced(_ record: QueueRecord, _ answer: @escaping (Bool) -> Void) {
-        let barrier = max(deletions[QueueName(record)] ?? .zero, record.isTransient ? .zero : snapshotIndex)
+        let barrier = max(unfencedDeletions[QueueName(record)] ?? .zero, record.isTransient ? .zero : snapshotIndex)
         guard barrier > status.fencedThrough, !gateway.planted(.declaresUnfenced) else { return answer(true) }
-        declarations.append(
+        waitingDeclarations.append(
             Declaration(barrier: barrier, deadline: gateway.now + LoopLease.fenceTimeout, answer: answer))
     }
 
@@ -133,7 +133,7 @@ package final class LoopLease {
         guard index > status.fencedThrough else { return }
         for change in changes {
             switch change {
-            case .queueDeleted(let record) where !record.isTransient: deletions[QueueName(record)] = index
+            case .queueDeleted(let record) where !record.isTransient: unfencedDeletions[QueueName(record)] = index
             case .replaced: snapshotIndex = index
             default: break
             }
@@ -149,27 +149,27 @@ package final class LoopLease {
         }
         resumeIfHeld()
         if next.fencedThrough != previous.fencedThrough {
-            deletions = deletions.filter { $0.value > next.fencedThrough }
+            unfencedDeletions = unfencedDeletions.filter { $0.value > next.fencedThrough }
             answerDeclarations()
         }
         if next.isInMinority != previous.isInMinority { announceMinority() }
     }
 
     func tick() {
-        commits = commits.filter { gateway.channels[$0.key] != nil }
+        waitingCommits = waitingCommits.filter { gateway.channels[$0.key] != nil }
         answerDeclarations()
-        partitionNotifier.review(on: gateway)
+        partitionNotifier.updateBlockedConnections(on: gateway)
     }
 
     private func answerDeclarations() {
-        let waiting = declarations
-        declarations = []
+        let waiting = waitingDeclarations
+        waitingDeclarations = []
         for declaration in waiting {
             let isFenced = declaration.barrier <= status.fencedThrough
             if isFenced || declaration.deadline <= gateway.now {
                 declaration.answer(isFenced)
             } else {
-                declarations.append(declaration)
+                waitingDeclarations.append(declaration)
             }
         }
     }

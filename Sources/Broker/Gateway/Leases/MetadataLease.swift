@@ -205,7 +205,7 @@ package struct MetadataLease {
         let first = firstRequest ?? now
         firstRequest = first
         // On a slow or congested peer link, a lease of `baseDuration` would expire before the next grant arrives.
-        let age = now - max(reachedByMajority(own: now, \.answeredRequest) ?? now, first)
+        let age = now - max(reachedByMajority(localValue: now, \.answeredRequest) ?? now, first)
         let duration = isReleased ? .zero : min(max(baseDuration, age * 2), MetadataLease.longestDuration)
         // A released node reports the maximum index, so no barrier waits for it. Release 0.3.0 understands this too.
         return .request(
@@ -221,16 +221,16 @@ package struct MetadataLease {
 
     /// Until this time the node holds the grants of a majority.
     package var expiry: Instant {
-        isReleased ? .zero : reachedByMajority(own: barrier == nil ? .zero : ownGrantEnd, \.heldUntil) ?? .zero
+        isReleased ? .zero : reachedByMajority(localValue: barrier == nil ? .zero : ownGrantEnd, \.heldUntil) ?? .zero
     }
 
     /// A majority has cleared all barriers up to this index.
-    package var fencedThrough: LogIndex { reachedByMajority(own: cleared, \.cleared) ?? .zero }
+    package var fencedThrough: LogIndex { reachedByMajority(localValue: cleared, \.cleared) ?? .zero }
 
     package func isSuspected(by other: NodeID) -> Bool { peers[other]?.suspectsThisNode ?? false }
 
-    private func reachedByMajority<Value: Comparable>(own: Value, _ value: (Peer) -> Value) -> Value? {
-        let values = grantors.map { $0 == node ? own : value(peers[$0] ?? defaultPeer) }.sorted(by: >)
+    private func reachedByMajority<Value: Comparable>(localValue: Value, _ value: (Peer) -> Value) -> Value? {
+        let values = grantors.map { $0 == node ? localValue : value(peers[$0] ?? defaultPeer) }.sorted(by: >)
         return values.isEmpty ? nil : values[values.count / 2]
     }
 }

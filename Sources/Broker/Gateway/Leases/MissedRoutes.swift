@@ -17,32 +17,32 @@ struct MissedRoutes {
     }
 
     private var runs: [Run] = []
-    private var shared: [UnleasedRoute.Address: UnleasedRoute] = [:]
+    private var sharedRoutes: [UnleasedRoute.Address: UnleasedRoute] = [:]
     /// Interns the origins, so that runs share their storage.
     private var origins: Set<UnleasedRoute.Origin> = []
     private var bytes = 0
 
-    mutating func hold(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
+    mutating func delayConfirm(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
         // Near the limit, routes are not kept, so that the messages of one channel and exchange merge into one run.
-        let kept = runs.count < MissedRoutes.runLimit / 2 ? keep(route) : nil
-        if let last = runs.last, last.route === kept, last.channel === publisher.channel,
+        let retainedRoute = runs.count < MissedRoutes.runLimit / 2 ? retainRoute(route) : nil
+        if let last = runs.last, last.route === retainedRoute, last.channel === publisher.channel,
             last.origin == route.address.origin, last.tags.upperBound + 1 == tag
         {
             runs[runs.count - 1].tags = last.tags.lowerBound...tag
         } else if runs.count < MissedRoutes.runLimit {
             let origin = origins.insert(route.address.origin).memberAfterInsert
-            runs.append(Run(channel: publisher.channel, tags: tag...tag, route: kept, origin: origin))
+            runs.append(Run(channel: publisher.channel, tags: tag...tag, route: retainedRoute, origin: origin))
         } else {
             return publisher.ledger.refuse(tag, .unavailable)
         }
         publisher.ledger.addTarget(to: tag)
     }
 
-    private mutating func keep(_ route: UnleasedRoute) -> UnleasedRoute? {
-        if route.canBeShared, let known = shared[route.address] { return known }
+    private mutating func retainRoute(_ route: UnleasedRoute) -> UnleasedRoute? {
+        if route.canBeShared, let existing = sharedRoutes[route.address] { return existing }
         guard bytes + route.size <= MissedRoutes.byteLimit else { return nil }
         bytes += route.size
-        if route.canBeShared { shared[route.address] = route }
+        if route.canBeShared { sharedRoutes[route.address] = route }
         return route
     }
 

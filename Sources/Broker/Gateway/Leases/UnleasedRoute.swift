@@ -24,7 +24,7 @@ final class UnleasedRoute {
     private let queues: Set<GroupID>
     private let delayedExchanges: Set<String>
     private let reachesBridgedExchange: Bool
-    private var hasMissed: Bool?
+    private var cachedHasMissedTarget: Bool?
 
     init(
         _ routing: Routing, vhost: String, key: Bytes, otherKeys: [Bytes], properties: () -> BasicProperties?,
@@ -35,8 +35,8 @@ final class UnleasedRoute {
         message = routing.isCacheable ? nil : (otherKeys, properties() ?? BasicProperties())
         (queues, delayedExchanges) = (Set(routing.matches + routing.historyQueues), Set(routing.delayedExchanges))
         reachesBridgedExchange = routing.reachesBridgedExchange
-        let fields = otherKeys.count + (message?.properties.headers.map { FieldValue.table($0).valueCount } ?? 0)
-        self.size = (routing.isCacheable ? key.count : size) + 512 + 16 * queues.count + 64 * fields
+        let fieldCount = otherKeys.count + (message?.properties.headers.map { FieldValue.table($0).valueCount } ?? 0)
+        self.size = (routing.isCacheable ? key.count : size) + 512 + 16 * queues.count + 64 * fieldCount
     }
 
     var canBeShared: Bool { message == nil }
@@ -44,8 +44,10 @@ final class UnleasedRoute {
     /// Whether the message has to be refused. The loop must have a lease again.
     func hasMissedTarget(on gateway: GatewayLoop) -> Bool {
         guard gateway.lease.mayHaveMissedRoute(from: address.origin) else { return false }
-        if hasMissed == nil { hasMissed = gateway.planted(.refusesForAnyRoute) || !isUnchanged(on: gateway) }
-        return hasMissed == true
+        if cachedHasMissedTarget == nil {
+            cachedHasMissedTarget = gateway.planted(.refusesForAnyRoute) || !isUnchanged(on: gateway)
+        }
+        return cachedHasMissedTarget == true
     }
 
     /// Whether routing the message again proves that it has no additional target. Returns false if that is uncertain.

@@ -16,11 +16,11 @@ package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
 
     /// Whether `name` matches the host. Either of the two may omit its domain.
     package func hasHost(_ name: String) -> Bool {
-        let own = host.lowercased()
-        let other = name.filter { $0 != "[" && $0 != "]" }.lowercased()
-        if own == other { return true }
-        let isNumeric = [own, other].contains { $0.contains(":") || $0.allSatisfy { $0.isNumber || $0 == "." } }
-        guard !isNumeric, !own.contains(".") || !other.contains(".") else { return false }
-        return own.prefix { $0 != "." } == other.prefix { $0 != "." }
+        let ownHost = host.lowercased()
+        let otherHost = name.filter { $0 != "[" && $0 != "]" }.lowercased()
+        if ownHost == otherHost { return true }
+        let isNumeric = [ownHost, otherHost].contains { $0.contains(":") || $0.allSatisfy { $0.isNumber || $0 == "." } }
+        guard !isNumeric, !ownHost.contains(".") || !otherHost.contains(".") else { return false }
+        return ownHost.prefix { $0 != "." } == otherHost.prefix { $0 != "." }
     }
 }

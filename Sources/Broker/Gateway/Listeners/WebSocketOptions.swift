@@ -27,9 +27,9 @@ package struct WebSocketOptions: Hashable, Sendable {
                 $0 == "*" || WebSocketOptions.serialized($0) == WebSocketOptions.serialized(origin)
             }
         }
-        guard let page = WebSocketOptions.host(ofOrigin: origin), let host else { return false }
-        let server = URI(host.lowercased()[...]).host
-        return page == server || (page.isLoopbackHost && server.isLoopbackHost)
+        guard let pageHost = WebSocketOptions.host(ofOrigin: origin), let host else { return false }
+        let serverHost = URI(host.lowercased()[...]).host
+        return pageHost == serverHost || (pageHost.isLoopbackHost && serverHost.isLoopbackHost)
     }
 
     /// Returns whether a page that `allows` has admitted must not count as a client on this machine.

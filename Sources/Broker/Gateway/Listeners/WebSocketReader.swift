@@ -86,13 +86,13 @@ package struct WebSocketReader {
     }
 
     private mutating func unmask(_ bytes: UnsafeMutableRawBufferPointer) {
-        let wide = (UInt64(mask) << 32 | UInt64(mask)).littleEndian
-        let whole = bytes.count & ~7
-        for offset in stride(from: 0, to: whole, by: 8) {
+        let wideMask = (UInt64(mask) << 32 | UInt64(mask)).littleEndian
+        let alignedLength = bytes.count & ~7
+        for offset in stride(from: 0, to: alignedLength, by: 8) {
             let word = bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-            bytes.storeBytes(of: word ^ wide, toByteOffset: offset, as: UInt64.self)
+            bytes.storeBytes(of: word ^ wideMask, toByteOffset: offset, as: UInt64.self)
         }
-        for offset in whole..<bytes.count {
+        for offset in alignedLength..<bytes.count {
             bytes[offset] ^= UInt8(truncatingIfNeeded: mask)
             mask = mask >> 8 | mask << 24
         }

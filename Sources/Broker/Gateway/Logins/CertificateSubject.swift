@@ -25,7 +25,7 @@ package struct CertificateSubject: Hashable, Sendable {
         var currentSet: Int32?
         for index in 0..<X509_NAME_entry_count(subject) {
             let entry = X509_NAME_get_entry(subject, index)
-            guard let type = CertificateSubject.dotted(X509_NAME_ENTRY_get_object(entry)),
+            guard let type = CertificateSubject.dottedOID(X509_NAME_ENTRY_get_object(entry)),
                 let value = CertificateSubject.text(X509_NAME_ENTRY_get_data(entry))
             else { return nil }
             if X509_NAME_ENTRY_set(entry) != currentSet { sets.append([]) }
@@ -34,7 +34,7 @@ package struct CertificateSubject: Hashable, Sendable {
         }
     }
 
-    private static func dotted(_ identifier: OpaquePointer?) -> String? {
+    private static func dottedOID(_ identifier: OpaquePointer?) -> String? {
         let count = OBJ_obj2txt(nil, 0, identifier, 1)
         guard count > 0 else { return nil }
         var text = [CChar](repeating: 0, count: Int(count) + 1)
@@ -85,13 +85,13 @@ package struct CertificateSubject: Hashable, Sendable {
         let bytes = Array(value.utf8)
         var text = ""
         for (index, byte) in bytes.enumerated() {
-            let isEdge =
+            let needsEscapeAtEdge =
                 (index == 0 && (byte == UInt8(ascii: " ") || byte == UInt8(ascii: "#")))
                 || (index == bytes.count - 1 && byte == UInt8(ascii: " "))
             if byte < 32 || byte >= 126 {
                 let digits = String(byte, radix: 16, uppercase: true)
                 text += "\\" + (digits.count == 1 ? "0" : "") + digits
-            } else if isEdge || "\"+,;<>\\".utf8.contains(byte) {
+            } else if needsEscapeAtEdge || "\"+,;<>\\".utf8.contains(byte) {
                 text += "\\" + String(UnicodeScalar(byte))
             } else {
                 text += String(UnicodeScalar(byte))

@@ -23,9 +23,9 @@ package struct LoginOptions: Sendable {
     func refusal(ofRemote principal: Principal, in topology: Topology) -> LoginRefusal? {
         let name = principal.name
         // Directory servers such as LDAP ignore case, so another spelling must not bypass the restriction.
-        let isListed =
+        let isLoopbackUser =
             principal.authorization != nil && loopbackUsers.contains { $0.lowercased() == name.lowercased() }
-        return isListed ? .notLoopback : refusal(ofRemote: name, in: topology)
+        return isLoopbackUser ? .notLoopback : refusal(ofRemote: name, in: topology)
     }
 
     package func refusal(ofRemote name: String, in topology: Topology) -> LoginRefusal? {

@@ -18,8 +18,8 @@ package struct LoginThrottle: Sendable {
     private struct FailureRecord: Sendable {
         var guesses = 0
         /// Hashes of the last passwords, `allowedFailures` at most.
-        var recent: [Int] = []
-        var last: Instant
+        var recentPasswordHashes: [Int] = []
+        var lastGuessAt: Instant
         var pausedUntil = Instant.zero
     }
 
@@ -37,14 +37,16 @@ package struct LoginThrottle: Sendable {
 
     package mutating func failed(user: String, host: String, password: [UInt8], now: Instant) {
         let key = LoginThrottle.key(user, host)
-        var record = records[key] ?? FailureRecord(last: now)
-        if now - record.last > LoginThrottle.memory { record = FailureRecord(last: now) }
-        let guess = password.hashValue
-        guard !record.recent.contains(guess) else { return }
-        if record.recent.count == LoginThrottle.allowedFailures { record.recent.removeFirst() }
-        record.recent.append(guess)
+        var record = records[key] ?? FailureRecord(lastGuessAt: now)
+        if now - record.lastGuessAt > LoginThrottle.memory { record = FailureRecord(lastGuessAt: now) }
+        let passwordHash = password.hashValue
+        guard !record.recentPasswordHashes.contains(passwordHash) else { return }
+        if record.recentPasswordHashes.count == LoginThrottle.allowedFailures {
+            record.recentPasswordHashes.removeFirst()
+        }
+        record.recentPasswordHashes.append(passwordHash)
         record.guesses += 1
-        record.last = now
+        record.lastGuessAt = now
         let excess = record.guesses - LoginThrottle.allowedFailures
         if excess > 0 {
             let doubled = Interval(nanoseconds: LoginThrottle.shortestPause.nanoseconds << min(excess - 1, 10))
@@ -59,8 +61,8 @@ package struct LoginThrottle: Sendable {
     }
 
     private mutating func evictEntries() {
-        let median = records.values.map(\.last).sorted()[records.count / 2]
-        records = records.filter { $0.value.last > median }
+        let median = records.values.map(\.lastGuessAt).sorted()[records.count / 2]
+        records = records.filter { $0.value.lastGuessAt > median }
     }
 
     private static func key(_ user: String, _ host: String) -> Int {

@@ -53,12 +53,12 @@ package struct Principal: Hashable, Sendable {
     /// Returns the principal with a fixed list of the virtual hosts that it may enter, for other nodes.
     package func listingVirtualHosts(in topology: Topology) -> Principal {
         guard authorization != nil else { return self }
-        var listed = self
+        var copy = self
         let entries = topology.virtualHosts.filter { mayEnter($0.name, topology) }.map {
             Permissions(user: name, vhost: $0.name, configure: "", write: "", read: "")
         }
-        listed.grants = .issued(entries, topics: [])
-        return listed
+        copy.grants = .issued(entries, topics: [])
+        return copy
     }
 
     /// Returns nil if the principal may use all routing keys with the exchange.

@@ -31,10 +31,10 @@ final class ClientLoop {
     private var lastCheckID: UInt64 = 0
     private var pendingChecks: [UInt64: (Bool) -> Void] = [:]
     /// The callbacks of `whenSent` for each node, oldest first.
-    private var markers: [NodeID: Ring<() -> Void>] = [:]
+    private var sentCallbacks: [NodeID: Ring<() -> Void>] = [:]
     private var peerLinkEpochs: [NodeID: PeerLinkEpoch] = [:]
     /// The bytes for each destination node that the main loop has not yet reported as sent or dropped.
-    private var waiting: [NodeID: Int] = [:]
+    private var unsentBytes: [NodeID: Int] = [:]
 
     /// - Parameters:
     ///   - gateway: the ID of this loop.
@@ -69,7 +69,7 @@ final class ClientLoop {
         main.execute { receive in receive(batch) }
     }
 
-    private func ask(_ request: LoopRequest) {
+    private func enqueueRequest(_ request: LoopRequest) {
         requests.append(request)
         if !isFlushing { setNeedsFlush() }
     }
@@ -96,23 +96,23 @@ final class ClientLoop {
             if let node = event.lostPeerLink { peerLinkEpochs[node, default: 0] += 1 }
             gateway.receive(event)
         case .topology(let steps):
-            for step in steps { follow(step, gateway) }
-            ask(.topologyApplied)
+            for step in steps { applyTopologyStep(step, gateway) }
+            enqueueRequest(.topologyApplied)
         case .proposed(let proposal, let result): completions.removeValue(forKey: proposal)?(result)
         case .metadataConfirmed(let checkID, let isCurrent): pendingChecks.removeValue(forKey: checkID)?(isCurrent)
         case .taken(let bytes, let node):
-            let before = waiting[node, default: 0]
-            waiting[node] = before - bytes
+            let before = unsentBytes[node, default: 0]
+            unsentBytes[node] = before - bytes
             if before >= ClientLoop.window { gateway.receive(.peerLinkDrained(node)) }
-        case .delivered(let bytes): ask(.received(bytes))
-        case .markerPassed(let node): if let done = markers[node]?.popFirst() { done() }
+        case .delivered(let bytes): enqueueRequest(.received(bytes))
+        case .markerPassed(let node): if let done = sentCallbacks[node]?.popFirst() { done() }
         case .alarms(let active): gateway.alarms.setActive(active)
         case .lease(let status): gateway.lease.update(status)
         case .peers(let states): peers = states
         }
     }
 
-    private func follow(_ step: TopologyStep, _ gateway: GatewayLoop) {
+    private func applyTopologyStep(_ step: TopologyStep, _ gateway: GatewayLoop) {
         switch step {
         case .applied(let version): gateway.receive(.topologyApplied(topology.follow(version)))
         case .replaced(let newer):
@@ -131,16 +131,16 @@ extension ClientLoop: BrokerNode {
         {
             return (members.first(where: isUp), .zero)
         }
-        ask(.findLeader(group))
+        enqueueRequest(.findLeader(group))
         return (nil, .zero)
     }
 
-    func expediteElection(of group: GroupID) { ask(.expediteElection(group)) }
-    func wakeQueue(_ group: GroupID) { ask(.wakeQueue(group)) }
-    func trace(_ trace: String, in group: GroupID) { ask(.trace(trace, in: group)) }
+    func expediteElection(of group: GroupID) { enqueueRequest(.expediteElection(group)) }
+    func wakeQueue(_ group: GroupID) { enqueueRequest(.wakeQueue(group)) }
+    func trace(_ trace: String, in group: GroupID) { enqueueRequest(.trace(trace, in: group)) }
 
     func commandBudget(to node: NodeID) -> Int? {
-        let budget = ClientLoop.window - waiting[node, default: 0]
+        let budget = ClientLoop.window - unsentBytes[node, default: 0]
         return budget > 0 ? budget : nil
     }
 
@@ -149,13 +149,13 @@ extension ClientLoop: BrokerNode {
     }
 
     func whenSent(to node: NodeID, _ done: @escaping () -> Void) {
-        markers[node, default: Ring()].append(done)
+        sentCallbacks[node, default: Ring()].append(done)
         send(.marker, to: node)
     }
 
     private func send(_ outbound: OutboundMessage, to node: NodeID) {
-        waiting[node, default: 0] += outbound.byteCount
-        ask(.send(outbound, to: node, peerLinkEpochs[node, default: 0]))
+        unsentBytes[node, default: 0] += outbound.byteCount
+        enqueueRequest(.send(outbound, to: node, peerLinkEpochs[node, default: 0]))
     }
 
     func propose(
@@ -163,13 +163,13 @@ extension ClientLoop: BrokerNode {
     ) {
         lastProposal += 1
         completions[lastProposal] = completion
-        ask(.propose(lastProposal, command))
+        enqueueRequest(.propose(lastProposal, command))
     }
 
     func confirmMetadata(_ completion: @escaping (Bool) -> Void) {
         lastCheckID += 1
         pendingChecks[lastCheckID] = completion
-        ask(.confirmMetadata(lastCheckID))
+        enqueueRequest(.confirmMetadata(lastCheckID))
     }
 
     func sendToGateway(_ gatewayID: GatewayID, _ payload: Bytes) {

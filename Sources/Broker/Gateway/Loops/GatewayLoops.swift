@@ -13,7 +13,7 @@ package final class GatewayLoops {
     /// The number of `LoopEvent.topology` events that were sent to the other loops.
     private var sentSteps: UInt64 = 0
     /// Callbacks that wait until all loops have applied `after` topology events.
-    private var answers = Ring<(after: UInt64, answer: () -> Void)>()
+    private var appliedCallbacks = Ring<(after: UInt64, answer: () -> Void)>()
     /// Whether the other loops send before the main loop. It alternates so that neither monopolizes the peer links.
     private var areOthersFirst = false
     private var sentPeers = PeerStates()
@@ -61,8 +61,8 @@ package final class GatewayLoops {
 
     /// Runs the callbacks that are due, and sends the gateways' buffered output.
     package func flush() {
-        while let first = answers.first, haveAllApplied(first.after) {
-            answers.popFirst()
+        while let first = appliedCallbacks.first, haveAllApplied(first.after) {
+            appliedCallbacks.popFirst()
             first.answer()
         }
         if areOthersFirst { for channel in channels { channel.forward() } }
@@ -116,12 +116,12 @@ package final class GatewayLoops {
         let node = main.node
         let members = node.members
         // A peer can be up before it is a member.
-        var known = Set(members + sentPeers.up + sentPeers.ended + [node.nodeID])
-        if case .nodeUp(let peer) = event { known.insert(peer) }
-        let all = known.sorted()
+        var knownNodes = Set(members + sentPeers.up + sentPeers.ended + [node.nodeID])
+        if case .nodeUp(let peer) = event { knownNodes.insert(peer) }
+        let sortedNodes = knownNodes.sorted()
         let peers = PeerStates(
-            members: members, up: all.filter(node.isUp), linked: all.filter(node.isLinked),
-            ended: all.filter(node.hasEnded))
+            members: members, up: sortedNodes.filter(node.isUp), linked: sortedNodes.filter(node.isLinked),
+            ended: sortedNodes.filter(node.hasEnded))
         guard peers != sentPeers else { return }
         sentPeers = peers
         broadcast(.peers(peers))
@@ -136,7 +136,11 @@ package final class GatewayLoops {
     /// change may rely on it at once through another connection, on any loop.
     package func whenAllApplied(_ answer: @escaping () -> Void) {
         // Queue the callback only if a loop has yet to report, because only that report triggers the next flush.
-        if answers.isEmpty && haveAllApplied(sentSteps) { answer() } else { answers.append((sentSteps, answer)) }
+        if appliedCallbacks.isEmpty && haveAllApplied(sentSteps) {
+            answer()
+        } else {
+            appliedCallbacks.append((sentSteps, answer))
+        }
     }
 
     private func haveAllApplied(_ steps: UInt64) -> Bool { channels.allSatisfy { $0.appliedSteps >= steps } }

@@ -12,21 +12,21 @@ final class LoopChannel {
     private var events: [LoopEvent] = []
     private var peerLinkEpochs: [NodeID: PeerLinkEpoch] = [:]
     /// The messages that wait for capacity on each peer link, in order. Bounded by `ClientLoop.window`.
-    private var held: [NodeID: Ring<OutboundMessage>] = [:]
+    private var waitingMessages: [NodeID: Ring<OutboundMessage>] = [:]
     /// The bytes sent or dropped for each destination node that have not been reported to the client loop.
-    private var released: [NodeID: Int] = [:]
-    /// At this value of `inTransit`, this node's leaders stop delivering to the loop. The loop cannot pause a slow
+    private var releasedBytes: [NodeID: Int] = [:]
+    /// At this value of `bytesInTransit`, this node's leaders stop delivering to the loop. The loop cannot pause a slow
     /// client's deliveries until it has processed those in transit.
     private let deliveryWindow: Int
     /// The bytes from this node's leaders that the client loop is not known to have handled.
-    private var inTransit = 0 {
+    private var bytesInTransit = 0 {
         didSet {
-            let isBackedUp = inTransit >= deliveryWindow
+            let isBackedUp = bytesInTransit >= deliveryWindow
             if isBackedUp != (oldValue >= deliveryWindow) { node.setBackedUp(loop: loop, isBackedUp) }
         }
     }
-    /// The part of `inTransit` that no `LoopEvent.delivered` covers yet.
-    private var unannounced = 0
+    /// The part of `bytesInTransit` that no `LoopEvent.delivered` covers yet.
+    private var unannouncedBytes = 0
     /// The number of `LoopEvent.topology` events that the client loop has applied.
     private(set) var appliedSteps: UInt64 = 0
 
@@ -66,25 +66,25 @@ final class LoopChannel {
         if case .node(let event) = event, let node = event.lostPeerLink {
             // Messages that the client loop sends to that node before it receives this event are dropped too.
             peerLinkEpochs[node, default: 0] += 1
-            for outbound in held.removeValue(forKey: node) ?? Ring() { count(outbound, for: node) }
+            for outbound in waitingMessages.removeValue(forKey: node) ?? Ring() { count(outbound, for: node) }
         }
         events.append(event)
         guard case .node(.leaderMessage(let message, _, node.nodeID, _)) = event else { return }
         let size = message.sizeHint
-        inTransit += size
-        unannounced += size
-        guard unannounced >= deliveryWindow / 2 else { return }
-        events.append(.delivered(unannounced))
-        unannounced = 0
+        bytesInTransit += size
+        unannouncedBytes += size
+        guard unannouncedBytes >= deliveryWindow / 2 else { return }
+        events.append(.delivered(unannouncedBytes))
+        unannouncedBytes = 0
     }
 
     /// Sends the buffered events to the client loop at the end of a tick.
     func flush() {
         guard !isStopped else { return }
-        let isDue = !events.isEmpty || released.contains { $0.value >= ClientLoop.window / 2 }
+        let isDue = !events.isEmpty || releasedBytes.contains { $0.value >= ClientLoop.window / 2 }
         guard isDue else { return }
-        for (node, bytes) in released.sorted(by: { $0.key < $1.key }) { events.append(.taken(bytes, for: node)) }
-        released.removeAll(keepingCapacity: true)
+        for (node, bytes) in releasedBytes.sorted(by: { $0.key < $1.key }) { events.append(.taken(bytes, for: node)) }
+        releasedBytes.removeAll(keepingCapacity: true)
         let batch = events
         events = []
         client.execute { $0?.receive(batch) }
@@ -108,13 +108,13 @@ final class LoopChannel {
         switch request {
         case .send(let outbound, let receiver, let epoch):
             guard epoch == peerLinkEpochs[receiver, default: 0] else { return count(outbound, for: receiver) }
-            if held[receiver] == nil, let budget = node.commandBudget(to: receiver), budget > 0 {
+            if waitingMessages[receiver] == nil, let budget = node.commandBudget(to: receiver), budget > 0 {
                 send(outbound, to: receiver)
             } else {
-                held[receiver, default: Ring()].append(outbound)
+                waitingMessages[receiver, default: Ring()].append(outbound)
                 forward(to: receiver)
             }
-        case .received(let bytes): inTransit -= bytes
+        case .received(let bytes): bytesInTransit -= bytes
         case .topologyApplied: appliedSteps += 1
         case .propose(let proposal, let command):
             node.propose(command) { [weak self] result in self?.post(.proposed(proposal, result)) }
@@ -131,18 +131,18 @@ final class LoopChannel {
 
     /// Sends held messages while their peer links have capacity.
     func forward() {
-        for receiver in held.keys.sorted() { forward(to: receiver) }
+        for receiver in waitingMessages.keys.sorted() { forward(to: receiver) }
     }
 
     private func forward(to receiver: NodeID) {
-        while let first = held[receiver]?.first {
+        while let first = waitingMessages[receiver]?.first {
             // Nil: the peer link is full and reports when it has drained. Zero: continue in the next tick.
             guard let budget = node.commandBudget(to: receiver) else { return }
             guard budget > 0 else { return node.setNeedsFlush() }
-            held[receiver]?.popFirst()
+            waitingMessages[receiver]?.popFirst()
             send(first, to: receiver)
         }
-        held[receiver] = nil
+        waitingMessages[receiver] = nil
     }
 
     private func send(_ outbound: OutboundMessage, to receiver: NodeID) {
@@ -158,6 +158,6 @@ final class LoopChannel {
     private func count(_ outbound: OutboundMessage, for node: NodeID) {
         if case .marker = outbound { events.append(.markerPassed(node)) }
         let bytes = outbound.byteCount
-        if bytes > 0 { released[node, default: 0] += bytes }
+        if bytes > 0 { releasedBytes[node, default: 0] += bytes }
     }
 }

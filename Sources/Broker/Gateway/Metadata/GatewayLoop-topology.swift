@@ -18,7 +18,7 @@ package struct MetadataWork {
 extension GatewayLoop {
     /// Cached for the message path, because the topology's own method matches the queue against every policy.
     func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
-        if let known = metadataWork.effectiveArguments[queue.group] { return known }
+        if let cached = metadataWork.effectiveArguments[queue.group] { return cached }
         let arguments = node.topology.effectiveArguments(of: queue)
         if node.topology.queue(group: queue.group) != nil { metadataWork.effectiveArguments[queue.group] = arguments }
         return arguments
@@ -41,8 +41,8 @@ extension GatewayLoop {
                 close("vhost '\(name)' is down") { $0.vhost.hasSameBytes(as: name) }
                 statistics.endedByVirtualHost[Bytes(name)] = nil
             case .userDeleted(let name): close("user '\(name)' is deleted") { $0.principal.isStoredUser(name) }
-            case .permissionsSet(let record): endForbiddenConsumers { $0.isOf(record.user, in: record.vhost) }
-            case .permissionsCleared(let user, let vhost): endForbiddenConsumers { $0.isOf(user, in: vhost) }
+            case .permissionsSet(let record): endForbiddenConsumers { $0.belongsTo(record.user, in: record.vhost) }
+            case .permissionsCleared(let user, let vhost): endForbiddenConsumers { $0.belongsTo(user, in: vhost) }
             // A snapshot may have revoked any permission.
             case .replaced: endForbiddenConsumers { _ in true }
             case .queueCreated(let record) where record.isMQTTStore, .queueDeleted(let record) where record.isMQTTStore:
@@ -85,7 +85,7 @@ extension GatewayLoop {
 }
 
 extension GatewayConnection {
-    fileprivate func isOf(_ user: String, in vhost: String) -> Bool {
+    fileprivate func belongsTo(_ user: String, in vhost: String) -> Bool {
         principal.isStoredUser(user) && self.vhost.hasSameBytes(as: vhost)
     }
 }

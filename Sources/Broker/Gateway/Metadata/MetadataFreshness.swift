@@ -1,7 +1,7 @@
 import Topology
 
 /// The logical arrival time of a request: the number of metadata checks that had started by then.
-package struct MetadataAge {
+package struct RequestArrival {
     fileprivate let startedChecks: UInt64
 }
 
@@ -9,23 +9,23 @@ package struct MetadataAge {
 /// every request that arrived before the check started.
 struct MetadataFreshness {
     fileprivate var startedChecks: UInt64 = 0
-    private var confirmed: UInt64 = 0
+    private var lastConfirmedCheck: UInt64 = 0
     /// Increases whenever a change may have created a new route.
     private(set) var routeGeneration: UInt64 = 0
     /// Incremented on every topology change. A cached route is valid for one generation.
     var topologyGeneration: UInt64 = 1
 
     mutating func note(_ changes: [TopologyChange], in topology: Topology) {
-        var checked: Binding?
+        var lastCheckedBinding: Binding?
         for change in changes {
             if case .bindingDeleted(let binding) = change {
                 // A deletion removes bindings in order of their source exchange, and one check per source is enough.
-                if let checked, checked.source.hasSameBytes(as: binding.source),
-                    checked.vhost.hasSameBytes(as: binding.vhost)
+                if let lastCheckedBinding, lastCheckedBinding.source.hasSameBytes(as: binding.source),
+                    lastCheckedBinding.vhost.hasSameBytes(as: binding.vhost)
                 {
                     continue
                 }
-                checked = binding
+                lastCheckedBinding = binding
             }
             if change.mayAddRoute(in: topology) {
                 routeGeneration += 1
@@ -35,22 +35,22 @@ struct MetadataFreshness {
     }
 
     /// Whether a metadata check that started after `age` has succeeded.
-    func covers(_ age: MetadataAge) -> Bool { confirmed > age.startedChecks }
+    func covers(_ age: RequestArrival) -> Bool { lastConfirmedCheck > age.startedChecks }
 
     fileprivate mutating func beginCheck() -> UInt64 {
         startedChecks += 1
         return startedChecks
     }
 
-    fileprivate mutating func confirm(_ checkID: UInt64) { confirmed = max(confirmed, checkID) }
+    fileprivate mutating func confirm(_ checkID: UInt64) { lastConfirmedCheck = max(lastConfirmedCheck, checkID) }
 }
 
 extension GatewayLoop {
-    /// The age of a request that arrives now. An adapter records it if it defers the request.
-    package var metadataAge: MetadataAge { MetadataAge(startedChecks: freshness.startedChecks) }
+    /// The logical arrival time of a request that arrives now. An adapter records it if it defers the request.
+    package var currentArrival: RequestArrival { RequestArrival(startedChecks: freshness.startedChecks) }
 
     /// Whether this loop's metadata is known to be as new as a request.
-    package func isMetadataCurrent(for age: MetadataAge) -> Bool { freshness.covers(age) }
+    package func isMetadataCurrent(for age: RequestArrival) -> Bool { freshness.covers(age) }
 
     /// Runs a metadata check. Calls `answer` with true once the local topology has every change that any node
     /// acknowledged before this call, or with false if that cannot be confirmed in time.

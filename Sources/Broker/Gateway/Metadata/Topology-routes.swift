@@ -10,9 +10,9 @@ extension Topology {
             guard reached[Bytes(name)] == nil else { continue }
             var alternates: [String] = []
             if let record = exchange(name, vhost: vhost) {
-                if let own = record.alternate { alternates.append(own) }
-                if case .string(let other)? = effectivePolicy(of: record)["alternate-exchange"] {
-                    alternates.append(other)
+                if let declaredAlternate = record.alternate { alternates.append(declaredAlternate) }
+                if case .string(let policyAlternate)? = effectivePolicy(of: record)["alternate-exchange"] {
+                    alternates.append(policyAlternate)
                 }
             }
             reached[Bytes(name)] = alternates

@@ -4,7 +4,7 @@ package import Topology
 extension Topology {
     /// Omits the nodes that `warren recover` removed from the quorum, unless no node would remain.
     package func voters(among members: [NodeID]) -> [NodeID] {
-        let remaining = members.filter { store(of: $0)?.isAwaited != true }
+        let remaining = members.filter { directoryID(of: $0)?.isAwaited != true }
         return remaining.isEmpty ? members : remaining
     }
 

@@ -31,8 +31,8 @@ package struct Access {
     // MARK: Lookup
 
     /// Returns the name under which a queue exists or would be created.
-    package func plain(queue name: String) -> String { topology.normalizedName(queue: name, vhost: vhost) }
-    func plain(exchange name: String) -> String { topology.normalizedName(exchange: name, vhost: vhost) }
+    package func normalizedName(queue name: String) -> String { topology.normalizedName(queue: name, vhost: vhost) }
+    func normalizedName(exchange name: String) -> String { topology.normalizedName(exchange: name, vhost: vhost) }
 
     /// Whether this node knows a queue of this name. No permission is checked.
     package func hasQueue(named name: String) -> Bool { topology.queue(name, vhost: vhost) != nil }
@@ -84,7 +84,8 @@ package struct Access {
     }
 
     /// Chooses the permission to check where any of several is enough. Returns nil if all are denied.
-    func best(of kinds: [PermissionKind], _ resource: PermissionRequest.ResourceKind, _ name: String) -> PermissionKind?
+    func bestPermission(of kinds: [PermissionKind], _ resource: PermissionRequest.ResourceKind, _ name: String)
+        -> PermissionKind?
     {
         kinds.first { decision($0, resource, name) == .allowed }
             ?? kinds.first { decision($0, resource, name) == .unavailable }
@@ -102,13 +103,13 @@ package struct Access {
 
     /// Continues after a failed check, so that a login backend is asked about all queues together.
     func check(_ kinds: [PermissionKind], queues names: [String]) throws(Refusal) {
-        var first: Refusal?
+        var firstRefusal: Refusal?
         for name in names {
             for kind in kinds {
-                do { try check(kind, queue: name) } catch { first = first ?? error }
+                do { try check(kind, queue: name) } catch { firstRefusal = firstRefusal ?? error }
             }
         }
-        if let first { throw first }
+        if let firstRefusal { throw firstRefusal }
     }
 
     package func check(_ kind: PermissionKind, exchange name: String) throws(Refusal) {
@@ -118,7 +119,7 @@ package struct Access {
     /// Checks that the user has any permission for a resource, as RabbitMQ does before it says whether that exists.
     package func checkAny(_ name: String, _ resource: TopologyResource) throws(Refusal) {
         let kind: PermissionRequest.ResourceKind = if case .exchange = resource { .exchange } else { .queue }
-        let permission = best(of: PermissionKind.allCases, kind, name) ?? .configure
+        let permission = bestPermission(of: PermissionKind.allCases, kind, name) ?? .configure
         try require(decision(permission, kind, name), permission, resource)
     }
 
@@ -134,8 +135,8 @@ package struct Access {
     func check(_ kind: PermissionKind, key: String, of exchange: ExchangeRecord?) throws(Refusal) {
         guard let exchange, hasTopics(exchange) else { return }
         // A binding to an exchange of any other type can receive every topic.
-        let isSelective = kind == .write || exchange.routingType == .topic || exchange.routingType == .direct
-        try check(kind, topic: isSelective ? key : "#", of: exchange.name)
+        let matchesByKey = kind == .write || exchange.routingType == .topic || exchange.routingType == .direct
+        try check(kind, topic: matchesByKey ? key : "#", of: exchange.name)
     }
 
     /// Checks a topic permission by the exchange's name, whether or not there is such a topic exchange.
@@ -177,7 +178,9 @@ package struct Access {
     package func awaitDecisions(_ retry: @escaping () -> Void) -> Bool {
         guard let authorization = principal.authorization else { return false }
         let deadline = gateway.now + Access.outageTimeout
-        let mayWait = { connection?.isOpen == true && connection?.isOperatorRequest == false && gateway.now < deadline }
+        let mayWait = {
+            connection?.isOpen == true && connection?.isManagementRequest == false && gateway.now < deadline
+        }
         return authorization.askUndecided(for: user, on: gateway, retryingWhile: mayWait, retry)
     }
 
@@ -208,7 +211,7 @@ package struct Access {
     }
 
     private func refusal(_ decision: AccessDecision, of access: String) -> Refusal {
-        decision == .unavailable ? .unchecked(access) : .forbidden("\(access) refused for user '\(user)'")
+        decision == .unavailable ? .backendUnavailable(access) : .forbidden("\(access) refused for user '\(user)'")
     }
 }
 
@@ -216,14 +219,14 @@ package struct Access {
 package final class ClientIdentifier {
     package let text: String
     /// The permissions last compiled for this client. An array, because an optional would enlarge every connection.
-    private var compiled: [(general: TopicPermissions, own: TopicPermissions)] = []
+    private var compiledPermissions: [(template: TopicPermissions, forThisClient: TopicPermissions)] = []
 
     package init(_ text: String) { self.text = text }
 
     fileprivate func permissions(_ rule: TopicPermissions) -> TopicPermissions {
-        if let last = compiled.first, last.general == rule { return last.own }
-        guard let own = rule.forClient(text) else { return rule }
-        compiled = [(rule, own)]
-        return own
+        if let last = compiledPermissions.first, last.template == rule { return last.forThisClient }
+        guard let forThisClient = rule.forClient(text) else { return rule }
+        compiledPermissions = [(rule, forThisClient)]
+        return forThisClient
     }
 }

@@ -17,25 +17,25 @@ package struct NamedSubscription {
 
     /// Makes sure that the queue exists with this definition. As JMS prescribes, a subscription with another topic or
     /// filter is replaced and loses its messages, unless it has consumers.
-    package func declare(_ wanted: TopicSubscription, _ answer: @escaping Operations.Answer<Void>) {
+    package func declare(_ requested: TopicSubscription, _ answer: @escaping Operations.Answer<Void>) {
         let access = operations.access
         let vhost = operations.vhost
         operations.attempt(answer) { () throws(Refusal) in
             // Everything that could refuse the new subscription is checked before the old one is deleted.
             try access.check(PermissionKind.allCases, queues: [queue])
-            try access.check(.read, exchange: wanted.exchange)
-            try operations.checkCurrent()
-            guard let exchange = operations.topology.exchange(wanted.exchange, vhost: vhost) else {
-                throw .missing(.exchange(wanted.exchange, vhost: vhost))
+            try access.check(.read, exchange: requested.exchange)
+            try operations.requireCurrentMetadata()
+            guard let exchange = operations.topology.exchange(requested.exchange, vhost: vhost) else {
+                throw .missing(.exchange(requested.exchange, vhost: vhost))
             }
-            try access.check(.read, key: wanted.key, of: exchange)
-            let request = request(for: wanted)
+            try access.check(.read, key: requested.key, of: exchange)
+            let request = request(for: requested)
             try QueueArguments(request, vhost: vhost, defaultType: nil).checkSupport(in: operations.topology)
             let create = { operations.declare(request) { answer($0.map { _ in }) } }
             guard let record = operations.topology.queue(queue, vhost: vhost) else { return create() }
             let existing = try definition(of: record)
-            guard existing != wanted else { return answer(.success(())) }
-            guard existing.isShared == wanted.isShared else {
+            guard existing != requested else { return answer(.success(())) }
+            guard existing.isShared == requested.isShared else {
                 throw .invalid("the subscription '\(queue)' exists, and is \(existing.isShared ? "" : "not ")shared")
             }
             delete { result in if case .success = result { create() } else { answer(result) } }
@@ -63,14 +63,14 @@ package struct NamedSubscription {
         return definition
     }
 
-    private func request(for wanted: TopicSubscription) -> QueueRequest {
-        var arguments = wanted.arguments
-        if !wanted.isDurable {
+    private func request(for requested: TopicSubscription) -> QueueRequest {
+        var arguments = requested.arguments
+        if !requested.isDurable {
             arguments["x-expires"] = .int64(NamedSubscription.unusedLifetime)
         } else if operations.gateway.declarer.type(impliedBy: arguments, in: operations.vhost) == .stream {
             // A stream would not remember which messages the subscription has consumed.
             arguments["x-queue-type"] = .string(QueueType.quorum.rawValue)
         }
-        return QueueRequest(queue, durable: wanted.isDurable, autoDelete: !wanted.isDurable, arguments: arguments)
+        return QueueRequest(queue, durable: requested.isDurable, autoDelete: !requested.isDurable, arguments: arguments)
     }
 }

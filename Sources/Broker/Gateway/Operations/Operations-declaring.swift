@@ -40,15 +40,15 @@ package struct DeclaredQueue: Sendable {
 
 extension Operations {
     package func findQueue(_ name: String, _ answer: @escaping Answer<DeclaredQueue>) {
-        withQueue(name, nil, answer) { record, ifGone in describe(record, answer, ifGone: ifGone) }
+        withQueue(name, nil, answer) { record, ifGone in replyWithCounts(record, answer, ifGone: ifGone) }
     }
 
-    package func declare(_ asked: QueueRequest, _ answer: @escaping Answer<DeclaredQueue>) {
+    package func declare(_ clientRequest: QueueRequest, _ answer: @escaping Answer<DeclaredQueue>) {
         // Every attempt must use the same name, because a login backend decides for that name.
         var generatedName: String?
         attempt(answer) { () throws(Refusal) in
-            var request = asked
-            request.name = access.plain(queue: asked.name)
+            var request = clientRequest
+            request.name = access.normalizedName(queue: clientRequest.name)
             try Operations.checkNotReserved("queue", request.name)
             let isServerNamed = request.name.isEmpty
             if isServerNamed {
@@ -57,16 +57,16 @@ extension Operations {
             }
             try access.check(.configure, queue: request.name)
             if gateway.needsTextCheck { try TextCheck.check(request.arguments) }
-            let implied = gateway.declarer.type(impliedBy: request.arguments, in: vhost)
-            var checked = try QueueArguments(
-                request, vhost: vhost, defaultType: isServerNamed && implied == .stream ? nil : implied)
-            try checked.checkWorkQueue(
+            let impliedType = gateway.declarer.type(impliedBy: request.arguments, in: vhost)
+            var checkedArguments = try QueueArguments(
+                request, vhost: vhost, defaultType: isServerNamed && impliedType == .stream ? nil : impliedType)
+            try checkedArguments.checkWorkQueue(
                 .queue(request.name, vhost: vhost), existing: topology.queue(request.name, vhost: vhost))
-            let arguments = checked
+            let arguments = checkedArguments
             if arguments.isStream && isServerNamed {
                 throw .invalid("a stream cannot have a name that the server generates")
             }
-            if arguments.missingFeature(in: topology) != nil { try checkCurrent() }
+            if arguments.missingFeature(in: topology) != nil { try requireCurrentMetadata() }
             try arguments.checkSupport(in: topology)
             if let exchange = arguments.deadLetterExchange {
                 do throws(Refusal) {
@@ -82,27 +82,29 @@ extension Operations {
                 difference(of: existing, from: request) == nil, !existing.losesClassicDefaults(to: arguments.arguments),
                 !isOnUnreachableNode(existing)
             else { return create(request, arguments, answer) }
-            describe(existing, request, arguments, retry: TakeoverRetry(), answer)
+            replyWithCounts(existing, request, arguments, retry: TakeoverRetry(), answer)
         }
     }
 
     /// An unresponsive node-local queue may have been lost with its node. Proposing the declaration finds out.
-    private func describe(
+    private func replyWithCounts(
         _ record: QueueRecord, _ request: QueueRequest, _ arguments: QueueArguments, retry: TakeoverRetry,
         _ answer: @escaping Answer<DeclaredQueue>
     ) {
-        let takeOver = { create(request, arguments, retry: retry, silent: record.group, answer) }
-        describe(record, answer, onTimeout: record.isTransient ? takeOver : nil) { create(request, arguments, answer) }
+        let takeOver = { create(request, arguments, retry: retry, unresponsiveQueue: record.group, answer) }
+        replyWithCounts(record, answer, onTimeout: record.isTransient ? takeOver : nil) {
+            create(request, arguments, answer)
+        }
     }
 
     private func isOnUnreachableNode(_ queue: QueueRecord) -> Bool {
         if case .transient(let owner, _, _) = queue.placement { !gateway.node.isUp(owner) } else { false }
     }
 
-    /// - Parameter silent: a queue that has just failed to report its counts, and is not asked again.
+    /// - Parameter unresponsiveQueue: a queue that has just failed to report its counts, and is not asked again.
     private func create(
         _ request: QueueRequest, _ arguments: QueueArguments, retry: TakeoverRetry = TakeoverRetry(),
-        silent: GroupID? = nil, _ answer: @escaping Answer<DeclaredQueue>
+        unresponsiveQueue: GroupID? = nil, _ answer: @escaping Answer<DeclaredQueue>
     ) {
         let owner = request.exclusive ? access.connection : nil
         owner?.ownsExclusiveQueues = true
@@ -113,7 +115,9 @@ extension Operations {
         gateway.node.propose(command) { result in
             guard isAwaited() else { return }
             if case .success(let outcome) = result, !retry.isExhausted, isHeldByLostClient(outcome) {
-                return retry.schedule(for: self) { create(request, arguments, retry: $0, silent: silent, answer) }
+                return retry.schedule(for: self) {
+                    create(request, arguments, retry: $0, unresponsiveQueue: unresponsiveQueue, answer)
+                }
             }
             switch result {
             case .success(.inequivalent(let difference))
@@ -130,14 +134,18 @@ extension Operations {
                 {
                     return refuse(.conflict(difference.description), request, arguments, answer)
                 }
-                guard record.group == silent else { return describe(record, request, arguments, retry: retry, answer) }
-                describeUnresponsive(record, answer) { create(request, arguments, answer) }
+                guard record.group == unresponsiveQueue else {
+                    return replyWithCounts(record, request, arguments, retry: retry, answer)
+                }
+                replyForUnresponsiveQueue(record, answer) { create(request, arguments, answer) }
             case .success(.inequivalent(let difference)):
                 refuse(.conflict(difference.description), request, arguments, answer)
             case .success(let outcome): answer(.failure(Refusal(outcome) ?? .unavailable("unexpected outcome")))
             // The queue exists, so the client waits for the metadata as it does for any unresponsive queue.
-            case .failure where silent != nil:
-                retry.schedule(for: self) { create(request, arguments, retry: $0, silent: silent, answer) }
+            case .failure where unresponsiveQueue != nil:
+                retry.schedule(for: self) {
+                    create(request, arguments, retry: $0, unresponsiveQueue: unresponsiveQueue, answer)
+                }
             case .failure: answer(.failure(.noMetadata))
             }
         }
@@ -156,9 +164,9 @@ extension Operations {
         guard existing.autoDelete, gateway.queues.hasLiveMajority(existing.group),
             topology.effectiveArguments(of: existing)["expires"] == nil
         else { return answer(.failure(refusal)) }
-        gateway.queues.counts(of: existing) { counted in
+        gateway.queues.counts(of: existing) { countsAnswer in
             guard isAwaited() else { return }
-            if counted == .queueGone { create(request, arguments, answer) } else { answer(.failure(refusal)) }
+            if countsAnswer == .queueGone { create(request, arguments, answer) } else { answer(.failure(refusal)) }
         }
     }
 
@@ -175,13 +183,13 @@ extension Operations {
     private func redeclare(
         _ request: QueueRequest, _ refusal: Refusal, _ answer: @escaping Answer<DeclaredQueue>
     ) throws(Refusal) {
-        try checkCurrent()
+        try requireCurrentMetadata()
         guard let existing = topology.queue(request.name, vhost: vhost) else { throw refusal }
         guard existing.isExclusive == request.exclusive, access.isOpen(existing) else {
             throw .exclusive(.queue(request.name, vhost: vhost))
         }
         if let difference = difference(of: existing, from: request) { throw .conflict(difference.description) }
-        describe(existing, answer) { answer(.failure(refusal)) }
+        replyWithCounts(existing, answer) { answer(.failure(refusal)) }
     }
 
     /// Returns how a queue differs from the request, if at all. A request without a type matches any type.
@@ -195,16 +203,16 @@ extension Operations {
     }
 
     /// - Parameter ifGone: called if the queue is deleted meanwhile, for example by auto-delete.
-    private func describe(
+    private func replyWithCounts(
         _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, onTimeout: (() -> Void)? = nil,
         ifGone: @escaping () -> Void
     ) {
-        gateway.queues.counts(of: record) { counted in
+        gateway.queues.counts(of: record) { countsAnswer in
             guard isAwaited() else { return }
-            switch counted {
+            switch countsAnswer {
             case .queueGone: ifGone()
             case .timeout:
-                if let onTimeout { onTimeout() } else { describeUnresponsive(record, answer, ifGone: ifGone) }
+                if let onTimeout { onTimeout() } else { replyForUnresponsiveQueue(record, answer, ifGone: ifGone) }
             case .counts(let counts): reply(record, counts, isNew: false, answer)
             }
         }
@@ -212,14 +220,14 @@ extension Operations {
 
     /// Answers for an unresponsive queue after a metadata check: if it was deleted, later publishes would be confirmed
     /// as unroutable. On a channel, a queue with `expires` is asked again, as only its leader restarts that timer.
-    private func describeUnresponsive(
+    private func replyForUnresponsiveQueue(
         _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
     ) {
-        gateway.confirmMetadata { isKnown in
+        gateway.confirmMetadata { isMetadataConfirmed in
             guard isAwaited() else { return }
-            guard isKnown, let queue = topology.queue(group: record.group),
+            guard isMetadataConfirmed, let queue = topology.queue(group: record.group),
                 channel == nil || topology.effectiveArguments(of: queue)["expires"] == nil
-            else { return describe(record, answer, ifGone: ifGone) }
+            else { return replyWithCounts(record, answer, ifGone: ifGone) }
             reply(record, .empty, isNew: false, answer)
         }
     }

@@ -9,7 +9,7 @@ extension Operations {
     /// - Parameter key: nil if each message has its own.
     package func checkPublishing(to exchange: String, key: String?, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
-            let name = access.plain(exchange: exchange)
+            let name = access.normalizedName(exchange: exchange)
             try access.check(.write, exchange: name)
             if !name.isEmpty {
                 guard let record = topology.exchange(name, vhost: vhost) else {
@@ -19,7 +19,9 @@ extension Operations {
                     throw .reserved("cannot publish to internal exchange '\(name)' in vhost '\(vhost)'")
                 }
                 if let key { try access.check(.write, key: key, of: record) }
-            } else if let key, ReplyAddress(name: key) == nil, !access.hasQueue(named: access.plain(queue: key)) {
+            } else if let key, ReplyAddress(name: key) == nil,
+                !access.hasQueue(named: access.normalizedName(queue: key))
+            {
                 throw .missing(.queue(key, vhost: vhost))
             }
             answer(.success(()))
@@ -32,9 +34,9 @@ extension Operations {
     ) {
         attempt(answer) { () throws(Refusal) in
             try access.checkAny(source, .exchange(source, vhost: vhost))
-            try checkCurrent()
-            let all = topology.bindings(destination: destination, vhost: vhost)
-            answer(.success(all.filter { $0.source == source && $0.routingKey == key }))
+            try requireCurrentMetadata()
+            let bindings = topology.bindings(destination: destination, vhost: vhost)
+            answer(.success(bindings.filter { $0.source == source && $0.routingKey == key }))
         }
     }
 
@@ -43,9 +45,9 @@ extension Operations {
     {
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             try Operations.checkNotStream(record, for: "browsing")
-            gateway.peek(at: record, skipping: skipped, count: count) { seen in
+            gateway.peek(at: record, skipping: skipped, count: count) { peekedMessages in
                 guard isAwaited() else { return }
-                if let seen { answer(.success(seen)) } else { ifGone() }
+                if let peekedMessages { answer(.success(peekedMessages)) } else { ifGone() }
             }
         }
     }

@@ -52,7 +52,7 @@ extension Operations {
             } catch {
                 // Redeclaring an exchange creates nothing, so it needs no permission for the alternate exchange.
                 guard case .forbidden = error, let existing else { throw error }
-                try checkCurrent()
+                try requireCurrentMetadata()
                 if let difference = existing.difference(from: record) { throw .conflict(difference.description) }
                 return answer(.success(()))
             }
@@ -80,7 +80,7 @@ extension Operations {
 
     /// Normalizes an exchange name. Rejects the default exchange, which cannot be declared, bound or deleted.
     private func checkedName(exchange name: String) throws(Refusal) -> String {
-        let name = access.plain(exchange: name)
+        let name = access.normalizedName(exchange: name)
         guard !name.isEmpty else { throw .reserved("operation not permitted on the default exchange") }
         return name
     }
@@ -88,9 +88,9 @@ extension Operations {
     // MARK: Bindings
 
     /// Creates a binding. A new binding to a recent-history exchange is answered after the history is replayed.
-    package func bind(_ asked: Binding, _ answer: @escaping Answer<Void>) {
+    package func bind(_ requestedBinding: Binding, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
-            let binding = try checked(asked)
+            let binding = try authorizedBinding(requestedBinding)
             if let problem = binding.arguments.problem { throw .invalid(problem) }
             let exchange = topology.exchange(binding.source, vhost: vhost)
             let hasHistory =
@@ -105,18 +105,20 @@ extension Operations {
         }
     }
 
-    package func unbind(_ asked: Binding, _ answer: @escaping Answer<Void>) {
-        attempt(answer) { () throws(Refusal) in propose(.unbind(try checked(asked)), answer) { answer(.success(())) } }
+    package func unbind(_ requestedBinding: Binding, _ answer: @escaping Answer<Void>) {
+        attempt(answer) { () throws(Refusal) in
+            propose(.unbind(try authorizedBinding(requestedBinding)), answer) { answer(.success(())) }
+        }
     }
 
     /// Checks the permissions to bind or unbind, and returns the binding with this virtual host and normalized names.
-    private func checked(_ asked: Binding) throws(Refusal) -> Binding {
-        var binding = asked
+    private func authorizedBinding(_ requestedBinding: Binding) throws(Refusal) -> Binding {
+        var binding = requestedBinding
         binding.vhost = vhost
-        binding.source = try checkedName(exchange: asked.source)
-        switch asked.destination {
+        binding.source = try checkedName(exchange: requestedBinding.source)
+        switch requestedBinding.destination {
         case .queue(let name):
-            let name = access.plain(queue: name)
+            let name = access.normalizedName(queue: name)
             guard ReplyAddress(name: name) == nil else {
                 throw .reserved("cannot bind or unbind to a volatile (direct reply-to) queue")
             }
@@ -132,7 +134,7 @@ extension Operations {
         }
         // The topic permission check needs the exchange's record, so an unknown exchange requires a metadata check.
         let source = topology.exchange(binding.source, vhost: vhost)
-        if source == nil { try checkCurrent() }
+        if source == nil { try requireCurrentMetadata() }
         try access.check(.read, key: String(decoding: binding.routingKey), of: source)
         return binding
     }

@@ -44,82 +44,94 @@ extension Operations {
     /// Takes the next message of a queue; nil if there is none. The adapter must pass it to
     /// ``SubscriptionTable/track(_:isAutoAck:)``.
     package func get(from name: String, autoAck: Bool, _ answer: @escaping Answer<FetchedMessage?>) {
-        guard !access.plain(queue: name).hasPrefix(ReplyAddress.queue) else {
+        guard !access.normalizedName(queue: name).hasPrefix(ReplyAddress.queue) else {
             let queue = TopologyResource.queue(name, vhost: vhost)
             return answer(.failure(.unsupported("basic.get not supported by volatile \(queue)")))
         }
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             try Operations.checkNotStream(record, for: "basic.get")
             guard let channel else { throw .invalid("getting messages requires a channel") }
-            guard channel.connection.isOperatorRequest || record.declaredType != .quorum || !gateway.isOrdered(record)
+            guard
+                channel.connection.isManagementRequest || record.declaredType != .quorum
+                    || !gateway.hasSingleActiveConsumer(record)
             else {
                 throw .locked(
                     "cannot obtain access to locked \(TopologyResource.queue(record.name, vhost: vhost)). basic.get "
                         + "operations are not supported by quorum queues with single active consumer")
             }
-            get(record, channel.session(for: record.group), autoAck: autoAck, skipped: [], answer, ifGone: ifGone)
+            get(
+                record, channel.session(for: record.group), autoAck: autoAck, skippedNumbers: [], answer, ifGone: ifGone
+            )
         }
     }
 
     /// Like `get`, but the channel holds the message until ``GatewayChannel/settleHeld(_:)`` or until it ends.
     package func take(from name: String, _ answer: @escaping Answer<TakenMessage?>) {
         get(from: name, autoAck: false) { result in
-            guard case .success(let got?) = result else { return answer(result.map { _ in nil }) }
-            got.withEnvelope { envelope in
-                channel?.hold(got, envelope)
+            guard case .success(let fetched?) = result else { return answer(result.map { _ in nil }) }
+            fetched.withEnvelope { envelope in
+                channel?.holdUntilSettled(fetched, envelope)
                 let taken = TakenMessage(
                     exchange: Bytes(copying: envelope.exchange), routingKey: Bytes(copying: envelope.routingKey),
-                    properties: got.properties, body: Bytes(copying: envelope.body), redelivered: got.redelivered,
-                    remaining: got.remaining, original: got.original)
+                    properties: fetched.properties, body: Bytes(copying: envelope.body),
+                    redelivered: fetched.redelivered,
+                    remaining: fetched.remaining, original: fetched.original)
                 answer(.success(taken))
             }
         }
     }
 
     private func get(
-        _ record: QueueRecord, _ session: QueueSession, autoAck: Bool, skipped: [UInt64],
+        _ record: QueueRecord, _ session: QueueSession, autoAck: Bool, skippedNumbers: [UInt64],
         _ answer: @escaping Answer<FetchedMessage?>, ifGone: @escaping () -> Void
     ) {
-        func end(_ got: FetchedMessage?, skipped: [UInt64]) {
-            for number in skipped { session.requeue(0, number...number, .unused) }
-            answer(.success(got))
+        func end(_ fetched: FetchedMessage?, skippedNumbers: [UInt64]) {
+            for number in skippedNumbers { session.requeue(0, number...number, .unused) }
+            answer(.success(fetched))
         }
         session.get(autoAck: autoAck) { result in
             switch result {
             case .queueGone: ifGone()
             case .empty:
-                session.channel.otherTraffic[record].emptyGets += 1
-                end(nil, skipped: skipped)
-            case .message(let number, let history, let stored, let remaining):
-                guard isAwaited() else { return (skipped + [number]).forEach { session.requeue(0, $0...$0, .unused) } }
-                let converted = stored.withUnsafeBytes { bytes in
+                session.channel.unattributedTraffic[record].emptyGets += 1
+                end(nil, skippedNumbers: skippedNumbers)
+            case .message(let number, let deliveryRecord, let storedEnvelope, let remaining):
+                guard isAwaited() else {
+                    return (skippedNumbers + [number]).forEach { session.requeue(0, $0...$0, .unused) }
+                }
+                let converted = storedEnvelope.withUnsafeBytes { bytes in
                     (try? MessageView(bytes)).flatMap { $0.format == .amqp091 ? nil : $0.amqp091Envelope() }
                 }
-                let message = converted ?? stored
-                guard let properties = readable(message, history, from: record, session) else {
-                    let skipped = skipped + [number]
-                    guard skipped.count < Operations.skipLimit else { return end(nil, skipped: skipped) }
-                    return get(record, session, autoAck: autoAck, skipped: skipped, answer, ifGone: ifGone)
+                let message = converted ?? storedEnvelope
+                guard let properties = deliverableProperties(message, deliveryRecord, from: record, session) else {
+                    let skippedNumbers = skippedNumbers + [number]
+                    guard skippedNumbers.count < Operations.skipLimit else {
+                        return end(nil, skippedNumbers: skippedNumbers)
+                    }
+                    return get(
+                        record, session, autoAck: autoAck, skippedNumbers: skippedNumbers, answer, ifGone: ifGone)
                 }
-                session.channel.otherTraffic[record].countGet(autoAck: autoAck, redelivered: history.redelivered)
-                let got = FetchedMessage(
-                    queue: record, session: session, number: number, redelivered: history.redelivered,
+                session.channel.unattributedTraffic[record].countGet(
+                    autoAck: autoAck, redelivered: deliveryRecord.redelivered)
+                let fetched = FetchedMessage(
+                    queue: record, session: session, number: number, redelivered: deliveryRecord.redelivered,
                     remaining: remaining, properties: properties, message: message,
-                    original: converted == nil ? nil : stored)
-                end(got, skipped: skipped)
+                    original: converted == nil ? nil : storedEnvelope)
+                end(fetched, skippedNumbers: skippedNumbers)
             }
         }
     }
 
     /// Returns the properties to send, or nil if the client cannot receive the message.
-    private func readable(
-        _ message: Bytes, _ history: DeliveryRecord, from queue: QueueRecord, _ session: QueueSession
+    private func deliverableProperties(
+        _ message: Bytes, _ deliveryRecord: DeliveryRecord, from queue: QueueRecord, _ session: QueueSession
     ) -> Bytes? {
         message.withUnsafeBytes { buffer in
             do throws(UnreadableMessage) {
                 let envelope = try MessageView(buffer)
-                let shown = queue.hasClassicRules ? history.uncounted : history
-                let properties = envelope.properties(shown, maxSize: session.channel.connection.propertiesLimit)
+                let reportedHistory = queue.hasClassicRules ? deliveryRecord.uncounted : deliveryRecord
+                let properties = envelope.properties(
+                    reportedHistory, maxSize: session.channel.connection.propertiesLimit)
                 if properties == nil { session.logUndeliverable(.tooLarge(envelope.properties.count), in: queue.name) }
                 return properties
             } catch {

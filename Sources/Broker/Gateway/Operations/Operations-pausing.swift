@@ -10,7 +10,7 @@ extension Operations {
     /// - Parameter until: `QueueMachine.indefinitely` for a pause without an end, and zero to resume.
     package func pause(queue name: String, until: WallTime, _ answer: @escaping Answer<Void>) {
         withQueue(name, .configure, answer) { record, ifGone throws(Refusal) in
-            if !topology.isEnabled(.workQueues) { try checkCurrent() }
+            if !topology.isEnabled(.workQueues) { try requireCurrentMetadata() }
             try QueuePauser(gateway).pause(record, until: until, user: access.user, while: isAwaited) { exists in
                 if exists { answer(.success(())) } else { ifGone() }
             }

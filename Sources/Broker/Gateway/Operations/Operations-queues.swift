@@ -28,9 +28,9 @@ extension Operations {
         _ name: String, _ conditions: SealConditions, isCounted: Bool = true, _ answer: @escaping Answer<UInt64?>
     ) {
         attempt(answer) { () throws(Refusal) in
-            let name = access.plain(queue: name)
+            let name = access.normalizedName(queue: name)
             try access.check(.configure, queue: name)
-            try checkCurrent()
+            try requireCurrentMetadata()
             guard let record = topology.queue(name, vhost: vhost) else { return answer(.success(nil)) }
             try access.checkExclusive(record)
             if record.type == .stream {
@@ -38,16 +38,16 @@ extension Operations {
                 delete(record, ready: 0, answer)
             } else if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !gateway.planted(.deletesUnsealed)
             {
-                deleteSealed(record, conditions, answer)
+                sealAndDelete(record, conditions, answer)
             } else if isCounted || !conditions.isEmpty {
-                deleteCounted(record, conditions, answer)
+                countAndDelete(record, conditions, answer)
             } else {
                 gateway.deleter.afterDeadLetters(record) { delete(record, ready: 0, answer) }
             }
         }
     }
 
-    private func deleteSealed(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
+    private func sealAndDelete(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
     {
         var conditions = conditions
         // RabbitMQ's if-empty counts only ready messages for a classic queue, and clients rely on that.
@@ -67,11 +67,12 @@ extension Operations {
     }
 
     /// Counts, then deletes. This is not atomic, so it handles conditions only until all nodes support sealing.
-    private func deleteCounted(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
-    {
-        gateway.queues.counts(of: record) { counted in
+    private func countAndDelete(
+        _ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>
+    ) {
+        gateway.queues.counts(of: record) { countsAnswer in
             guard isAwaited() else { return }
-            guard let counts = counted.counts ?? (conditions.isEmpty ? .empty : nil) else {
+            guard let counts = countsAnswer.counts ?? (conditions.isEmpty ? .empty : nil) else {
                 return answer(
                     .failure(.unavailable("\(TopologyResource.queue(record.name, vhost: vhost)) did not respond")))
             }
@@ -86,9 +87,10 @@ extension Operations {
 
     /// The refusal for a failed deletion condition, with RabbitMQ's text where one exists.
     private func conditionFailure(_ record: QueueRecord, ready: UInt64, consumers: UInt64) -> Refusal {
-        let unready = "not empty: it has delayed, parked or unacknowledged messages"
+        let heldMessagesObjection = "not empty: it has delayed, parked or unacknowledged messages"
         return .needed(
-            .queue(record.name, vhost: vhost), objection: consumers > 0 ? "in use" : ready > 0 ? "not empty" : unready)
+            .queue(record.name, vhost: vhost),
+            objection: consumers > 0 ? "in use" : ready > 0 ? "not empty" : heldMessagesObjection)
     }
 
     private func delete(_ record: QueueRecord, ready: UInt64, _ answer: @escaping Answer<UInt64?>) {

@@ -12,15 +12,15 @@ package struct Operations {
     package let access: Access
     /// The channel whose sessions carry queue commands, in order with its publishes; nil if the caller has none.
     let channel: GatewayChannel?
-    private let age: MetadataAge
+    private let age: RequestArrival
     /// Whether the caller still waits. Once it is false, no further step starts and the answer may never be called.
     package let isAwaited: () -> Bool
 
     /// - Parameter age: when the request arrived; nil for now.
-    package init(on channel: GatewayChannel, age: MetadataAge? = nil, while isAwaited: @escaping () -> Bool) {
+    package init(on channel: GatewayChannel, age: RequestArrival? = nil, while isAwaited: @escaping () -> Bool) {
         access = channel.access
         self.channel = channel
-        self.age = age ?? channel.gateway.metadataAge
+        self.age = age ?? channel.gateway.currentArrival
         self.isAwaited = isAwaited
     }
 
@@ -28,7 +28,7 @@ package struct Operations {
     package init(_ access: Access, within timeout: Interval) {
         self.access = access
         channel = nil
-        age = access.gateway.metadataAge
+        age = access.gateway.currentArrival
         let deadline = access.gateway.node.instant + timeout
         isAwaited = { access.gateway.node.instant < deadline }
     }
@@ -40,11 +40,11 @@ package struct Operations {
     // MARK: Stale metadata
 
     /// Whether the local metadata replica may be older than the request.
-    var mayBeBehind: Bool { !gateway.freshness.covers(age) }
+    var mayHaveStaleMetadata: Bool { !gateway.freshness.covers(age) }
 
     /// Throws if the metadata may be stale, so that `attempt` retries the step after a metadata check.
-    func checkCurrent() throws(Refusal) {
-        if mayBeBehind { throw .noMetadata }
+    func requireCurrentMetadata() throws(Refusal) {
+        if mayHaveStaleMetadata { throw .noMetadata }
     }
 
     /// Runs the first step of an operation. Retries it if its refusal may be due to stale metadata, or to a permission
@@ -59,7 +59,8 @@ package struct Operations {
             if case .forbidden = error, rounds > 0, access.awaitDecisions(retry) { return }
             switch error {
             // A queue that appears exclusive to another connection may already have been deleted.
-            case .notFound where mayBeBehind, .locked where mayBeBehind, .noMetadata where mayBeBehind:
+            case .notFound where mayHaveStaleMetadata, .locked where mayHaveStaleMetadata,
+                .noMetadata where mayHaveStaleMetadata:
                 afterMetadataSync(answer) { attempt(answer, step) }
             default: answer(.failure(error))
             }
@@ -83,8 +84,8 @@ package struct Operations {
         _ use: @escaping (QueueRecord, _ ifGone: @escaping () -> Void) throws(Refusal) -> Void
     ) {
         attempt(answer) { () throws(Refusal) in
-            let record = try access.queue(named: access.plain(queue: name), kind)
-            let isSynced = !mayBeBehind
+            let record = try access.queue(named: access.normalizedName(queue: name), kind)
+            let isSynced = !mayHaveStaleMetadata
             try use(record) {
                 guard isAwaited() else { return }
                 guard !isSynced else { return answer(.failure(.missing(.queue(record.name, vhost: vhost)))) }

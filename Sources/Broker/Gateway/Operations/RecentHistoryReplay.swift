@@ -14,15 +14,15 @@ struct RecentHistoryReplay {
     let destination: BindingDestination
 
     /// Calls `done` even if the history is unavailable.
-    func run(skipping replayed: Int = 0, _ done: @escaping () -> Void) {
+    func run(skipping replayedCount: Int = 0, _ done: @escaping () -> Void) {
         guard let name = exchange.historyQueue, let queue = gateway.node.topology.queue(name, vhost: exchange.vhost)
         else {
             return done()
         }
-        gateway.peek(at: queue, skipping: replayed, count: Self.batchSize) { seen in
-            guard let seen, !seen.isEmpty else { return done() }
+        gateway.peek(at: queue, skipping: replayedCount, count: Self.batchSize) { peekedMessages in
+            guard let peekedMessages, !peekedMessages.isEmpty else { return done() }
             var byQueue: [GroupID: [RestoredMessage]] = [:]
-            for message in seen.map(\.message) {
+            for message in peekedMessages.map(\.message) {
                 guard let copy = try? RestoredMessage(message, due: .zero, now: gateway.node.wallTime, id: nil) else {
                     continue
                 }
@@ -30,19 +30,19 @@ struct RecentHistoryReplay {
                     byQueue[group, default: []].append(copy)
                 }
             }
-            let replayed = replayed + seen.count
-            let isLast = seen.count < Self.batchSize || replayed >= exchange.historyLength ?? 0
-            var open = 1
-            func answered() {
-                open -= 1
-                guard open == 0 else { return }
-                if isLast { done() } else { run(skipping: replayed, done) }
+            let replayedCount = replayedCount + peekedMessages.count
+            let isLast = peekedMessages.count < Self.batchSize || replayedCount >= exchange.historyLength ?? 0
+            var pendingWrites = 1
+            func finishWrite() {
+                pendingWrites -= 1
+                guard pendingWrites == 0 else { return }
+                if isLast { done() } else { run(skipping: replayedCount, done) }
             }
             for (group, messages) in byQueue.sorted(by: { $0.key < $1.key }) {
-                open += 1
-                gateway.restore(messages, into: group) { _ in answered() }
+                pendingWrites += 1
+                gateway.restore(messages, into: group) { _ in finishWrite() }
             }
-            answered()
+            finishWrite()
         }
     }
 

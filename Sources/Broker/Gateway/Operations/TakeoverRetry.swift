@@ -9,16 +9,16 @@ struct TakeoverRetry {
     /// The margin leaves time for an election, and for asking the other nodes whether they can reach that node.
     static let limit = Takeover.delay + Interval.seconds(2)
 
-    private var waited = Interval.zero
+    private var totalDelay = Interval.zero
 
-    var isExhausted: Bool { waited >= TakeoverRetry.limit }
+    var isExhausted: Bool { totalDelay >= TakeoverRetry.limit }
 
     /// Runs the next attempt after a delay. The first delays are short, because a node whose process has exited is
     /// declared down within a fraction of a second.
     func schedule(for operations: Operations, _ attempt: @escaping (TakeoverRetry) -> Void) {
-        let pause = min(max(waited, .milliseconds(50)), .milliseconds(500))
+        let pause = min(max(totalDelay, .milliseconds(50)), .milliseconds(500))
         var next = self
-        next.waited = waited + pause
+        next.totalDelay = totalDelay + pause
         operations.gateway.node.schedule(after: pause) { [next] in
             if operations.isAwaited() && operations.channel?.hasEnded != true { attempt(next) }
         }

@@ -5,24 +5,25 @@ import Primitives
 /// A publish is answered when every queue it was routed to has answered. Complete publishes without a gap from the
 /// oldest unconfirmed one are answered in ranges of equal outcome. The others are answered one by one.
 package struct ConfirmLedger: Sendable {
-    /// For each publish, the number of queues yet to answer and the flags below. The first is publish `base`.
+    /// For each publish, the number of queues yet to answer and the flags below. The first is publish
+    /// `firstPendingTag`.
     private var pending = Ring<UInt32>()
-    private var base: UInt64 = 1
+    private var firstPendingTag: UInt64 = 1
     /// The publishes in `pending` that were answered out of order.
     private var answeredCount = 0
-    /// The unanswered publishes below `base`. They were moved out of `pending` so that it can drop later, answered
-    /// ones.
+    /// The unanswered publishes below `firstPendingTag`. They were moved out of `pending` so that it can drop later,
+    /// answered ones.
     private var olderUnanswered: [UInt64: UInt32] = [:]
     private var completedOlder: [UInt64] = []
     /// Publishes that completed out of order since the last `drain`, in order of completion.
-    private var completed: [ClosedRange<UInt64>] = []
-    private var frontCompleted = false
+    private var completedOutOfOrder: [ClosedRange<UInt64>] = []
+    private var isOldestComplete = false
     /// The number of publishes that were answered with `basic.ack`.
     package private(set) var confirmedCount: UInt64 = 0
 
     /// `pending` is compacted when it has more answered publishes than this, and they exceed seven eighths of it.
     private static let answeredLimit = 1_024
-    private static let answered: UInt32 = 1 << 31
+    private static let answeredFlag: UInt32 = 1 << 31
     /// Flag: at least one queue has stored the message.
     private static let stored: UInt32 = 1 << 30
     /// The position of a 3-bit field with the raw value of the first `PublishOutcome.Reason`, or 0.
@@ -32,12 +33,16 @@ package struct ConfirmLedger: Sendable {
 
     package init() {}
 
-    package var next: UInt64 { base + UInt64(pending.count) }
+    package var next: UInt64 { firstPendingTag + UInt64(pending.count) }
     package var unconfirmed: Int { pending.count - answeredCount + olderUnanswered.count }
     /// Every publish below this number is answered.
-    package var oldest: UInt64 { olderUnanswered.isEmpty ? base : olderUnanswered.keys.min() ?? base }
-    func isAnswered(_ tag: UInt64) -> Bool { tag < base && (olderUnanswered.isEmpty || olderUnanswered[tag] == nil) }
-    package var hasAnswers: Bool { frontCompleted || !completed.isEmpty || !completedOlder.isEmpty }
+    package var oldest: UInt64 {
+        olderUnanswered.isEmpty ? firstPendingTag : olderUnanswered.keys.min() ?? firstPendingTag
+    }
+    func isAnswered(_ tag: UInt64) -> Bool {
+        tag < firstPendingTag && (olderUnanswered.isEmpty || olderUnanswered[tag] == nil)
+    }
+    package var hasAnswers: Bool { isOldestComplete || !completedOutOfOrder.isEmpty || !completedOlder.isEmpty }
 
     /// Records a publish routed to `targets` queues and returns its number. Without targets it is complete immediately.
     @discardableResult package mutating func publish(targets: Int) -> UInt64 {
@@ -52,7 +57,11 @@ package struct ConfirmLedger: Sendable {
         invariant(
             tag + 1 == next && (pending.last ?? 0) & ConfirmLedger.countMask > 0,
             "only the newest publish gains a target, and only while it is incomplete")
-        if tag >= base && tag < next { pending[Int(tag - base)] += 1 } else { olderUnanswered[tag]? += 1 }
+        if tag >= firstPendingTag && tag < next {
+            pending[Int(tag - firstPendingTag)] += 1
+        } else {
+            olderUnanswered[tag]? += 1
+        }
     }
 
     /// Records one queue's answer to the publishes in `tags`.
@@ -61,22 +70,24 @@ package struct ConfirmLedger: Sendable {
     package mutating func applied(_ tags: ClosedRange<UInt64>, isStored: Bool = true) {
         invariant(tags.lowerBound > 0 && tags.upperBound < next, "a queue answers only publishes that were numbered")
         let flag = isStored ? ConfirmLedger.stored : 0
-        if tags.lowerBound < base { applied(toOlder: tags.lowerBound...min(tags.upperBound, base - 1), flag) }
+        if tags.lowerBound < firstPendingTag {
+            applied(toOlder: tags.lowerBound...min(tags.upperBound, firstPendingTag - 1), flag)
+        }
         var run: ClosedRange<UInt64>?
-        for tag in tags where tag >= base && tag < next {
-            let index = Int(tag - base)
+        for tag in tags where tag >= firstPendingTag && tag < next {
+            let index = Int(tag - firstPendingTag)
             let state = pending[index]
             guard state & ConfirmLedger.countMask > 0 else { continue }
             pending[index] = (state - 1) | flag
             guard state & ConfirmLedger.countMask == 1 else { continue }
-            if let open = run, open.upperBound + 1 == tag {
-                run = open.lowerBound...tag
+            if let openRun = run, openRun.upperBound + 1 == tag {
+                run = openRun.lowerBound...tag
             } else {
-                if let open = run { complete(open) }
+                if let openRun = run { complete(openRun) }
                 run = tag...tag
             }
         }
-        if let open = run { complete(open) }
+        if let openRun = run { complete(openRun) }
     }
 
     @inline(never)
@@ -91,12 +102,12 @@ package struct ConfirmLedger: Sendable {
     /// Marks the publish `tag` as refused. It is answered once all its queues have answered, with the first reason.
     package mutating func refuse(_ tag: UInt64, _ reason: PublishOutcome.Reason) {
         invariant(tag < next && !isAnswered(tag), "a publish is refused before it is answered")
-        let isPending = tag >= base && tag < next
-        guard let state = isPending ? pending[Int(tag - base)] : olderUnanswered[tag],
+        let isPending = tag >= firstPendingTag && tag < next
+        guard let state = isPending ? pending[Int(tag - firstPendingTag)] : olderUnanswered[tag],
             state & ConfirmLedger.reasonMask == 0
         else { return }
-        let refused = state | UInt32(reason.rawValue) << ConfirmLedger.reasonShift
-        if isPending { pending[Int(tag - base)] = refused } else { olderUnanswered[tag] = refused }
+        let refusedState = state | UInt32(reason.rawValue) << ConfirmLedger.reasonShift
+        if isPending { pending[Int(tag - firstPendingTag)] = refusedState } else { olderUnanswered[tag] = refusedState }
     }
 
     private static func outcome(_ state: UInt32) -> PublishOutcome {
@@ -107,12 +118,12 @@ package struct ConfirmLedger: Sendable {
     }
 
     private mutating func complete(_ tags: ClosedRange<UInt64>) {
-        if tags.lowerBound == base && olderUnanswered.isEmpty {
-            frontCompleted = true
-        } else if let last = completed.last, last.upperBound + 1 == tags.lowerBound {
-            completed[completed.count - 1] = last.lowerBound...tags.upperBound
+        if tags.lowerBound == firstPendingTag && olderUnanswered.isEmpty {
+            isOldestComplete = true
+        } else if let last = completedOutOfOrder.last, last.upperBound + 1 == tags.lowerBound {
+            completedOutOfOrder[completedOutOfOrder.count - 1] = last.lowerBound...tags.upperBound
         } else {
-            completed.append(tags)
+            completedOutOfOrder.append(tags)
         }
     }
 
@@ -123,20 +134,20 @@ package struct ConfirmLedger: Sendable {
             if let state = olderUnanswered.removeValue(forKey: tag) { answerSingly(tag, state, emit) }
         }
         if !completedOlder.isEmpty { completedOlder = [] }
-        // A cumulative answer would wrongly confirm the unanswered publishes below `base`.
+        // A cumulative answer would wrongly confirm the unanswered publishes below `firstPendingTag`.
         if olderUnanswered.isEmpty { drainFront(emit) }
-        frontCompleted = false
-        guard !completed.isEmpty else { return }
-        for range in completed where range.upperBound >= base {
-            for tag in max(range.lowerBound, base)...range.upperBound {
-                let index = Int(tag - base)
-                guard pending[index] & ConfirmLedger.answered == 0 else { continue }
+        isOldestComplete = false
+        guard !completedOutOfOrder.isEmpty else { return }
+        for range in completedOutOfOrder where range.upperBound >= firstPendingTag {
+            for tag in max(range.lowerBound, firstPendingTag)...range.upperBound {
+                let index = Int(tag - firstPendingTag)
+                guard pending[index] & ConfirmLedger.answeredFlag == 0 else { continue }
                 answerSingly(tag, pending[index], emit)
-                pending[index] |= ConfirmLedger.answered
+                pending[index] |= ConfirmLedger.answeredFlag
                 answeredCount += 1
             }
         }
-        completed.removeAll(keepingCapacity: true)
+        completedOutOfOrder.removeAll(keepingCapacity: true)
         if answeredCount > ConfirmLedger.answeredLimit && answeredCount > pending.count / 8 * 7 { dropAnswered() }
     }
 
@@ -148,11 +159,15 @@ package struct ConfirmLedger: Sendable {
         emit(ConfirmAnswer(tags: tag...tag, outcome: outcome))
     }
 
-    /// Advances `base` past all answered publishes, and keeps the unanswered ones before it as stragglers.
+    /// Advances `firstPendingTag` past all answered publishes, and keeps the unanswered ones before it as stragglers.
     private mutating func dropAnswered() {
         while answeredCount > 0, let state = pending.popFirst() {
-            if state & ConfirmLedger.answered == 0 { olderUnanswered[base] = state } else { answeredCount -= 1 }
-            base += 1
+            if state & ConfirmLedger.answeredFlag == 0 {
+                olderUnanswered[firstPendingTag] = state
+            } else {
+                answeredCount -= 1
+            }
+            firstPendingTag += 1
         }
     }
 
@@ -160,18 +175,19 @@ package struct ConfirmLedger: Sendable {
         // An answer is held back until it is known whether the next one covers it.
         var previous: ConfirmAnswer?
         while let state = pending.first, state & ConfirmLedger.countMask == 0 {
-            let first = base
+            let first = firstPendingTag
             repeat {
                 pending.popFirst()
-                base += 1
+                firstPendingTag += 1
             } while pending.first == state
-            guard state & ConfirmLedger.answered == 0 else {
-                answeredCount -= Int(base - first)
+            guard state & ConfirmLedger.answeredFlag == 0 else {
+                answeredCount -= Int(firstPendingTag - first)
                 continue
             }
             var answer = ConfirmAnswer(
-                tags: first...base - 1, outcome: ConfirmLedger.outcome(state), multiple: base - first > 1)
-            if answer.isAck { confirmedCount += base - first }
+                tags: first...firstPendingTag - 1, outcome: ConfirmLedger.outcome(state),
+                multiple: firstPendingTag - first > 1)
+            if answer.isAck { confirmedCount += firstPendingTag - first }
             if var previous {
                 previous.isCoveredByNext = previous.isAck == answer.isAck
                 if previous.isCoveredByNext { answer.multiple = true }
@@ -211,20 +227,22 @@ package struct PublishRuns: Sendable {
     /// Removes the entries up to sequence number `through`, and emits their publish numbers as ranges.
     package mutating func applied(through: UInt64, _ emit: (ClosedRange<UInt64>) -> Void) {
         while let first = runs.first, first.sequence <= through {
-            let taken = min(first.count, through - first.sequence + 1)
-            emit(first.tag...first.tag + taken - 1)
-            if taken == first.count {
+            let appliedCount = min(first.count, through - first.sequence + 1)
+            emit(first.tag...first.tag + appliedCount - 1)
+            if appliedCount == first.count {
                 runs.popFirst()
             } else {
-                runs[0] = Run(sequence: first.sequence + taken, tag: first.tag + taken, count: first.count - taken)
+                runs[0] = Run(
+                    sequence: first.sequence + appliedCount, tag: first.tag + appliedCount,
+                    count: first.count - appliedCount)
             }
         }
     }
 
     /// The publish number of an unconfirmed sequence number.
     package func tag(of sequence: UInt64) -> UInt64? {
-        let low = (0..<runs.count).partitioningIndex { runs[$0].sequence + runs[$0].count > sequence }
-        guard low < runs.count, runs[low].sequence <= sequence else { return nil }
-        return runs[low].tag + (sequence - runs[low].sequence)
+        let runIndex = (0..<runs.count).partitioningIndex { runs[$0].sequence + runs[$0].count > sequence }
+        guard runIndex < runs.count, runs[runIndex].sequence <= sequence else { return nil }
+        return runs[runIndex].tag + (sequence - runs[runIndex].sequence)
     }
 }

@@ -6,7 +6,7 @@ import Primitives
 /// congested is *stalled*: reading resumes, and only the publisher waits.
 package struct Congestion {
     fileprivate var queues: [ObjectIdentifier: QueueHandle] = [:]
-    fileprivate var holdsReading = false
+    fileprivate var pausesReading = false
     package fileprivate(set) var hasStalledQueue = false
     /// The number of messages sent to a congested queue.
     package fileprivate(set) var messageCount: UInt64 = 0
@@ -22,13 +22,13 @@ extension Publisher {
     ///
     /// - Parameter size: the size of the waiting message, which counts towards the connection's `HeldInput`.
     package func whenResumed(holding size: Int = 0, _ done: @escaping () -> Void) {
-        invariant(!pace.isSuspended, "a channel is suspended for one message at a time")
-        pace.isSuspended = true
+        invariant(!flowControl.isSuspended, "a channel is suspended for one message at a time")
+        flowControl.isSuspended = true
         let isReady = { [self, channel] in
             !congestion.hasStalledQueue && !(channel.streams != nil && connection.isInMinority)
         }
         connection.awaitAlarm(holding: size, and: isReady) { [self, channel] in
-            pace.endSuspension(at: gateway.now)
+            flowControl.endSuspension(at: gateway.now)
             if !channel.hasEnded { done() }
         }
     }
@@ -40,7 +40,7 @@ extension Publisher {
         if handle.isOverfull && channel.streams == nil {
             connection.heldInput.bytesOverBudget += size + 256
             let allowance = connection.limitsPublishersByCredit ? LargeBodies.minSize : 0
-            if connection.heldInput.bytesOverBudget > allowance { handle.hold(connection) }
+            if connection.heldInput.bytesOverBudget > allowance { handle.pauseReading(of: connection) }
         }
         if congestion.queues.updateValue(handle, forKey: ObjectIdentifier(handle)) == nil {
             handle.waiters.append(self)
@@ -58,19 +58,19 @@ extension Publisher {
         for handle in congestion.queues.values { handle.forgetWaiter(self) }
         congestion.queues.removeAll()
         updateCongestion()
-        connection.heldInput.review()
+        connection.heldInput.recheckWaiters()
     }
 
     func updateCongestion() {
         let isStalled = congestion.queues.values.contains(where: \.isStalled)
-        let holdsReading = congestion.queues.values.contains { !$0.isStalled }
-        if holdsReading != congestion.holdsReading {
-            congestion.holdsReading = holdsReading
-            if holdsReading { connection.holdReading() } else { connection.releaseReading() }
+        let pausesReading = congestion.queues.values.contains { !$0.isStalled }
+        if pausesReading != congestion.pausesReading {
+            congestion.pausesReading = pausesReading
+            if pausesReading { connection.holdReading() } else { connection.releaseReading() }
         }
         guard isStalled != congestion.hasStalledQueue else { return }
         congestion.hasStalledQueue = isStalled
         if connection.limitsPublishersByCredit { channel.adapter?.congestionChanged() }
-        if !isStalled { connection.heldInput.review() }
+        if !isStalled { connection.heldInput.recheckWaiters() }
     }
 }

@@ -36,10 +36,10 @@ struct DelayedPublish {
         guard publisher.publish.options.delay != nil else { return .notDelayed }
         let (topology, vhost) = (publisher.gateway.node.topology, publisher.connection.vhost)
         let isReturned = publisher.publish.mandatory && routing.queues.isEmpty && routing.bridgeSubscribers != .present
-        func keepsReturned(_ exchange: String) -> Bool {
+        func keepsReturnedMessages(_ exchange: String) -> Bool {
             topology.exchange(exchange, vhost: vhost)?.arguments["x-delayed-keep-returned"]?.flag != false
         }
-        guard !isReturned || route.exchanges.contains(where: keepsReturned) else { return .notDelayed }
+        guard !isReturned || route.exchanges.contains(where: keepsReturnedMessages) else { return .notDelayed }
         guard isLast || !routing.queues.isEmpty else { return .awaitMetadata }
         guard let queue = topology.queue(QueueRecord.delayQueueName, vhost: vhost) else { return .createDelayQueue }
         if isReturned { logKeptReturn(by: route.exchanges[0], in: vhost) }

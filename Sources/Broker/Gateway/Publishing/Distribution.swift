@@ -29,7 +29,7 @@ final class Distribution {
     /// Settles the transaction's acknowledgements, within the last batch.
     fileprivate let settle: (() -> Void)?
     /// The number of messages that have been assigned publish numbers. The numbers are consecutive.
-    fileprivate var numbered = 0
+    fileprivate var numberedCount = 0
     /// The publish number of the first message; 0 if publishes are not confirmed.
     fileprivate var firstTag: UInt64 = 0
     private var next = Cursor()
@@ -41,10 +41,10 @@ final class Distribution {
         self.settle = settle
     }
 
-    fileprivate var isComplete: Bool { numbered == messages.count && next.part == parts.count }
+    fileprivate var isComplete: Bool { numberedCount == messages.count && next.part == parts.count }
 
     fileprivate func takeBatch() -> Batch {
-        precondition(numbered == messages.count && next.part < parts.count)
+        precondition(numberedCount == messages.count && next.part < parts.count)
         var batch = Batch(part: parts[next.part], beginsTransactionPart: next.run == 0 && next.offset == 0)
         while next.run < batch.part.runs.count {
             let run = batch.part.runs[next.run]
@@ -67,37 +67,38 @@ final class Distribution {
 }
 
 extension Publisher {
-    /// Stores a message that has several targets. Starts a `Distribution` instead if the copies would exceed the turn
+    /// Stores a message that has several targets. Starts a `Distribution` instead if the copies would exceed the work
     /// budget or the event loop's memory budget.
     func fanOut(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let size = head.count + body.count
         let bytes = size * targets.count
-        let work = TurnBudget.copy(of: size) * targets.count
-        guard work <= TurnBudget.limit, bytes < LargeBodies.minSize || gateway.largeBodies.hasCapacity(forCopies: bytes)
+        let work = PublishWorkBudget.copy(of: size) * targets.count
+        guard work <= PublishWorkBudget.limit,
+            bytes < LargeBodies.minSize || gateway.largeBodies.hasCapacity(forCopies: bytes)
         else {
-            precondition(held.messages.isEmpty && pace.distribution == nil, "one message at a time")
+            precondition(held.messages.isEmpty && flowControl.distribution == nil, "one message at a time")
             _ = held.append(publish, head, body, to: targets)
-            pace.distribution = Distribution(held)
+            flowControl.distribution = Distribution(held)
             return
         }
-        gateway.flushing.turn.charge(work)
+        gateway.flushing.workBudget.charge(work)
         // `QueueSession.publish` accounts for large bodies immediately.
         if body.count < LargeBodies.minSize { gateway.largeBodies.unflushed += bytes }
         store(targets, body)
     }
 
-    /// Continues the current distribution until it completes, the turn budget is spent or memory runs short.
+    /// Continues the current distribution until it completes, the work budget is spent or memory runs short.
     func distribute() {
         // The channel may end during a step, and the publisher's reference to it is unowned.
         withExtendedLifetime(channel) {
-            while let distribution = pace.distribution {
+            while let distribution = flowControl.distribution {
                 if distribution.isComplete {
-                    pace.distribution = nil
+                    flowControl.distribution = nil
                     releaseHeld()
                     releaseMemory()
-                } else if gateway.flushing.turn.isSpent || !mayContinue() {
+                } else if gateway.flushing.workBudget.isSpent || !mayContinue() {
                     return
-                } else if distribution.numbered < distribution.messages.count {
+                } else if distribution.numberedCount < distribution.messages.count {
                     numberNext(of: distribution)
                 } else {
                     send(distribution.takeBatch(), of: distribution)
@@ -109,30 +110,30 @@ extension Publisher {
     private func restore(_ message: HeldPublishes.Message) {
         publish = message.state
         head.restore(message.head, addressEnd: message.addressEnd)
-        gateway.flushing.turn.charge(TurnBudget.copy(of: message.size))
+        gateway.flushing.workBudget.charge(PublishWorkBudget.copy(of: message.size))
     }
 
     private func numberNext(of distribution: Distribution) {
-        let message = distribution.messages[distribution.numbered]
+        let message = distribution.messages[distribution.numberedCount]
         restore(message)
         let tag = nextTag(targets: message.targetCount)
-        if distribution.numbered == 0 { distribution.firstTag = tag }
-        precondition(tag == 0 || tag == distribution.firstTag + UInt64(distribution.numbered))
-        distribution.numbered += 1
+        if distribution.numberedCount == 0 { distribution.firstTag = tag }
+        precondition(tag == 0 || tag == distribution.firstTag + UInt64(distribution.numberedCount))
+        distribution.numberedCount += 1
         message.body.withUnsafeBytes { body in
             if message.targetCount == 0 || publish.delayedCopy?.isAlsoReturned == true { returnOrDrop(body) }
             if let requester = message.requester { reply(body, to: requester, tag: tag) }
             if message.reachesBridge { publishToBridge(body, tag: tag, isOnlyTarget: message.targetCount == 1) }
         }
-        if publish.trace != nil { channel.follow([], tag: tag) }
+        if publish.trace != nil { channel.trackTrace([], tag: tag) }
     }
 
     private func send(_ batch: Distribution.Batch, of distribution: Distribution) {
-        let session = current(batch.part.session)
+        let session = currentSession(batch.part.session)
         let settlements = batch.endsTransactionPart ? batch.part.settlements : 0
         let isAnnounced = batch.part.isAnnounced
         session.beginGroup(commands: batch.positions.count + settlements + (isAnnounced ? 1 : 0), bytes: batch.bytes)
-        if isAnnounced { announce(batch, of: distribution, in: session) }
+        if isAnnounced { announceTransactionPart(batch, of: distribution, in: session) }
         for position in batch.positions {
             let message = distribution.messages[position]
             restore(message)
@@ -140,31 +141,36 @@ extension Publisher {
             let tag = distribution.firstTag == 0 ? 0 : distribution.firstTag + UInt64(position)
             publish.options.isInTransaction = isAnnounced
             message.body.withUnsafeBytes { session.publish(self, $0, tag: tag) }
-            if let trace = publish.trace { session.handle.follow(trace) }
+            if let trace = publish.trace { session.handle.trackTrace(trace) }
         }
         if distribution.isComplete { distribution.settle?() }
         session.endGroup()
-        session.handle.noteUnanswered()
-        gateway.flushing.turn.charge(TurnBudget.batch)
+        session.handle.updateUnansweredBytes()
+        gateway.flushing.workBudget.charge(PublishWorkBudget.batch)
         if gateway.largeBodies.isFull { noteOverBudget(batch.bytes, at: session) }
     }
 
-    private func announce(_ batch: Distribution.Batch, of distribution: Distribution, in session: QueueSession) {
+    private func announceTransactionPart(
+        _ batch: Distribution.Batch, of distribution: Distribution, in session: QueueSession
+    ) {
         guard batch.beginsTransactionPart else { return session.continueTransactionPart() }
-        let rule = session.handle.workQueue?.jobs
-        let later = batch.part.runs.joined().dropFirst(batch.positions.count).map { distribution.messages[$0] }
-        let plain = later.filter { message in
+        let rule = session.handle.workQueue?.jobRule
+        let remainingMessages = batch.part.runs.joined().dropFirst(batch.positions.count).map {
+            distribution.messages[$0]
+        }
+        let immediateMessages = remainingMessages.filter { message in
             message.state.options.delay == nil && message.state.options.publishingID == nil
                 && message.head.withUnsafeBytes { head in
                     message.body.withUnsafeBytes { rule?.header(publishing: head, body: $0) == nil }
                 }
         }
-        session.beginTransactionPart(laterMessages: plain.count, laterBytes: plain.reduce(0) { $0 + $1.body.count })
+        session.beginTransactionPart(
+            laterMessages: immediateMessages.count, laterBytes: immediateMessages.reduce(0) { $0 + $1.body.count })
     }
 
     /// Returns the session to use now. If the queue ended the idle session while the message waited, that session would
     /// treat the queue as deleted.
-    private func current(_ session: QueueSession) -> QueueSession {
+    private func currentSession(_ session: QueueSession) -> QueueSession {
         let group = session.handle.group
         guard channel.sessions[group] !== session, gateway.node.topology.queue(group: group) != nil else {
             return session

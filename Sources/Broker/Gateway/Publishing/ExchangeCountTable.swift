@@ -27,7 +27,7 @@ struct ExchangeCountTable {
     private var cachedIndices: [ExchangeRef: Int] = [:]
     private var cachedGeneration: UInt64 = 0
     /// The number of entries at which those of deleted exchanges are freed.
-    private var sweepAt = 64
+    private var sweepThreshold = 64
 
     /// Returns the index of an exchange's counters, which is valid until the exchange is deleted.
     mutating func slot(
@@ -45,10 +45,10 @@ struct ExchangeCountTable {
     }
 
     private mutating func add(_ name: Name, _ topology: Topology) -> Int {
-        if indexByName.count >= sweepAt { sweep(topology) }
-        let tally = ExchangeCounts(vhost: name.vhost, name: name.exchange)
+        if indexByName.count >= sweepThreshold { sweep(topology) }
+        let newCounts = ExchangeCounts(vhost: name.vhost, name: name.exchange)
         let slot = freeIndices.popLast()
-        if let slot { counts[slot] = tally } else { counts.append(tally) }
+        if let slot { counts[slot] = newCounts } else { counts.append(newCounts) }
         indexByName[name] = slot ?? counts.count - 1
         return slot ?? counts.count - 1
     }
@@ -59,7 +59,7 @@ struct ExchangeCountTable {
             indexByName[name] = nil
             freeIndices.append(slot)
         }
-        sweepAt = max(64, indexByName.count * 2)
+        sweepThreshold = max(64, indexByName.count * 2)
     }
 
     @inline(__always)

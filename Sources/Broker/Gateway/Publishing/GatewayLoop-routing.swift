@@ -25,7 +25,7 @@ package struct Routing {
     package let isCacheable: Bool
     /// Whether neither the targets nor the permission depend on the routing key.
     let ignoresKey: Bool
-    /// The cost of routing, in the units of `TurnBudget`.
+    /// The cost of routing, in the units of `PublishWorkBudget`.
     let work: Int
 
     /// Whether the `TopicBridge` may have MQTT subscribers for the message.
@@ -56,8 +56,8 @@ extension GatewayLoop {
         // The bridge delivers by topic even if its exchange is missing or has another type.
         if isBridged != nil { try access?.check(.write, topic: String(decoding: key, as: UTF8.self), of: name) }
         // References are not kept between calls, because installing a metadata snapshot replaces them.
-        guard let host = topology.virtualHostRef(vhost),
-            let exchange = name.withUTF8({ topology.exchangeRef(UnsafeRawBufferPointer($0), in: host) })
+        guard let vhostRef = topology.virtualHostRef(vhost),
+            let exchange = name.withUTF8({ topology.exchangeRef(UnsafeRawBufferPointer($0), in: vhostRef) })
         else { throw .missing(.exchange(name, vhost: vhost)) }
         var isFanout = false
         if let access, let record = topology.exchange(name, vhost: vhost) {
@@ -79,12 +79,14 @@ extension GatewayLoop {
         buffer.bridgedExchange = nil
         buffer.isBridged = isBridged ?? false
         if isBridged != nil || bridge?.isActive(in: vhost) == true {
-            var bridged = configuration.mqtt.exchange
-            buffer.bridgedExchange = bridged.withUTF8 { topology.exchangeRef(UnsafeRawBufferPointer($0), in: host) }
+            var mqttExchange = configuration.mqtt.exchange
+            buffer.bridgedExchange = mqttExchange.withUTF8 {
+                topology.exchangeRef(UnsafeRawBufferPointer($0), in: vhostRef)
+            }
         }
         func route() {
             _ = topology.route(
-                exchange, in: host, key: key, into: &buffer, headers: { headers($0).map { TopologyValue($0) } },
+                exchange, in: vhostRef, key: key, into: &buffer, headers: { headers($0).map { TopologyValue($0) } },
                 properties: { properties()?[$0] })
         }
         route()
@@ -95,12 +97,12 @@ extension GatewayLoop {
             if buffer.dependsOnBridge { route() }
         }
         var queues = buffer.targets
-        if queues.isEmpty, name.isEmpty, let queue = topology.queueTarget(forLineEndsIn: key, in: host) {
+        if queues.isEmpty, name.isEmpty, let queue = topology.queueTarget(forLineEndsIn: key, in: vhostRef) {
             queues = [queue]
         }
         // A message that is addressed to a subscription's queue by its name is not filtered.
         let isFiltered = !name.isEmpty && metadataWork.filters.hasFilter(queues, self)
-        var work = TurnBudget.routing + buffer.work
+        var work = PublishWorkBudget.routing + buffer.work
         if isFiltered {
             work += metadataWork.filters.apply(to: &queues, from: access?.connection, logger: logger) {
                 amqp10.map { SelectorFields(sections: $0) } ?? SelectorFields(properties() ?? BasicProperties())

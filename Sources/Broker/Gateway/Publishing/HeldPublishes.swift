@@ -92,7 +92,7 @@ struct HeldPublishes {
     }
 
     private mutating func partIndex(of session: QueueSession) -> Int {
-        if let known = partIndices[ObjectIdentifier(session)] { return known }
+        if let existingIndex = partIndices[ObjectIdentifier(session)] { return existingIndex }
         partIndices[ObjectIdentifier(session)] = parts.count
         parts.append(QueuePart(session: session))
         return parts.count - 1

@@ -74,12 +74,12 @@ struct LargeBodies {
     /// Reserves memory for the next waiting publisher and returns it, if its request fits or may exceed the limit.
     mutating func nextAdmitted(now: Instant) -> Publisher? {
         while let first = waiters.first {
-            let size = first.publisher.reservation.wanted
+            let size = first.publisher.reservation.requestedBytes
             if size > 0 && now - first.since > LargeBodies.timeout {
-                first.publisher.reservation.isOverdue = true
+                first.publisher.reservation.hasTimedOut = true
             } else if size > 0 && !hasCapacity(for: size) {
                 // The exempt publisher waits only if unanswered commands exceeded the limit when it asked.
-                guard !isFull, receiving > 0, exemptPublisher?.reservation.wanted != 0 else { return nil }
+                guard !isFull, receiving > 0, exemptPublisher?.reservation.requestedBytes != 0 else { return nil }
                 exemptPublisher = first.publisher
             }
             waiters.popFirst()
@@ -95,9 +95,9 @@ struct LargeBodies {
 struct BodyReservation {
     fileprivate(set) var reserved = 0
     /// The additional bytes requested. The connection is not read until they are reserved.
-    fileprivate var wanted = 0
+    fileprivate var requestedBytes = 0
     /// The wait timed out, so further reservations for this body are granted immediately.
-    fileprivate var isOverdue = false
+    fileprivate var hasTimedOut = false
 }
 
 extension Publisher {
@@ -112,33 +112,35 @@ extension Publisher {
     func reserveMemory(_ size: Int) {
         // During an alarm, reading stops even in the middle of a message.
         if let alarm = gateway.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
-        guard reservation.wanted == 0, size > reservation.reserved else { return }
-        reservation.wanted = size - reservation.reserved
+        guard reservation.requestedBytes == 0, size > reservation.reserved else { return }
+        reservation.requestedBytes = size - reservation.reserved
         // Waiting would stop reading the connection, so another channel's reserved body could not complete.
-        let isForced = reservation.isOverdue || connection.reservedBytes > reservation.reserved
-        guard gateway.largeBodies.admit(reservation.wanted, for: self, isForced: isForced, now: gateway.now) else {
+        let isForced = reservation.hasTimedOut || connection.reservedBytes > reservation.reserved
+        guard gateway.largeBodies.admit(reservation.requestedBytes, for: self, isForced: isForced, now: gateway.now)
+        else {
             connection.holdReading()
-            return gateway.askForFlush()
+            return gateway.requestFlush()
         }
-        noteReserved()
+        completeReservation()
     }
 
-    fileprivate func noteReserved() {
-        invariant(reservation.wanted > 0, "memory is reserved only for a publisher that has asked for it")
-        connection.reservedBytes += reservation.wanted
-        reservation.reserved += reservation.wanted
-        reservation.wanted = 0
+    fileprivate func completeReservation() {
+        invariant(reservation.requestedBytes > 0, "memory is reserved only for a publisher that has asked for it")
+        connection.reservedBytes += reservation.requestedBytes
+        reservation.reserved += reservation.requestedBytes
+        reservation.requestedBytes = 0
     }
 
     /// Releases the reservation when the body is complete or abandoned.
     func releaseMemory() {
-        let old = reservation
-        guard old.reserved + old.wanted > 0 else { return }
+        let previous = reservation
+        guard previous.reserved + previous.requestedBytes > 0 else { return }
         reservation = BodyReservation()
-        if old.wanted > 0 { connection.releaseReading() }
-        invariant(connection.reservedBytes >= old.reserved, "a connection's reservation includes those of its channels")
-        connection.reservedBytes -= old.reserved
-        gateway.largeBodies.release(old.reserved, of: self)
+        if previous.requestedBytes > 0 { connection.releaseReading() }
+        invariant(
+            connection.reservedBytes >= previous.reserved, "a connection's reservation includes those of its channels")
+        connection.reservedBytes -= previous.reserved
+        gateway.largeBodies.release(previous.reserved, of: self)
         gateway.admitBodies()
     }
 }
@@ -150,7 +152,7 @@ extension GatewayLoop {
     @inline(__always)
     func admitBodies() {
         while largeBodies.hasWaiters, let publisher = largeBodies.nextAdmitted(now: now) {
-            publisher.noteReserved()
+            publisher.completeReservation()
             publisher.connection.releaseReading()
         }
     }

@@ -15,15 +15,15 @@ package struct PartialMessages {
     /// - Throws: if the incomplete messages would exceed the limit. The part is then not counted.
     package mutating func add(_ count: Int, on channel: GatewayChannel) throws(Refusal) {
         let publisher = channel.publisher
-        let largest = channel.gateway.configuration.maxMessageSize
-        let limit = max(PartialMessages.minLimit, PartialMessages.limitInMessages * largest)
+        let maxMessageSize = channel.gateway.configuration.maxMessageSize
+        let limit = max(PartialMessages.minLimit, PartialMessages.limitInMessages * maxMessageSize)
         guard bytes + count <= limit else {
             throw .notAllowed("the incomplete messages of this connection exceed \(limit) bytes")
         }
         bytes += count
         guard bytes >= LargeBodies.minSize else { return }
-        let elsewhere = channel.connection.reservedBytes - publisher.reservation.reserved
-        if bytes > elsewhere { publisher.reserve(received: bytes - elsewhere, of: limit) }
+        let reservedByOtherChannels = channel.connection.reservedBytes - publisher.reservation.reserved
+        if bytes > reservedByOtherChannels { publisher.reserve(received: bytes - reservedByOtherChannels, of: limit) }
     }
 
     /// Stops counting a message that is complete or was abandoned.

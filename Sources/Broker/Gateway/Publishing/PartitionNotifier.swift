@@ -21,13 +21,13 @@ struct PartitionNotifier {
     /// By the connection's ID.
     private var waits: [UInt64: Wait] = [:]
 
-    mutating func review(on gateway: GatewayLoop) {
+    mutating func updateBlockedConnections(on gateway: GatewayLoop) {
         let isPartitioned =
             gateway.lease.status.nodeStates.values.contains(.cutOff) && !gateway.planted(.hidesPartitions)
-        let unreachable =
+        let unreachableQueues =
             isPartitioned ? Set(gateway.queues.byGroup.values.filter(\.hasUnreachableLeader).map(\.group)) : []
-        guard !unreachable.isEmpty || !waits.isEmpty else { return }
-        let earlier = waits
+        guard !unreachableQueues.isEmpty || !waits.isEmpty else { return }
+        let previousWaits = waits
         waits = [:]
         // An alarm or a lost majority already sends its own `connection.blocked`.
         let connections = gateway.connections.values.filter {
@@ -36,9 +36,9 @@ struct PartitionNotifier {
         for connection in connections.sorted(by: { $0.id < $1.id }) {
             let channels = connection.channels.values
             let confirms = channels.reduce(0) { $0 &+ $1.publisher.ledger.confirmedCount }
-            let isWaiting = channels.contains { $0.publisher.waits(forAnyOf: unreachable) }
-            guard isWaiting, var wait = earlier[connection.id], wait.confirms == confirms else {
-                if earlier[connection.id]?.isAnnounced == true { connection.adapter?.alarmChanged(to: nil) }
+            let isWaiting = channels.contains { $0.publisher.waits(forAnyOf: unreachableQueues) }
+            guard isWaiting, var wait = previousWaits[connection.id], wait.confirms == confirms else {
+                if previousWaits[connection.id]?.isAnnounced == true { connection.adapter?.alarmChanged(to: nil) }
                 if isWaiting { waits[connection.id] = Wait(since: gateway.now, confirms: confirms) }
                 continue
             }

@@ -1,9 +1,9 @@
 import Primitives
 
-/// The publishers of an event loop that wait for a new `TurnBudget` or for memory, in order.
+/// The publishers of an event loop that wait for a new `PublishWorkBudget` or for memory, in order.
 final class PausedPublishers {
     /// The time before paused publishers are resumed, in which the loop polls its sockets.
-    private static let turnPause = Interval.microseconds(200)
+    private static let resumeDelay = Interval.microseconds(200)
 
     private unowned let gateway: GatewayLoop
     private var publishers: [Publisher] = []
@@ -13,12 +13,12 @@ final class PausedPublishers {
 
     func append(_ publisher: Publisher) {
         publishers.append(publisher)
-        gateway.askForFlush()
+        gateway.requestFlush()
     }
 
-    /// Renews the turn budget, and schedules the resumption of the paused publishers that can continue.
-    func endTurn() {
-        gateway.flushing.turn.renew()
+    /// Renews the work budget, and schedules the resumption of the paused publishers that can continue.
+    func renewBudgetAndResume() {
+        gateway.flushing.workBudget.renew()
         gateway.largeBodies.unflushed = 0
         guard !publishers.isEmpty, !isResumptionScheduled else { return }
         let paused = publishers.filter(\.isWaiting)
@@ -27,25 +27,25 @@ final class PausedPublishers {
         isResumptionScheduled = true
         // The pause begins after the rest of this flush, which may take longer than the pause itself.
         gateway.node.schedule(after: .zero) { [gateway] in
-            gateway.node.schedule(after: Self.turnPause) { gateway.pausedPublishers.resume() }
+            gateway.node.schedule(after: Self.resumeDelay) { gateway.pausedPublishers.resume() }
         }
     }
 
     /// Resumes publishers round-robin: a publisher that pauses again is queued after those that were skipped.
     private func resume() {
         isResumptionScheduled = false
-        gateway.flushing.turn.renew()
+        gateway.flushing.workBudget.renew()
         let paused = publishers
         publishers = []
         var skipped: [Publisher] = []
         for publisher in paused where publisher.isWaiting {
-            if gateway.flushing.turn.isSpent || !publisher.mayContinue() {
+            if gateway.flushing.workBudget.isSpent || !publisher.mayContinue() {
                 skipped.append(publisher)
             } else {
                 publisher.resume()
             }
         }
         publishers.insert(contentsOf: skipped, at: 0)
-        gateway.askForFlush()
+        gateway.requestFlush()
     }
 }

@@ -28,7 +28,7 @@ package final class PooledPublisher {
     }
 
     private unowned let gateway: GatewayLoop
-    private let targets = PublishTargets(skipsSilentNodes: true)
+    private let targets = PublishTargets(spoolsForUnreachableNodes: true)
     private var head = EnvelopeHead()
 
     package init(_ gateway: GatewayLoop) { self.gateway = gateway }
@@ -108,9 +108,9 @@ package final class PooledPublisher {
         _ body: Bytes, properties: BasicProperties, on route: Route, id: PublishingID?,
         from connection: GatewayConnection?, isAnswered: Bool = false, done: @escaping (PublishOutcome) -> Void
     ) {
-        let encoded = properties.encoded()
+        let encodedProperties = properties.encoded()
         // AMQP 0-9-1 consumers could not receive properties that exceed one frame.
-        guard encoded.count <= Int(gateway.configuration.frameMax) - 12 else {
+        guard encodedProperties.count <= Int(gateway.configuration.frameMax) - 12 else {
             guard !route.queues.isEmpty else { return done(.unroutable) }
             connection?.log("message refused: its properties exceed what frame_max allows", level: .warning)
             return done(.refused(.unavailable))
@@ -118,30 +118,30 @@ package final class PooledPublisher {
         Bytes(route.exchange).withUnsafeBytes { exchange in
             route.key.withUnsafeBytes { head.begin(exchange: exchange, routingKey: $0) }
         }
-        encoded.withUnsafeBytes { head.finish(properties: $0) }
+        encodedProperties.withUnsafeBytes { head.finish(properties: $0) }
         var options = PublishOptions(
             expiration: properties.expiration.flatMap { UInt64($0) },
             delay: properties.headers?["x-opt-delivery-time"]?.delay(from: gateway.node.wallTime), publishingID: id)
         if !isAnswered { options.exemptDelayedFromLimit(in: gateway.node.topology) }
         if options.delay == nil, let headers = properties.headers,
-            headers["x-opt-delivery-time"]?.isMistakenTime == true || headers["x-delay"]?.milliseconds ?? 0 > 0
+            headers["x-opt-delivery-time"]?.isMalformedDeliveryTime == true || headers["x-delay"]?.milliseconds ?? 0 > 0
         {
             connection?.noteIgnoredDelay()
         }
-        var unanswered = route.queues.count + 1
+        var pendingAnswers = route.queues.count + 1
         var outcome = PublishOutcome.unroutable
         func answer(_ result: PublishOutcome) {
             outcome.combine(with: result)
-            unanswered -= 1
-            if unanswered == 0 { done(outcome) }
+            pendingAnswers -= 1
+            if pendingAnswers == 0 { done(outcome) }
         }
         var resend: ((GroupID) -> Void)?
         if connection == nil {
             resend = { [self] group in
-                var single = route
-                single.queues = [group]
-                single.historyQueues = []
-                publish(body, properties: properties, on: single, id: id, from: nil, done: answer)
+                var singleQueueRoute = route
+                singleQueueRoute.queues = [group]
+                singleQueueRoute.historyQueues = []
+                publish(body, properties: properties, on: singleQueueRoute, id: id, from: nil, done: answer)
             }
         }
         body.withUnsafeBytes { body in

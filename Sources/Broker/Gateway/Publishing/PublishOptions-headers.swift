@@ -27,7 +27,7 @@ extension PublishOptions {
         var name: FieldValue?
         var id: FieldValue?
         var time: HeaderValue?
-        func note(_ header: UnsafeRawBufferPointer, _ value: HeaderValue) {
+        func readHeader(_ header: UnsafeRawBufferPointer, _ value: HeaderValue) {
             // Comparing the name's length first skips most unrelated headers cheaply.
             switch header.count {
             case 7 where header.elementsEqual("x-delay".utf8):
@@ -44,10 +44,10 @@ extension PublishOptions {
             default: break
             }
         }
-        do { try scan.forEachHeader(in: properties, note) } catch { throw .malformed(error.text) }
+        do { try scan.forEachHeader(in: properties, readHeader) } catch { throw .malformed(error.text) }
         if let time, delay == nil {
             delay = time.decoded?.delay(from: now())
-            ignoresDelay = time.decoded?.isMistakenTime ?? true
+            ignoresDelay = time.decoded?.isMalformedDeliveryTime ?? true
         }
         guard name != nil || id != nil else { return }
         // A negative ID is the stored form: the client is republishing a delivered message with its headers.

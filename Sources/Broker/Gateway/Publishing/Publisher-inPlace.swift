@@ -21,7 +21,7 @@ extension Publisher {
     /// - Returns: nil if the next message may follow immediately. Otherwise the adapter must call the continuation.
     package func publishInPlace(
         _ body: UnsafeRawBufferPointer, to exchange: String, key: String, properties: UnsafeRawBufferPointer,
-        format: MessageFormat = .amqp091, age: MetadataAge? = nil
+        format: MessageFormat = .amqp091, age: RequestArrival? = nil
     ) throws(Refusal) -> Continuation? {
         var (exchange, key) = (exchange, key)
         try exchange.withUTF8 { exchange in

@@ -38,10 +38,10 @@ extension Publisher {
         let extraKeys = isMoved ? [] : try Publisher.extraKeys(headers)
         // An AMQP 1.0 message is decoded only for an exchange that looks at its headers or properties.
         let isAMQP10 = head.format == .amqp10
-        var decoded: BasicProperties?
+        var decodedProperties: BasicProperties?
         func properties() -> BasicProperties? {
-            if decoded == nil { decoded = routingProperties(body) }
-            return decoded
+            if decodedProperties == nil { decodedProperties = routingProperties(body) }
+            return decodedProperties
         }
         let routing = try head.withParts { exchange, key, _ throws(Refusal) in
             try gateway.route(
@@ -49,7 +49,7 @@ extension Publisher {
                 checking: access, amqp10: isAMQP10 ? body : nil,
                 headers: { (isAMQP10 ? properties()?.headers : headers)?[$0] }, properties: properties)
         }
-        gateway.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
+        gateway.flushing.workBudget.charge(routing.work + (head.count + routing.queues.count) / 64)
         var queues = routing.queues
         var isCacheable = routing.isCacheable
         (publish.wait, publish.delayedCopy, publish.unleasedRoute) = (nil, nil, nil)
@@ -74,9 +74,9 @@ extension Publisher {
         }
         // A message that will be routed again keeps its `BCC` header.
         let isRouted = !queues.isEmpty || routing.bridgeSubscribers == .present || isLast
-        if isRouted, let copies = headers?["BCC"] {
-            let hidden = topology.isEnabled(.deadLettersBeforeDeletion) ? copies.keys : []
-            head.removeHeader("BCC", keeping: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden))
+        if isRouted, let bccHeader = headers?["BCC"] {
+            let bccKeys = topology.isEnabled(.deadLettersBeforeDeletion) ? bccHeader.keys : []
+            head.removeHeader("BCC", keeping: bccKeys.isEmpty ? nil : ExtraRoutingKeys(hidden: bccKeys))
         }
         if isRouted { for group in routing.historyQueues { gateway.internalPublisher.store(head, body, in: group) } }
         var targets = queues.map { RouteTarget.queue(channel.session(for: $0)) }

@@ -12,8 +12,8 @@ extension Publisher {
     /// Holds the complete message until the commit.
     ///
     /// - Throws: if this transaction, or all transactions on the node together, would be too large.
-    func hold(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
-        precondition(pace.distribution == nil, "nothing is published during a commit")
+    func holdUntilCommit(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
+        precondition(flowControl.distribution == nil, "nothing is published during a commit")
         defer { publish.unleasedRoute = nil }
         try checkTransaction(messages: held.messages.count, bytes: held.byteCount, adding: head.count + body.count)
         let bytes = held.append(publish, head, body, to: targets)
@@ -25,7 +25,7 @@ extension Publisher {
         }
         gateway.clientMemory.addTransactionBytes(bytes)
         // Recording a target queue costs much less than copying a message for it.
-        gateway.flushing.turn.charge(targets.count / 8)
+        gateway.flushing.workBudget.charge(targets.count / 8)
     }
 
     /// Checks that a transaction of the given size, and all transactions of the node, have room for one more message.
@@ -34,10 +34,10 @@ extension Publisher {
             throw .invalid(
                 "the transaction is larger than \(Publisher.byteLimit) bytes or \(Publisher.countLimit) messages")
         }
-        let share = gateway.configuration.resourceLimits.transactions
-        guard gateway.clientMemory.transactionBytes + size <= share else {
+        let quota = gateway.configuration.resourceLimits.transactions
+        guard gateway.clientMemory.transactionBytes + size <= quota else {
             throw .invalid(
-                "the open transactions on this node exceed \(share) bytes, their share of the memory limit")
+                "the open transactions on this node exceed \(quota) bytes, their share of the memory limit")
         }
     }
 
@@ -47,7 +47,7 @@ extension Publisher {
     }
 
     func rollBack() {
-        precondition(pace.distribution == nil, "nothing is rolled back during a commit")
+        precondition(flowControl.distribution == nil, "nothing is rolled back during a commit")
         releaseHeld()
         channel.traced.forgetSettlements()
     }
@@ -61,7 +61,7 @@ extension Publisher {
     /// - Parameter settle: settles the transaction's acknowledgements. Called only if they need not wait.
     /// - Parameter done: called when everything has been sent, unless the channel has ended.
     func commit(settlements: [QueueSession], settle: @escaping () -> Void, done: @escaping () -> Void) {
-        precondition(pace.distribution == nil, "one commit at a time")
+        precondition(flowControl.distribution == nil, "one commit at a time")
         invariant(mode == .transactional, "only a channel in transaction mode commits")
         invariant(unconfirmed == 0, "every confirm during a commit belongs to that commit")
         for session in settlements { held.addSettlement(at: session) }
@@ -71,7 +71,7 @@ extension Publisher {
             if !(isSingleEntry && !settlements.isEmpty) && gateway.node.topology.isEnabled(.wholeTransactions) {
                 held.announceParts { mayRefuse($0) || gateway.node.topology.replacesJobs(in: $0) }
             }
-            pace.distribution = Distribution(held, settle: isSingleEntry && !parts.isEmpty ? settle : nil)
+            flowControl.distribution = Distribution(held, settle: isSingleEntry && !parts.isEmpty ? settle : nil)
             whenReady(done)
         }
         guard parts.count < 2, !held.messages.contains(where: \.reachesBridge) else {

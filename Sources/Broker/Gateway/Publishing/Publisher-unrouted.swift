@@ -6,8 +6,8 @@ import Topology
 // only after a metadata check.
 extension Publisher {
     /// Whether an unroutable message needs a metadata check: the client expects an answer, and the replica may lag.
-    func mustVerifyUnroutable(_ age: MetadataAge?) -> Bool {
-        (mode != .unconfirmed || publish.mandatory) && !gateway.freshness.covers(age ?? gateway.metadataAge)
+    func mustVerifyUnroutable(_ age: RequestArrival?) -> Bool {
+        (mode != .unconfirmed || publish.mandatory) && !gateway.freshness.covers(age ?? gateway.currentArrival)
             && !gateway.planted(.trustsOwnMetadata)
     }
 
@@ -98,7 +98,7 @@ extension Publisher {
 
     /// Answers publishes whose queue was deleted before it confirmed them. They are refused if they were mandatory, or
     /// if a route may have been added since. Otherwise the deleted queue does not count as one of their targets.
-    func lost(_ publishes: [ClosedRange<UInt64>], _ routing: RoutingMark?) {
+    func answerForDeletedQueue(_ publishes: [ClosedRange<UInt64>], _ routing: RoutingMark?) {
         guard !publishes.isEmpty else { return }
         gateway.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }

@@ -68,7 +68,7 @@ package final class Publisher {
     var routes = RouteCache()
     var ledger = ConfirmLedger()
     var held = HeldPublishes()
-    var pace = PublisherFlowControl()
+    var flowControl = PublisherFlowControl()
     var publishedCount: UInt64 = 0
     /// The publish that is sampled for confirm latency, and its start time. The tag is 0 if there is none.
     private var timedTag: UInt64 = 0
@@ -105,7 +105,7 @@ package final class Publisher {
         format: MessageFormat = .amqp091, _ done: @escaping (Refusal?) -> Void
     ) {
         // Callers publish one message at a time, which already bounds their memory.
-        pace.resetBytesOverBudget()
+        flowControl.resetBytesOverBudget()
         publish.isComplete = true
         defer { publish.isComplete = false }
         do throws(Refusal) {
@@ -135,8 +135,8 @@ package final class Publisher {
         exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool,
         format: MessageFormat = .amqp091
     ) throws(Refusal) {
-        invariant(pace.distribution == nil, "the previous message has reached all its queues")
-        invariant(pace.continuation == nil, "no message begins while the channel waits in whenReady")
+        invariant(flowControl.distribution == nil, "the previous message has reached all its queues")
+        invariant(flowControl.continuation == nil, "no message begins while the channel waits in whenReady")
         invariant(exchange.count <= 255 && routingKey.count <= 255, "the adapter has checked the names' lengths")
         lastStep = .begin
         if gateway.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
@@ -203,8 +203,8 @@ package final class Publisher {
         guard !brokerHeaders.isEmpty else { return try finishHead(scan, properties) }
         var writer = ByteWriter()
         scan.write(properties, settingHeaders: brokerHeaders, into: &writer)
-        try writer.withUnsafeBytes { marked throws(Refusal) in
-            try finishHead(try PropertyScan(checking: marked), marked)
+        try writer.withUnsafeBytes { annotatedProperties throws(Refusal) in
+            try finishHead(try PropertyScan(checking: annotatedProperties), annotatedProperties)
         }
     }
 
@@ -214,17 +214,18 @@ package final class Publisher {
             return head.finish(properties: properties)
         }
         guard let name = channel.replyNames.first else { throw .invalid("fast reply consumer does not exist") }
-        var named = ByteWriter()
-        scan.write(properties, replacingReplyTo: name, into: &named)
-        named.withUnsafeBytes { head.finish(properties: $0) }
+        var rewrittenProperties = ByteWriter()
+        scan.write(properties, replacingReplyTo: name, into: &rewrittenProperties)
+        rewrittenProperties.withUnsafeBytes { head.finish(properties: $0) }
     }
 
-    private func checkUserID(_ claimed: UnsafeRawBufferPointer) throws(Refusal) {
+    private func checkUserID(_ claimedUserID: UnsafeRawBufferPointer) throws(Refusal) {
         let user = connection.user
-        guard !claimed.elementsEqual(user.utf8), !connection.principal.hasTag("impersonator", gateway.node.topology)
+        guard !claimedUserID.elementsEqual(user.utf8),
+            !connection.principal.hasTag("impersonator", gateway.node.topology)
         else { return }
         throw .invalid(
-            "user_id property set to '\(String(decoding: claimed, as: UTF8.self))' but authenticated user was '\(user)'"
+            "user_id property set to '\(String(decoding: claimedUserID, as: UTF8.self))' but authenticated user was '\(user)'"
         )
     }
 
@@ -233,7 +234,7 @@ package final class Publisher {
     /// - Parameter age: when the message arrived; nil for now.
     /// - Returns: false if routing has to wait for current metadata, the user's login backend or the end of an alarm.
     ///   The adapter then calls `finishAfterMetadataSync`.
-    package func finish(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
+    package func finish(_ body: UnsafeRawBufferPointer, age: RequestArrival?) throws(Refusal) -> Bool {
         invariant(lastStep == .describe, "finish follows describe")
         invariant(body.count == publish.bodySize, "the body has the size that was described")
         lastStep = .finish
@@ -242,24 +243,26 @@ package final class Publisher {
     }
 
     @inline(__always)
-    func route(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
+    func route(_ body: UnsafeRawBufferPointer, age: RequestArrival?) throws(Refusal) -> Bool {
         invariant(lastStep == .finish, "a message is routed again only before the next one begins")
         if let alarm = gateway.alarms.reason { connection.blockForAlarm(alarm, size: head.count + body.count) }
         // A body that is being distributed keeps its memory reservation until the last queue has it.
-        defer { if publish.bodySize >= LargeBodies.minSize && pace.distribution == nil { releaseMemory() } }
+        defer { if publish.bodySize >= LargeBodies.minSize && flowControl.distribution == nil { releaseMemory() } }
         let generation = gateway.topologyGeneration
-        let known = head.withAddress { routes.find($0, generation: generation) }
+        let cachedIndex = head.withAddress { routes.find($0, generation: generation) }
         let targets: [RouteTarget]
-        if let known, !publish.hasHeaders || !hasExtraKeys() {
-            targets = routes[known].targets
-            publish.counterIndex = routes[known].counterIndex
+        if let cachedIndex, !publish.hasHeaders || !hasExtraKeys() {
+            targets = routes[cachedIndex].targets
+            publish.counterIndex = routes[cachedIndex].counterIndex
         } else {
             do throws(Refusal) {
                 guard let resolved = try resolve(body, isLast: !mustVerifyUnroutable(age)) else { return false }
                 targets = resolved
             } catch {
                 if case .forbidden = error, channel.access.isUndecided { return false }
-                guard case .notFound = error, !gateway.freshness.covers(age ?? gateway.metadataAge) else { throw error }
+                guard case .notFound = error, !gateway.freshness.covers(age ?? gateway.currentArrival) else {
+                    throw error
+                }
                 return false
             }
         }
@@ -281,7 +284,7 @@ package final class Publisher {
         if publish.options.isLinked { restoreOrigin() }
         if publish.trace != nil || gateway.tracing.isFirehoseOn { channel.noteReceived(targets, body) }
         if mode == .transactional {
-            try hold(targets, body)
+            try holdUntilCommit(targets, body)
         } else if targets.count > 1 {
             fanOut(targets, body)
         } else {
@@ -303,7 +306,7 @@ package final class Publisher {
             case .bridge: publishToBridge(body, tag: tag, isOnlyTarget: targets.count == 1)
             }
         }
-        if publish.trace != nil { channel.follow(targets, tag: tag) }
+        if publish.trace != nil { channel.trackTrace(targets, tag: tag) }
     }
 
     /// Assigns the current message its publish number; 0 if publishes are not confirmed.
@@ -328,10 +331,10 @@ package final class Publisher {
     /// Returns the unroutable current message to the client if it is mandatory, and otherwise drops it.
     func returnOrDrop(_ body: UnsafeRawBufferPointer) {
         if publish.mandatory {
-            channel.otherTraffic.returned &+= 1
+            channel.unattributedTraffic.returned &+= 1
             channel.adapter?.returned(head, body)
         } else {
-            channel.otherTraffic.dropped &+= 1
+            channel.unattributedTraffic.dropped &+= 1
         }
         if mode == .confirming { notifyAdapter() }
     }
@@ -366,7 +369,7 @@ package final class Publisher {
     }
 
     /// Whether the client is told the outcome of the current message.
-    var isAnswered: Bool { mode == .transactional || mode == .confirming && pace.expectsConfirms }
+    var isAnswered: Bool { mode == .transactional || mode == .confirming && flowControl.expectsConfirms }
 
     package var unconfirmed: Int { ledger.unconfirmed }
 
@@ -377,7 +380,7 @@ package final class Publisher {
         let channel = channel
         ledger.drain { answer in
             emit(answer)
-            if channel.traced.hasPublishes { channel.noteAnswer(answer) }
+            if channel.traced.hasPublishes { channel.traceConfirm(answer) }
         }
         if timedTag != 0 && ledger.isAnswered(timedTag) {
             gateway.statistics.confirmTimes.note(gateway.node.instant - timedSince)

@@ -33,7 +33,7 @@ final class SubscriptionFilters {
     /// minimum is comparable to the cost of storing a copy.
     private static let totalSteps = 8 * MessageSelector.stepLimit
     private static let minSteps = 4_096
-    /// How many steps make one unit of `TurnBudget`.
+    /// How many steps make one unit of `PublishWorkBudget`.
     private static let stepsPerUnit = 256
     /// Examining more queues at once would stall the event loop.
     private static let scanLimit = 1_024
@@ -42,18 +42,18 @@ final class SubscriptionFilters {
     /// All queues up to this ID have been examined; 0 before the first use. Queue IDs only increase.
     private var examinedThrough: UInt64 = 0
     /// The queues beyond `examinedThrough` that were examined one by one, because there are more than `scanLimit`.
-    private var examined: Set<GroupID> = []
+    private var examinedQueues: Set<GroupID> = []
 
     func topologyChanged(_ changes: [TopologyChange]) {
-        for change in changes where examinedThrough > 0 || !examined.isEmpty {
+        for change in changes where examinedThrough > 0 || !examinedQueues.isEmpty {
             switch change {
             case .queueCreated(let record) where examinedThrough > 0: add(record)
             case .queueDeleted(let record):
                 filters[record.group] = nil
-                examined.remove(record.group)
+                examinedQueues.remove(record.group)
             case .replaced:
                 filters = [:]
-                examined = []
+                examinedQueues = []
                 examinedThrough = 0
             default: break
             }
@@ -67,7 +67,7 @@ final class SubscriptionFilters {
 
     @inline(never)
     private func examine(_ queues: [GroupID], _ gateway: GatewayLoop) {
-        for group in queues where group.rawValue > examinedThrough && !examined.contains(group) {
+        for group in queues where group.rawValue > examinedThrough && !examinedQueues.contains(group) {
             let topology = gateway.node.topology
             guard topology.groupCount > Self.scanLimit else {
                 for queue in topology.groups { add(queue) }
@@ -75,7 +75,7 @@ final class SubscriptionFilters {
             }
             guard let queue = topology.queue(group: group) else { continue }
             filters[group] = queue.arguments.isEmpty ? nil : Filter(queue)
-            examined.insert(group)
+            examinedQueues.insert(group)
         }
     }
 
@@ -90,7 +90,7 @@ final class SubscriptionFilters {
     /// it could lose one that matches.
     ///
     /// - Parameter fields: called at most once.
-    /// - Returns: the work done, in the units of `TurnBudget`.
+    /// - Returns: the work done, in the units of `PublishWorkBudget`.
     @inline(never)
     func apply(
         to queues: inout [GroupID], from publisher: GatewayConnection?, logger: Logger, fields: () -> SelectorFields
@@ -98,14 +98,14 @@ final class SubscriptionFilters {
         let selectorCount = queues.count { filters[$0]?.selector != nil }
         let stepQuota = min(MessageSelector.stepLimit, max(Self.minSteps, Self.totalSteps / max(1, selectorCount)))
         let message = selectorCount > 0 ? fields() : nil
-        var spent = message?.size ?? 0
+        var spentSteps = message?.size ?? 0
         queues.removeAll { group in
             guard let filter = filters[group] else { return false }
             guard !filter.excludes(publisher) else { return true }
             guard let selector = filter.selector, let message else { return false }
             var steps = stepQuota
             let isMatch = selector.matches(message, steps: &steps)
-            spent += stepQuota - steps + 16 * selector.text.utf8.count
+            spentSteps += stepQuota - steps + 16 * selector.text.utf8.count
             if isMatch == nil && !filter.hasWarned {
                 filter.hasWarned = true
                 logger.warning(
@@ -114,17 +114,17 @@ final class SubscriptionFilters {
             }
             return isMatch == false
         }
-        return selectorCount + spent / SubscriptionFilters.stepsPerUnit
+        return selectorCount + spentSteps / SubscriptionFilters.stepsPerUnit
     }
 }
 
 extension SelectorFields {
     /// The fields of a message with these properties, as a consumer of AMQP 1.0 would get them.
     convenience init(_ properties: BasicProperties) {
-        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
+        let emptyBuffer = UnsafeRawBufferPointer(start: nil, count: 0)
         var head = EnvelopeHead()
         var sections = ByteWriter()
-        head.begin(exchange: nothing, routingKey: nothing)
+        head.begin(exchange: emptyBuffer, routingKey: emptyBuffer)
         properties.encoded().withUnsafeBytes { head.finish(properties: $0) }
         head.withUnsafeBytes { envelope in
             if let view = try? MessageView(envelope) { MessageConversion.appendAMQP10(of: view, to: &sections) }

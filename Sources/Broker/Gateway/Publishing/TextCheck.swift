@@ -8,23 +8,23 @@ import Topology
 enum TextCheck {
     static func check(routingKey: UnsafeRawBufferPointer) throws(Refusal) {
         guard String(validating: routingKey, as: UTF8.self) == nil else { return }
-        throw notText("the routing key")
+        throw invalidUTF8Refusal("the routing key")
     }
 
     static func check(properties: UnsafeRawBufferPointer) throws(Refusal) {
         guard properties.contains(where: { $0 >= 0x80 }) else { return }
         guard try !BasicProperties(checking: properties).areTexts else { return }
-        throw notText("a property")
+        throw invalidUTF8Refusal("a property")
     }
 
     static func check(_ arguments: FieldTable) throws(Refusal) {
         for field in arguments.fields {
             guard case .illFormedString = field.value else { continue }
-            throw notText("'\(field.name)'")
+            throw invalidUTF8Refusal("'\(field.name)'")
         }
     }
 
-    private static func notText(_ part: String) -> Refusal {
+    private static func invalidUTF8Refusal(_ part: String) -> Refusal {
         .invalid("\(part) is not valid UTF-8, which nodes of an older release cannot handle: upgrade all nodes first")
     }
 }

@@ -68,7 +68,7 @@ extension Publisher {
             if outcome == .unroutable, let returnable {
                 var head = EnvelopeHead()
                 head.restore(returnable[0..<bodyStart], addressEnd: addressEnd)
-                channel.otherTraffic.returned &+= 1
+                channel.unattributedTraffic.returned &+= 1
                 returnable[bodyStart..<returnable.count].withUnsafeBytes { channel.adapter?.returned(head, $0) }
             }
             guard tag != 0 else { return }

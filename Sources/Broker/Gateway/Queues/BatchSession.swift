@@ -35,7 +35,7 @@ final class BatchSession: QueueSessionDelegate {
         guard !handle.client.isGone else { return batch.finish(.queueGone) }
         guard let isAwaited else { return }
         for sequence in batch.sequences {
-            handle.limit(sequence, of: batch.id, while: isAwaited) { [id = batch.id] in handle.close(id) }
+            handle.withdrawIfUnawaited(sequence, of: batch.id, while: isAwaited) { [id = batch.id] in handle.close(id) }
         }
     }
 

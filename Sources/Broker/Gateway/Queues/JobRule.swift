@@ -9,7 +9,7 @@ struct JobRule {
     private let source: GroupKeySource
     private let seed: UInt64
     /// The action for `x-cancel`. If the queue does not cancel jobs, the message must not block the next job's key.
-    private let cancellation: JobHeader.Action
+    private let cancelAction: JobHeader.Action
 
     /// Nil if the queue does not deduplicate.
     init?(of queue: QueueRecord, in topology: Topology) {
@@ -18,27 +18,29 @@ struct JobRule {
         self.settings = settings
         self.source = source
         seed = queue.id
-        cancellation =
+        cancelAction =
             settings.replaces ? .cancel : topology.isEnabled(.keylessDuplicateChecks) ? .dropWithoutTaking : .drop
     }
 
     /// The header for a client's message; nil if it has no key.
     func header(publishing head: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer) -> JobHeader? {
-        guard let view = try? MessageView(head), let marks = JobMarks(view, body: body, key: source, seed: seed) else {
+        guard let view = try? MessageView(head),
+            let marks = DeduplicationHeaders(view, body: body, key: source, seed: seed)
+        else {
             return nil
         }
-        return header(marks, marks.cancels ? cancellation : settings.replaces ? .replace : .drop)
+        return header(marks, marks.cancels ? cancelAction : settings.replaces ? .replace : .drop)
     }
 
     /// The header for a message that is moved, imported or restored. Dead letters and cancellations get no key.
     func header(copying envelope: UnsafeRawBufferPointer, _ action: JobHeader.Action) -> JobHeader? {
         guard let view = try? MessageView(envelope), view.deaths == 0,
-            let marks = JobMarks(view, body: view.body, key: source, seed: seed), !marks.cancels
+            let marks = DeduplicationHeaders(view, body: view.body, key: source, seed: seed), !marks.cancels
         else { return nil }
         return header(marks, action)
     }
 
-    private func header(_ marks: JobMarks, _ action: JobHeader.Action) -> JobHeader {
+    private func header(_ marks: DeduplicationHeaders, _ action: JobHeader.Action) -> JobHeader {
         JobHeader(
             key: JobKey(high: marks.hash.high, low: marks.hash.low), action: action,
             cacheTTL: settings.replaces ? 0 : marks.cacheTTL ?? settings.cacheTTL,

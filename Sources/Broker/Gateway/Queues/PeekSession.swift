@@ -7,7 +7,7 @@ package import Topology
 package struct PeekedMessage: Sendable {
     /// The stored envelope, which `MessageView` parses.
     package let message: Bytes
-    package let history: DeliveryRecord
+    package let deliveryRecord: DeliveryRecord
     /// The number of ready messages after this one.
     package let remaining: UInt64
 }
@@ -60,11 +60,13 @@ private final class PeekSession: QueueSessionDelegate {
         finishIfComplete()
     }
 
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {
         guard let expected else { return }
         for body in bodies {
-            let following = expected.count - min(expected.count, UInt64(messages.count) + 1)
-            messages.append(PeekedMessage(message: body, history: history, remaining: expected.remaining + following))
+            let laterCount = expected.count - min(expected.count, UInt64(messages.count) + 1)
+            messages.append(
+                PeekedMessage(message: body, deliveryRecord: deliveryRecord, remaining: expected.remaining + laterCount)
+            )
         }
         finishIfComplete()
     }
@@ -89,7 +91,7 @@ extension GatewayLoop {
     }
 
     /// Whether the queue has a single active consumer, so that no other client may take its messages.
-    package func isOrdered(_ record: QueueRecord) -> Bool {
+    package func hasSingleActiveConsumer(_ record: QueueRecord) -> Bool {
         !record.isTransient && node.topology.isEnabled(.orderedQueueCommands)
             && node.topology.maySet("x-single-active-consumer", of: record)
             && node.topology.effectiveArguments(of: record)["single-active-consumer"] == .bool(true)

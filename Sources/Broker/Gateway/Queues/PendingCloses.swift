@@ -27,10 +27,10 @@ final class PendingCloses {
 
     private unowned let handle: QueueHandle
     /// Both rings are in batch order.
-    private var sending = Ring<Close>()
-    private var committing = Ring<Close>()
+    private var awaitingSend = Ring<Close>()
+    private var awaitingCommit = Ring<Close>()
     /// The last batch for which `whenSent` was called, and the last batch that the node has sent.
-    private var askedThrough: UInt64 = 0
+    private var watchedThrough: UInt64 = 0
     private var sentThrough: UInt64 = 0
 
     init(_ handle: QueueHandle) { self.handle = handle }
@@ -42,24 +42,24 @@ final class PendingCloses {
         let deadline = (handle.leaderlessSince ?? gateway.now) + PendingCloses.timeout
         guard gateway.now < deadline, gateway.queues.hasLiveMajority(handle.group) else { return done() }
         let close = Close(goal: goal, batch: handle.client.lastBatch, deadline: deadline, done: done)
-        if goal == .sent { sending.append(close) } else { committing.append(close) }
+        if goal == .sent { awaitingSend.append(close) } else { awaitingCommit.append(close) }
         handle.markDirty()
     }
 
     /// Call it after each flush of the queue client.
-    func review() {
-        if let last = sending.last, last.batch > askedThrough, handle.client.isAttached,
+    func completeFinishedCloses() {
+        if let last = awaitingSend.last, last.batch > watchedThrough, handle.client.isAttached,
             let leader = handle.client.leader, handle.client.isSent(batch: last.batch)
         {
-            askedThrough = last.batch
+            watchedThrough = last.batch
             gateway.node.whenSent(to: leader) { [self, handle, batch = last.batch] in
                 sentThrough = max(sentThrough, batch)
                 withExtendedLifetime(handle) { finishSent() }
             }
         }
         finishSent()
-        while let first = committing.first, isFinished(first) {
-            committing.popFirst()
+        while let first = awaitingCommit.first, isFinished(first) {
+            awaitingCommit.popFirst()
             guard first.goal == .deletedIfUnused, gateway.now < first.deadline,
                 let queue = gateway.queues.existing(handle.group)
             else {
@@ -72,8 +72,8 @@ final class PendingCloses {
     }
 
     private func finishSent() {
-        while let first = sending.first, first.batch <= sentThrough || isFinished(first) {
-            sending.popFirst()
+        while let first = awaitingSend.first, first.batch <= sentThrough || isFinished(first) {
+            awaitingSend.popFirst()
             first.done()
         }
     }

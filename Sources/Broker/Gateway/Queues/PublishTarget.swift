@@ -10,14 +10,14 @@ final class PublishTargets {
     fileprivate var targets: [GroupID: PublishTarget] = [:]
 
     /// Whether a message for a node-local queue on an unreachable node counts as stored once a `SpoolWriter` has it.
-    fileprivate let skipsSilentNodes: Bool
+    fileprivate let spoolsForUnreachableNodes: Bool
 
-    init(skipsSilentNodes: Bool = false) { self.skipsSilentNodes = skipsSilentNodes }
+    init(spoolsForUnreachableNodes: Bool = false) { self.spoolsForUnreachableNodes = spoolsForUnreachableNodes }
 
     var isEmpty: Bool { targets.isEmpty }
 
     func target(_ group: GroupID, _ gateway: GatewayLoop) -> PublishTarget {
-        if let known = targets[group] { return known }
+        if let existing = targets[group] { return existing }
         let handle = gateway.queues.handle(for: group)
         let target = handle.open { PublishTarget(handle, $0, among: self) }
         targets[group] = target
@@ -44,7 +44,7 @@ final class PublishTarget: QueueSessionDelegate {
 
     fileprivate let handle: QueueHandle
     fileprivate let session: SessionID
-    private let all: PublishTargets
+    private let pool: PublishTargets
     /// The publishes that have a callback and no answer yet, in sequence order.
     fileprivate private(set) var unconfirmed = Ring<Publish>()
     private var lastUse: Instant
@@ -53,10 +53,10 @@ final class PublishTarget: QueueSessionDelegate {
     /// Whether the queue has ended the session but would accept a new one.
     private(set) var hasExpired = false
 
-    fileprivate init(_ handle: QueueHandle, _ session: SessionID, among all: PublishTargets) {
+    fileprivate init(_ handle: QueueHandle, _ session: SessionID, among pool: PublishTargets) {
         self.handle = handle
         self.session = session
-        self.all = all
+        self.pool = pool
         lastUse = handle.gateway.now
     }
 
@@ -85,22 +85,22 @@ final class PublishTarget: QueueSessionDelegate {
             return false
         }
         precondition(sequence > unconfirmed.last?.sequence ?? 0, "outcomes are found by binary search")
-        if let trace { handle.follow(trace) }
+        if let trace { handle.trackTrace(trace) }
         if let answer { unconfirmed.append(Publish(sequence: sequence, answer: answer)) }
-        if let watch = handle.ownerWatch, watch.isSilent {
-            if watch.hasRoom { ownerIsSilent() }
-            watch.countKeptBytes()
+        if let watch = handle.ownerMonitor, watch.isOwnerUnreachable {
+            if watch.hasRoom { ownerBecameUnreachable() }
+            watch.updateBufferedBytes()
         }
         return true
     }
 
-    func ownerIsSilent() {
-        guard all.skipsSilentNodes, !unconfirmed.isEmpty else { return }
-        handle.ownerWatch?.whenSpooled(session) { [self] in applied(through: $0) }
+    func ownerBecameUnreachable() {
+        guard pool.spoolsForUnreachableNodes, !unconfirmed.isEmpty else { return }
+        handle.ownerMonitor?.whenSpooled(session) { [self] in applied(through: $0) }
     }
 
     private func forget() {
-        if all.targets[handle.group] === self { all.targets[handle.group] = nil }
+        if pool.targets[handle.group] === self { pool.targets[handle.group] = nil }
     }
 
     fileprivate func isIdle(_ now: Instant) -> Bool { unconfirmed.isEmpty && now - lastUse >= PublishTargets.idleLimit }
@@ -115,8 +115,8 @@ final class PublishTarget: QueueSessionDelegate {
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         guard case .rejected(.full) = outcome else { return }
         lastRefusal = sequence
-        let low = (0..<unconfirmed.count).partitioningIndex { unconfirmed[$0].sequence >= sequence }
-        if low < unconfirmed.count && unconfirmed[low].sequence == sequence { unconfirmed[low].isRefused = true }
+        let index = (0..<unconfirmed.count).partitioningIndex { unconfirmed[$0].sequence >= sequence }
+        if index < unconfirmed.count && unconfirmed[index].sequence == sequence { unconfirmed[index].isRefused = true }
     }
 
     func ended(_ end: SessionEnd) {

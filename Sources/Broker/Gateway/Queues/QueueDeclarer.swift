@@ -18,7 +18,7 @@ package final class QueueDeclarer {
     /// The type for queues that are declared without one in a virtual host; nil if they get classic defaults.
     package func defaultQueueType(in vhost: String) -> QueueType? {
         node.topology.virtualHost(vhost).flatMap { QueueType(rawValue: $0.defaultQueueType) }
-            ?? gateway.configuration.queueDefaults.type ?? (node.topology.hasEarlierDefaults ? .quorum : nil)
+            ?? gateway.configuration.queueDefaults.type ?? (node.topology.hasLegacyDefaults ? .quorum : nil)
     }
 
     /// The type of a queue whose arguments name none; nil if nothing implies a type. `x-max-priority` implies a classic
@@ -44,21 +44,23 @@ package final class QueueDeclarer {
     /// - Throws: if the name is reserved or the arguments are invalid.
     package func declaration(
         _ request: QueueRequest, vhost: String, type: QueueType? = nil, hasClassicDefaults: Bool = false,
-        isAnywhere: Bool = false, user: String
+        ignoresLocalNode: Bool = false, user: String
     ) throws(Refusal) -> QueueDeclaration {
         try QueueRequest.check(name: request.name, vhost: vhost)
         // A declaration without a type accepts the type of an existing queue.
         let isNew = node.topology.queue(request.name, vhost: vhost) == nil
-        let implied = isNew && !hasClassicDefaults ? type ?? self.type(impliedBy: request.arguments, in: vhost) : nil
-        let arguments = try QueueArguments(request, vhost: vhost, defaultType: implied)
+        let impliedType =
+            isNew && !hasClassicDefaults ? type ?? self.type(impliedBy: request.arguments, in: vhost) : nil
+        let arguments = try QueueArguments(request, vhost: vhost, defaultType: impliedType)
         try arguments.checkSupport(in: node.topology)
-        return declaration(request, arguments, vhost: vhost, user: user, connection: nil, isAnywhere: isAnywhere)
+        return declaration(
+            request, arguments, vhost: vhost, user: user, connection: nil, ignoresLocalNode: ignoresLocalNode)
     }
 
     /// - Parameter connection: the owner of an exclusive queue.
     func declaration(
         _ request: QueueRequest, _ arguments: QueueArguments, vhost: String, user: String, connection: UInt64?,
-        isAnywhere: Bool = false
+        ignoresLocalNode: Bool = false
     ) -> QueueDeclaration {
         // Earlier releases accept any tag, so an unsupported tag is logged instead of refused.
         if let tag = request.arguments["x-member-placement-tag"], tag.text != "az",
@@ -78,7 +80,7 @@ package final class QueueDeclarer {
             : placeQuorumQueue(
                 size: arguments.groupSize ?? gateway.configuration.queueDefaults.groupSize,
                 isBalanced: arguments.isBalanced,
-                isAnywhere: isAnywhere)
+                ignoresLocalNode: ignoresLocalNode)
         var declaration = QueueDeclaration(
             vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
             arguments: arguments.arguments, placement: placement, user: user)
@@ -93,7 +95,7 @@ package final class QueueDeclarer {
         declaration.placement = placeQuorumQueue(
             size: streamReplicaCount(settings),
             isBalanced: settings["queue-leader-locator"].map { $0 != .string("client-local") } ?? false,
-            isAnywhere: isAnywhere)
+            ignoresLocalNode: ignoresLocalNode)
         return declaration
     }
 
@@ -109,25 +111,26 @@ package final class QueueDeclarer {
         return gateway.configuration.queueDefaults.groupSize
     }
 
-    /// Chooses the replicas of a new queue. This node is one of them, unless `isAnywhere` is set, it is being removed,
-    /// or it has an alarm. If it is a replica, it is also the preferred leader, unless `isBalanced` is set.
-    package func placeQuorumQueue(size: Int, isBalanced: Bool, isAnywhere: Bool = false) -> QueuePlacement {
-        let here = node.nodeID
+    /// Chooses the replicas of a new queue. This node is one of them, unless `ignoresLocalNode` is set, it is being
+    /// removed, or it has an alarm. If it is a replica, it is also the preferred leader, unless `isBalanced` is set.
+    package func placeQuorumQueue(size: Int, isBalanced: Bool, ignoresLocalNode: Bool = false) -> QueuePlacement {
+        let localNode = node.nodeID
         var candidates = node.members
-        if !candidates.contains(here) { candidates.append(here) }
+        if !candidates.contains(localNode) { candidates.append(localNode) }
         // Rotation makes event loops that see the same counts break ties differently.
         let start = Int(gateway.nextNumber() % UInt64(candidates.count))
         let nodes = eligibleNodes(among: Array(candidates[start...] + candidates[..<start]))
         return placer.place(
-            size: size, anchor: isAnywhere ? nil : here, among: nodes, isBalanced: isBalanced || isAnywhere,
+            size: size, anchor: ignoresLocalNode ? nil : localNode, among: nodes,
+            isBalanced: isBalanced || ignoresLocalNode,
             in: node.topology)
     }
 
     package func eligibleNodes(among members: [NodeID]) -> EligibleNodes {
-        // A small cluster has no per-node (`scoped`) alarms, because any alarm blocks all of its publishers.
+        // A small cluster has no per-node (`perNodeAlarms`) alarms, because any alarm blocks all of its publishers.
         let ignoresAlarms =
             gateway.planted(.placesOnAlarmedNodes) || !gateway.isMainLoop && gateway.planted(.keepsAlarmsOnMainLoop)
-        let alarmed = ignoresAlarms ? [] : gateway.alarms.active.scoped.keys.sorted()
+        let alarmed = ignoresAlarms ? [] : gateway.alarms.active.perNodeAlarms.keys.sorted()
         return EligibleNodes(
             members, isUp: { $0 == node.nodeID || node.isUp($0) && gateway.lease.state(of: $0) == .serving },
             alarmed: alarmed,

@@ -45,15 +45,15 @@ package struct QueueDeleter {
     ) {
         gateway.queues.whenAnswered(by: record, while: isAwaited) {
             guard let handle = gateway.queues.existing(record.group) else { return answer(nil) }
-            let waits = node.instant < end
-            let awaitsDeadLetters = waits && !conditions.contains(.ifEmpty)
-            let all = awaitsDeadLetters ? conditions.union(.ifDeadLettersForwarded) : conditions
-            handle.ask(while: isAwaited, { $0.seal($1, all) }) { outcome in
+            let mayWait = node.instant < end
+            let awaitsDeadLetters = mayWait && !conditions.contains(.ifEmpty)
+            let sealConditions = awaitsDeadLetters ? conditions.union(.ifDeadLettersForwarded) : conditions
+            handle.ask(while: isAwaited, { $0.seal($1, sealConditions) }) { outcome in
                 switch outcome {
                 case nil where node.topology.queue(group: record.group) != nil:
                     // The queue exists but the session was lost, so the outcome is unknown. Retry.
                     break
-                case .inUse(ready: 0, let others, consumers: 0)? where waits && others > 0: break
+                case .inUse(ready: 0, let heldCount, consumers: 0)? where mayWait && heldCount > 0: break
                 default: return answer(outcome)
                 }
                 node.schedule(after: Self.retryPause) {
@@ -100,21 +100,21 @@ package struct QueueDeleter {
     }
 
     /// The most queues of a closed connection that are deleted together. Every node applies a batch in one turn.
-    private static let deletionBatch = 256
+    private static let deletionBatchSize = 256
 
     /// Deletes queues one batch after another, until at most one batch is left or a deletion fails. The caller's
     /// `connectionClosed` command removes the rest.
     private func deleteInBatches(_ queues: ArraySlice<QueueRecord>, then completion: @escaping () -> Void) {
-        guard queues.count > Self.deletionBatch else { return completion() }
-        var unanswered = Self.deletionBatch
+        guard queues.count > Self.deletionBatchSize else { return completion() }
+        var unanswered = Self.deletionBatchSize
         var hasFailed = false
-        for queue in queues.prefix(Self.deletionBatch) {
+        for queue in queues.prefix(Self.deletionBatchSize) {
             node.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id)) { result in
                 precondition(unanswered > 0, "a proposal is answered once")
                 unanswered -= 1
                 if case .failure = result { hasFailed = true }
                 guard unanswered == 0 else { return }
-                deleteInBatches(hasFailed ? [] : queues.dropFirst(Self.deletionBatch), then: completion)
+                deleteInBatches(hasFailed ? [] : queues.dropFirst(Self.deletionBatchSize), then: completion)
             }
         }
     }
@@ -129,8 +129,8 @@ package struct QueueDeleter {
 
     func retryCleanups() {
         guard !gateway.metadataWork.cleanups.isEmpty else { return }
-        let due = gateway.metadataWork.cleanups
+        let commands = gateway.metadataWork.cleanups
         gateway.metadataWork.cleanups.removeAll()
-        for command in due { cleanUp(command) }
+        for command in commands { cleanUp(command) }
     }
 }

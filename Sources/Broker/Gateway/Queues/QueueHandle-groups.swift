@@ -9,8 +9,8 @@ final class WorkQueueTraits {
     fileprivate let keySource: GroupKeySource?
     fileprivate let hasWideGroups: Bool
     /// Whether an unacknowledged message can keep the queue from delivering to other consumers.
-    let mayBlock: Bool
-    let jobs: JobRule?
+    let mayBlockConsumers: Bool
+    let jobRule: JobRule?
 
     /// Nil if the queue has none of these traits.
     init?(of queue: QueueRecord, in topology: Topology) {
@@ -19,24 +19,24 @@ final class WorkQueueTraits {
         if case .string(let text)? = arguments[WorkQueueKey.groupBy.rawValue] { source = GroupKeySource(text) }
         keySource = source
         hasWideGroups = topology.isEnabled(.wideGroups) && !queue.hasNarrowGroups
-        mayBlock = source != nil || arguments[WorkQueueKey.maxUnacknowledged.rawValue] != nil
-        jobs = JobRule(of: queue, in: topology)
-        if !mayBlock, jobs == nil { return nil }
+        mayBlockConsumers = source != nil || arguments[WorkQueueKey.maxUnacknowledged.rawValue] != nil
+        jobRule = JobRule(of: queue, in: topology)
+        if !mayBlockConsumers, jobRule == nil { return nil }
     }
 }
 
 extension QueueHandle {
     /// Cached; read from the metadata on first use after a change.
     var workQueue: WorkQueueTraits? {
-        if mayBeWorkQueue && knownTraits == nil, let record = gateway.node.topology.queue(group: group) {
-            knownTraits = WorkQueueTraits(of: record, in: gateway.node.topology)
-            mayBeWorkQueue = knownTraits != nil
+        if mayBeWorkQueue && cachedWorkQueueTraits == nil, let record = gateway.node.topology.queue(group: group) {
+            cachedWorkQueueTraits = WorkQueueTraits(of: record, in: gateway.node.topology)
+            mayBeWorkQueue = cachedWorkQueueTraits != nil
         }
-        return knownTraits
+        return cachedWorkQueueTraits
     }
 
     func forgetTraits() {
-        knownTraits = nil
+        cachedWorkQueueTraits = nil
         mayBeWorkQueue = true
     }
 
@@ -69,7 +69,7 @@ extension QueueHandle {
         checksKey: Bool, floor: DeadLetterFloor?
     ) -> UInt64? {
         head.withUnsafeBytes { head -> UInt64? in
-            let job = checksKey ? workQueue?.jobs?.header(publishing: head, body: body) : nil
+            let job = checksKey ? workQueue?.jobRule?.header(publishing: head, body: body) : nil
             guard job != nil || floor != nil else { return nil }
             return client.publish(session, options, job: job, floor: floor, length: head.count + body.count) {
                 $0.fill(head, body)

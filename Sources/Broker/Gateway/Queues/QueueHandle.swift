@@ -20,7 +20,7 @@ final class QueueHandle {
 
     /// False once `workQueue` is known to be nil, so that other queues test only this flag.
     var mayBeWorkQueue = true
-    var knownTraits: WorkQueueTraits?
+    var cachedWorkQueueTraits: WorkQueueTraits?
     /// This queue's contribution to `LargeBodies.unanswered`.
     private var countedBytes = 0
     /// Traced messages to announce to the leader, in order.
@@ -44,18 +44,18 @@ final class QueueHandle {
     }
 
     /// Commands that are withdrawn if their callers stop waiting.
-    private var awaited: [AwaitedCommand] = []
+    private var awaitedCommands: [AwaitedCommand] = []
 
     private struct AwaitedCommand {
         let session: SessionID
         let sequence: UInt64
         let isAwaited: () -> Bool
-        let withdrawn: () -> Void
+        let onWithdrawn: () -> Void
     }
 
     /// Set for a node-local queue, which ends with its node.
-    private(set) var ownerWatch: OwnerWatch?
-    var isTransient: Bool { ownerWatch != nil }
+    private(set) var ownerMonitor: QueueOwnerMonitor?
+    var isTransient: Bool { ownerMonitor != nil }
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
 
@@ -66,7 +66,7 @@ final class QueueHandle {
         initialOffset = record?.type == .stream ? record?.initialOffset : nil
         client = QueueClient(
             group: group, gateway: gateway.id, incarnation: gateway.node.incarnation, generation: generation)
-        if case .transient(let node, _, _)? = record?.placement { ownerWatch = OwnerWatch(self, owner: node) }
+        if case .transient(let node, _, _)? = record?.placement { ownerMonitor = QueueOwnerMonitor(self, owner: node) }
     }
 
     // MARK: Sessions
@@ -107,20 +107,20 @@ final class QueueHandle {
 
     /// Returns whether to close the session now. The `SpoolWriter` may close it later instead.
     private func removeDelegate(of session: SessionID) -> Bool {
-        delegates.removeValue(forKey: session.number) != nil && ownerWatch?.spool?.defersClose(of: session) != true
+        delegates.removeValue(forKey: session.number) != nil && ownerMonitor?.spool?.defersClose(of: session) != true
     }
 
     func isOpen(_ session: SessionID) -> Bool { delegates[session.number] != nil }
 
     @inline(__always)
     func markDirty() {
-        if !isDirty { gateway.enlist(self) }
+        if !isDirty { gateway.scheduleFlush(self) }
     }
 
     /// Brings the gateway's sum of unanswered bytes up to date.
-    func noteUnanswered() {
+    func updateUnansweredBytes() {
         var bytes = client.unansweredBytes
-        if let ownerWatch { bytes -= ownerWatch.keptBytes(among: bytes) }
+        if let ownerMonitor { bytes -= ownerMonitor.bufferedBytes(among: bytes) }
         guard bytes != countedBytes else { return }
         gateway.largeBodies.unanswered += bytes - countedBytes
         countedBytes = bytes
@@ -140,7 +140,7 @@ final class QueueHandle {
     }
 
     /// Stops reading a connection until the queue has caught up.
-    func hold(_ connection: GatewayConnection) {
+    func pauseReading(of connection: GatewayConnection) {
         guard heldConnections.last !== connection else { return }
         heldConnections.append(connection)
         connection.holdReading()
@@ -176,9 +176,9 @@ final class QueueHandle {
         for publisher in unblocked { publisher.unblock(from: self) }
     }
 
-    func reviewOwner() {
-        guard ownerWatch?.review() == true else { return }
-        for (_, delegate) in delegates.sorted(by: { $0.key < $1.key }) { delegate.ownerIsSilent() }
+    func checkOwnerReachability() {
+        guard ownerMonitor?.updateReachability() == true else { return }
+        for (_, delegate) in delegates.sorted(by: { $0.key < $1.key }) { delegate.ownerBecameUnreachable() }
         releasePublishers()
     }
 
@@ -186,21 +186,22 @@ final class QueueHandle {
 
     /// Withdraws a command if its caller stops waiting. Otherwise a purge that a broken peer link has delayed could
     /// arrive hours later and remove newer messages.
-    func limit(
+    func withdrawIfUnawaited(
         _ sequence: UInt64, of session: SessionID, while isAwaited: @escaping () -> Bool,
-        withdrawn: @escaping () -> Void = {}
+        onWithdrawn: @escaping () -> Void = {}
     ) {
-        awaited.append(AwaitedCommand(session: session, sequence: sequence, isAwaited: isAwaited, withdrawn: withdrawn))
+        awaitedCommands.append(
+            AwaitedCommand(session: session, sequence: sequence, isAwaited: isAwaited, onWithdrawn: onWithdrawn))
     }
 
     /// Withdraws the commands whose callers no longer wait. Must be called before commands are sent.
     func withdrawUnawaited() {
-        guard !awaited.isEmpty else { return }
-        let open = awaited.filter { !client.isAnswered($0.sequence, of: $0.session) }
-        awaited = open.filter { $0.isAwaited() }
+        guard !awaitedCommands.isEmpty else { return }
+        let open = awaitedCommands.filter { !client.isAnswered($0.sequence, of: $0.session) }
+        awaitedCommands = open.filter { $0.isAwaited() }
         for command in open where !command.isAwaited() {
             client.withdraw(command.sequence, of: command.session)
-            command.withdrawn()
+            command.onWithdrawn()
         }
     }
 
@@ -230,33 +231,34 @@ final class QueueHandle {
         switch event {
         case .applied(let id, let through): delegates[id.number]?.applied(through: through)
         case .outcome(let id, let sequence, let outcome):
-            if case .rejected = outcome { ownerWatch?.spool?.rejected(sequence, of: id) }
+            if case .rejected = outcome { ownerMonitor?.spool?.rejected(sequence, of: id) }
             delegates[id.number]?.outcome(outcome, of: sequence)
-        case .delivered(let id, let consumer, let firstNumber, let history, let bodies):
-            delegates[id.number]?.delivered(consumer: consumer, firstNumber: firstNumber, history, bodies)
-        case .positions(let id, let consumer, let offset): delegates[id.number]?.locate(consumer, offset: offset)
+        case .delivered(let id, let consumer, let firstNumber, let deliveryRecord, let bodies):
+            delegates[id.number]?.delivered(consumer: consumer, firstNumber: firstNumber, deliveryRecord, bodies)
+        case .positions(let id, let consumer, let offset):
+            delegates[id.number]?.setPositionOffset(consumer, offset: offset)
         case .creditStatus(let id, let consumer, let through, let isActive):
             delegates[id.number]?.creditStatus(of: consumer, skippedThrough: through, isActive: isActive)
         case .sessionLost(let id, let loss):
-            ownerWatch?.spool?.sessionLost(id)
+            ownerMonitor?.spool?.sessionLost(id)
             delegates.removeValue(forKey: id.number)?.ended(.lost(loss))
         case .consumerGone(let id, let consumer): delegates[id.number]?.consumerGone(consumer)
         case .recalled(let id, let numbers): delegates[id.number]?.recalled(numbers)
         case .status(let request, let ready, let unacknowledged, let consumers):
             countRequests.removeValue(forKey: request)?.answer(
                 .counts(QueueCounts(ready: ready, unacknowledged: unacknowledged, consumers: consumers)))
-        case .queueGone: gone()
+        case .queueGone: handleQueueGone()
         }
     }
 
-    private func gone() {
+    private func handleQueueGone() {
         invariant(client.isGone, "commands from the callbacks below fail at once instead of waiting")
         let ended = delegates.sorted { $0.key < $1.key }
         delegates.removeAll()
         for (_, delegate) in ended { delegate.ended(.queueGone) }
-        let asked = countRequests.sorted { $0.key < $1.key }
+        let pendingRequests = countRequests.sorted { $0.key < $1.key }
         countRequests.removeAll()
-        for (_, waiting) in asked { waiting.answer(.queueGone) }
+        for (_, waiting) in pendingRequests { waiting.answer(.queueGone) }
         gateway.queues.forget(self)
     }
 }

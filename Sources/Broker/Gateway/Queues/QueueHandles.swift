@@ -17,7 +17,7 @@ package final class QueueHandles {
     private var sorted: [QueueHandle] { byGroup.values.sorted { $0.group < $1.group } }
 
     func handle(for group: GroupID) -> QueueHandle {
-        if let known = byGroup[group] { return known }
+        if let existingHandle = byGroup[group] { return existingHandle }
         let handle = QueueHandle(group: group, gateway: gateway, generation: gateway.nextClientGeneration())
         byGroup[group] = handle
         node.wakeQueue(group)
@@ -43,7 +43,7 @@ package final class QueueHandles {
 
     func forget(_ handle: QueueHandle) {
         guard byGroup[handle.group] === handle else { return }
-        handle.noteUnanswered()
+        handle.updateUnansweredBytes()
         byGroup[handle.group] = nil
     }
 
@@ -118,7 +118,7 @@ package final class QueueHandles {
     func nodeUp(_ node: NodeID) {
         for handle in sorted {
             handle.client.nodeUp(node)
-            handle.reviewOwner()
+            handle.checkOwnerReachability()
             redirectIfLeaderIsDown(handle)
             handle.markDirty()
         }
@@ -133,27 +133,27 @@ package final class QueueHandles {
     }
 
     func tick(now: Instant) {
-        var idle: [QueueHandle] = []
-        let due = byGroup.values.filter {
+        var idleHandles: [QueueHandle] = []
+        let dueHandles = byGroup.values.filter {
             $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle || !$0.waiters.isEmpty
-                || $0.ownerWatch?.spool != nil || $0.client.awaitsLeader != ($0.leaderlessSince != nil)
+                || $0.ownerMonitor?.spool != nil || $0.client.awaitsLeader != ($0.leaderlessSince != nil)
         }
-        for handle in due.sorted(by: { $0.group < $1.group }) {
+        for handle in dueHandles.sorted(by: { $0.group < $1.group }) {
             handle.leaderlessSince = handle.client.awaitsLeader ? handle.leaderlessSince ?? now : nil
             if handle.hasCountRequests { handle.expireCounts(now: now) }
             handle.checkWaiters(now: now)
-            handle.reviewOwner()
+            handle.checkOwnerReachability()
             if handle.client.needsTick {
                 handle.client.tick(now: now) { [group = handle.group] in nextMember(of: group, after: $0) }
                 if handle.client.leader == nil { node.expediteElection(of: handle.group) }
                 redirectIfLeaderIsDown(handle)
                 handle.markDirty()
             } else if handle.client.isIdle {
-                idle.append(handle)
+                idleHandles.append(handle)
             }
         }
         // A callback above may have started to use an idle handle, so check again. A deferred handle is kept, so that
         // `FlushState.deferredQueues` never lists a queue twice.
-        for handle in idle where handle.client.isIdle && !handle.isFlushDeferred { forget(handle) }
+        for handle in idleHandles where handle.client.isIdle && !handle.isFlushDeferred { forget(handle) }
     }
 }

@@ -7,7 +7,7 @@ import Topology
 
 protocol QueueConsumer: AnyObject {
     /// Delivers envelopes with consecutive delivery numbers, starting at `firstNumber`.
-    func deliver(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies)
+    func deliver(firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies)
     /// For a shovel or federation link: the delivery number plus this, modulo 2⁶⁴, is the position in the queue.
     var positionOffset: UInt64? { get set }
     /// See `LeaderEvent.creditStatus`.
@@ -31,7 +31,7 @@ final class QueueSession: QueueSessionDelegate {
         case queueGone
     }
 
-    private struct Waiting {
+    private struct PendingCallback {
         var sequence: UInt64
         var isForCommit: Bool
         var answer: (Result) -> Void
@@ -43,7 +43,7 @@ final class QueueSession: QueueSessionDelegate {
     /// The publishes that the queue has not confirmed yet.
     private var publishes = PublishRuns()
     /// The routing state of those publishes. Each mark applies from sequence number `first` on.
-    private var marks = Ring<(first: UInt64, mark: RoutingMark)>()
+    private var routingMarks = Ring<(first: UInt64, mark: RoutingMark)>()
     /// Consumers by number, starting at 1. Number 0 is reserved for gets.
     private var consumers: [UInt32: any QueueConsumer] = [:]
     private var hasIssuedGet = false
@@ -53,7 +53,7 @@ final class QueueSession: QueueSessionDelegate {
     /// Log messages about undeliverable messages are suppressed until this time.
     private var logSuppressedUntil = Instant.zero
     /// Commands with a pending callback, in sequence order.
-    private var waiting = Ring<Waiting>()
+    private var pendingCallbacks = Ring<PendingCallback>()
     /// The `LinkRound` that was last sent to the queue.
     private var round: LinkRound?
     /// The sequence number of the last requeue command.
@@ -83,7 +83,7 @@ final class QueueSession: QueueSessionDelegate {
         if hasIssuedGet { handle.client.return(id, consumer: 0, 1...CommandLimits.number, .unused) }
         consumers.removeAll()
         pendingGet = nil
-        waiting.removeAll()
+        pendingCallbacks.removeAll()
         handle.leave(id)
     }
 
@@ -97,7 +97,9 @@ final class QueueSession: QueueSessionDelegate {
     @inline(__always)
     func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
         invariant((tag == 0) == (publisher.mode == .unconfirmed), "a publish has a number exactly if it is confirmed")
-        if let watch = handle.ownerWatch, watch.isSilent { return publishToSilentNode(body, tag: tag, watch) }
+        if let watch = handle.ownerMonitor, watch.isOwnerUnreachable {
+            return publishToUnreachableNode(body, tag: tag, watch)
+        }
         send(publisher, body, tag: tag)
         if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
     }
@@ -117,18 +119,18 @@ final class QueueSession: QueueSessionDelegate {
                 routeGeneration: publisher.publish.routeGeneration, isMandatory: publisher.publish.mandatory)
             if sequence != 0 {
                 publishes.append(sequence: sequence, tag: tag)
-                if marks.last?.mark != mark { marks.append((sequence, mark)) }
+                if routingMarks.last?.mark != mark { routingMarks.append((sequence, mark)) }
             } else {
-                publisher.lost([tag...tag], mark)
+                publisher.answerForDeletedQueue([tag...tag], mark)
             }
         }
-        if body.count >= LargeBodies.minSize { handle.noteUnanswered() }
+        if body.count >= LargeBodies.minSize { handle.updateUnansweredBytes() }
     }
 
     /// For a node-local queue on an unreachable node: buffers the message while there is room, and confirms it from a
     /// spool (a copy in the cluster metadata).
     @inline(never)
-    private func publishToSilentNode(_ body: UnsafeRawBufferPointer, tag: UInt64, _ watch: OwnerWatch) {
+    private func publishToUnreachableNode(_ body: UnsafeRawBufferPointer, tag: UInt64, _ watch: QueueOwnerMonitor) {
         let hasRoom = watch.hasRoom
         guard hasRoom || !mayDropMessages else {
             watch.noteMissedMessage()
@@ -137,15 +139,15 @@ final class QueueSession: QueueSessionDelegate {
             return tag == 0 ? () : publisher.confirm(tag...tag, isStored: false)
         }
         send(publisher, body, tag: tag)
-        watch.countKeptBytes()
-        if hasRoom && tag != 0 { ownerIsSilent() }
+        watch.updateBufferedBytes()
+        if hasRoom && tag != 0 { ownerBecameUnreachable() }
         if !hasRoom && handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
     }
 
     /// Whether messages may be dropped because the queue's node is unreachable and the buffer is full. A publisher that
     /// expects confirms, or that credit can stop, waits instead.
     var mayDropMessages: Bool {
-        handle.ownerWatch?.isSilent == true && publisher.linkRound == nil && !publisher.isAnswered
+        handle.ownerMonitor?.isOwnerUnreachable == true && publisher.linkRound == nil && !publisher.isAnswered
             && !channel.connection.limitsPublishersByCredit
     }
 
@@ -170,12 +172,12 @@ final class QueueSession: QueueSessionDelegate {
 
     func endGroup() { handle.client.endGroup(id) }
 
-    func attach(_ source: any QueueConsumer, _ options: ConsumerOptions, _ answer: @escaping (Result) -> Void)
+    func attach(_ queueConsumer: any QueueConsumer, _ options: ConsumerOptions, _ answer: @escaping (Result) -> Void)
         -> UInt32
     {
         let consumer = nextConsumer
         nextConsumer += 1
-        consumers[consumer] = source
+        consumers[consumer] = queueConsumer
         wait(for: handle.client.attach(id, consumer: consumer, options: options), answer)
         return consumer
     }
@@ -183,8 +185,8 @@ final class QueueSession: QueueSessionDelegate {
     /// Cancels a consumer. Deliveries may arrive until the queue applies the command. A second call does nothing.
     func detach(_ consumer: UInt32, _ done: @escaping () -> Void) {
         invariant(consumer > 0 && consumer < nextConsumer, "only a consumer that was attached is detached")
-        let isInTurn = channel.access.topology.isEnabled(.orderedQueueCommands)
-        let sequence = handle.client.detach(id, consumer: consumer, isInTurn: isInTurn)
+        let deliversPublishesFirst = channel.access.topology.isEnabled(.orderedQueueCommands)
+        let sequence = handle.client.detach(id, consumer: consumer, deliversPublishesFirst: deliversPublishesFirst)
         guard sequence != 0 else { return }
         wait(for: sequence) { [self] _ in
             consumers[consumer] = nil
@@ -240,7 +242,7 @@ final class QueueSession: QueueSessionDelegate {
         }
         guard let sequence = handle.client.lastUnanswered(id) else { return done() }
         wait(for: sequence, isForCommit: true) { _ in done() }
-        if let watch = handle.ownerWatch, watch.isSilent, watch.hasRoom { ownerIsSilent() }
+        if let watch = handle.ownerMonitor, watch.isOwnerUnreachable, watch.hasRoom { ownerBecameUnreachable() }
     }
 
     /// Calls `done` when `whenCommitted` has completed for all of the sessions.
@@ -257,7 +259,7 @@ final class QueueSession: QueueSessionDelegate {
         hasIssuedGet = true
         // Pauses, delivery limits and the per-group limits of message groups do not apply to an operator.
         let isExempt =
-            !autoAck && channel.connection.isOperatorRequest && channel.access.topology.isEnabled(.workQueues)
+            !autoAck && channel.connection.isManagementRequest && channel.access.topology.isEnabled(.workQueues)
         let sequence = isExempt ? handle.client.takeMessage(id) : handle.client.get(id, autoAck: autoAck)
         wait(for: sequence) { [self] result in
             invariant(pendingGet == nil, "a session has one get at a time")
@@ -272,7 +274,7 @@ final class QueueSession: QueueSessionDelegate {
     /// - Parameter answer: gets nil when the queue is gone.
     func perform(_ action: BulkAction, while isAwaited: @escaping () -> Bool, _ answer: @escaping (Outcome?) -> Void) {
         let sequence = handle.client.perform(id, action)
-        handle.limit(sequence, of: id, while: isAwaited)
+        handle.withdrawIfUnawaited(sequence, of: id, while: isAwaited)
         wait(for: sequence) { if case .outcome(let outcome) = $0 { answer(outcome) } else { answer(nil) } }
     }
 
@@ -303,32 +305,32 @@ final class QueueSession: QueueSessionDelegate {
 
     private func wait(for sequence: UInt64, isForCommit: Bool = false, _ answer: @escaping (Result) -> Void) {
         guard sequence != 0 else { return answer(.queueGone) }
-        precondition(sequence >= waiting.last?.sequence ?? 0, "waiters are answered in order")
-        waiting.append(Waiting(sequence: sequence, isForCommit: isForCommit, answer: answer))
+        precondition(sequence >= pendingCallbacks.last?.sequence ?? 0, "waiters are answered in order")
+        pendingCallbacks.append(PendingCallback(sequence: sequence, isForCommit: isForCommit, answer: answer))
         handle.markDirty()
     }
 
     // MARK: Events
 
     func applied(through: UInt64) {
-        invariant(publishes.isEmpty || !marks.isEmpty, "every unconfirmed publish has a routing mark")
+        invariant(publishes.isEmpty || !routingMarks.isEmpty, "every unconfirmed publish has a routing mark")
         if publisher.mode != .transactional {
             publishes.applied(through: through) { tags in publisher.confirm(tags) }
         } else {
             // Completing one commit may start the next, which appends to `publishes`.
             for tags in takePublishes(through: through) { publisher.confirm(tags) }
         }
-        while marks.count > 1, marks[1].first <= through { marks.popFirst() }
-        while let first = waiting.first, first.sequence <= through {
-            waiting.popFirst()
+        while routingMarks.count > 1, routingMarks[1].first <= through { routingMarks.popFirst() }
+        while let first = pendingCallbacks.first, first.sequence <= through {
+            pendingCallbacks.popFirst()
             first.answer(.done)
         }
     }
 
     private func takePublishes(through: UInt64) -> [ClosedRange<UInt64>] {
-        var taken: [ClosedRange<UInt64>] = []
-        publishes.applied(through: through) { taken.append($0) }
-        return taken
+        var appliedTags: [ClosedRange<UInt64>] = []
+        publishes.applied(through: through) { appliedTags.append($0) }
+        return appliedTags
     }
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
@@ -339,38 +341,42 @@ final class QueueSession: QueueSessionDelegate {
             }
             return
         }
-        var passed = Ring<Waiting>()
-        var found: Waiting?
-        while let first = waiting.popFirst() {
+        var otherCallbacks = Ring<PendingCallback>()
+        var matchingCallback: PendingCallback?
+        while let first = pendingCallbacks.popFirst() {
             // Later waiters for the same command only wait for its commit.
-            if found == nil && first.sequence == sequence { found = first } else { passed.append(first) }
+            if matchingCallback == nil && first.sequence == sequence {
+                matchingCallback = first
+            } else {
+                otherCallbacks.append(first)
+            }
         }
-        waiting = passed
-        found?.answer(.outcome(outcome))
+        pendingCallbacks = otherCallbacks
+        matchingCallback?.answer(.outcome(outcome))
     }
 
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {
         var unused = firstNumber..<firstNumber + UInt64(bodies.count)
-        if let source = consumers[consumer] {
+        if let queueConsumer = consumers[consumer] {
             #if TEST_HOOKS
                 if let sabotage = channel.gateway.sabotage {
                     for (number, body) in zip(unused, bodies) {
-                        sabotage.deliver(body, number, history, to: source, consumer, at: self)
+                        sabotage.deliver(body, number, deliveryRecord, to: queueConsumer, consumer, at: self)
                     }
                     return
                 }
             #endif
-            return source.deliver(firstNumber: firstNumber, history, bodies)
+            return queueConsumer.deliver(firstNumber: firstNumber, deliveryRecord, bodies)
         }
         for body in bodies where consumer == 0 {
             guard let get = pendingGet else { break }
             pendingGet = nil
-            get.answer(.message(number: unused.removeFirst(), history, body, remaining: get.remaining))
+            get.answer(.message(number: unused.removeFirst(), deliveryRecord, body, remaining: get.remaining))
         }
         if !unused.isEmpty { requeue(consumer, ClosedRange(unused), .unused) }
     }
 
-    func locate(_ consumer: UInt32, offset: UInt64) {
+    func setPositionOffset(_ consumer: UInt32, offset: UInt64) {
         // The group ID distinguishes the queue from an earlier one with the same name.
         consumers[consumer]?.positionOffset = offset &+ handle.group.rawValue &* 0x9E37_79B9_7F4A_7C15
     }
@@ -383,15 +389,17 @@ final class QueueSession: QueueSessionDelegate {
 
     /// Confirms publishes from the spool. A shovel or federation link keeps waiting, because its source still has the
     /// messages. A commit that includes settlements keeps waiting too.
-    func ownerIsSilent() {
-        guard publisher.linkRound == nil, !publishes.isEmpty || waiting.first?.isForCommit == true else { return }
-        handle.ownerWatch?.whenSpooled(id) { [self] last in
+    func ownerBecameUnreachable() {
+        guard publisher.linkRound == nil, !publishes.isEmpty || pendingCallbacks.first?.isForCommit == true else {
+            return
+        }
+        handle.ownerMonitor?.whenSpooled(id) { [self] last in
             guard !channel.hasEnded else { return }
             for tags in takePublishes(through: last) { publisher.confirm(tags) }
-            while nextConsumer == 1, !hasIssuedGet, let first = waiting.first, first.isForCommit,
+            while nextConsumer == 1, !hasIssuedGet, let first = pendingCallbacks.first, first.isForCommit,
                 first.sequence <= last
             {
-                waiting.popFirst()
+                pendingCallbacks.popFirst()
                 first.answer(.done)
             }
         }
@@ -403,21 +411,21 @@ final class QueueSession: QueueSessionDelegate {
             channel.hasEnded || channel.sessions[handle.group] === self,
             "an ending session does not remove its successor from the channel")
         switch end {
-        case .lost(let loss): lost(loss)
+        case .lost(let loss): handleSessionLoss(loss)
         case .queueGone: queueGone()
         }
     }
 
     /// Handles a session that the queue no longer knows. The outcome of its publishes is unknown, so the channel fails.
     /// If the session was idle, the channel instead opens a new one when needed.
-    private func lost(_ loss: SessionLoss) {
+    private func handleSessionLoss(_ loss: SessionLoss) {
         channel.sessions[handle.group] = nil
         let isIdle =
-            publishes.isEmpty && waiting.isEmpty && pendingGet == nil && publisher.mode != .transactional
+            publishes.isEmpty && pendingCallbacks.isEmpty && pendingGet == nil && publisher.mode != .transactional
             && !channel.holdsMessages(of: self)
         consumers.removeAll()
         pendingGet = nil
-        waiting.removeAll()
+        pendingCallbacks.removeAll()
         guard !isIdle else { return publisher.routes.removeAll() }
         let reason =
             loss == .refused(.limit)
@@ -430,22 +438,22 @@ final class QueueSession: QueueSessionDelegate {
     /// Answers everything that waited for the deleted queue. A node-local queue may have been lost with its node, so
     /// its unconfirmed publishes are refused if `refusesForDeletedTransientQueues` is set.
     private func queueGone() {
-        let lost = takePublishes(through: .max)
+        let unconfirmedTags = takePublishes(through: .max)
         if handle.isTransient && publisher.refusesForDeletedTransientQueues {
-            for tags in lost { publisher.refuse(tags, .queueDeleted) }
+            for tags in unconfirmedTags { publisher.refuse(tags, .queueDeleted) }
         } else if handle.isTransient {
-            for tags in lost { publisher.confirm(tags, isStored: false) }
+            for tags in unconfirmedTags { publisher.confirm(tags, isStored: false) }
         } else {
-            publisher.lost(lost, marks.count == 1 ? marks.first?.mark : nil)
+            publisher.answerForDeletedQueue(unconfirmedTags, routingMarks.count == 1 ? routingMarks.first?.mark : nil)
         }
         channel.sessions[handle.group] = nil
-        while let first = waiting.popFirst() { first.answer(.queueGone) }
+        while let first = pendingCallbacks.popFirst() { first.answer(.queueGone) }
         let get = pendingGet
         pendingGet = nil
         get?.answer(.queueGone)
         let ended = consumers.sorted { $0.key < $1.key }
         consumers.removeAll()
-        for (_, source) in ended { source.endedByQueue() }
+        for (_, queueConsumer) in ended { queueConsumer.endedByQueue() }
     }
 
     /// Logs that a message stays in its queue, at most once a minute.

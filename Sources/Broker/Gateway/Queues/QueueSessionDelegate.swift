@@ -8,9 +8,9 @@ protocol QueueSessionDelegate: AnyObject {
     func applied(through: UInt64)
     /// Reports a command's result, if it is more than plain success.
     func outcome(_ outcome: Outcome, of sequence: UInt64)
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies)
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies)
     /// See `QueueClientEvent.positions`.
-    func locate(_ consumer: UInt32, offset: UInt64)
+    func setPositionOffset(_ consumer: UInt32, offset: UInt64)
     /// See `LeaderEvent.creditStatus`.
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
     /// The queue has replaced this consumer with another.
@@ -18,19 +18,19 @@ protocol QueueSessionDelegate: AnyObject {
     /// See `LeaderEvent.recalled`.
     func recalled(_ numbers: ClosedRange<UInt64>)
     /// The queue is node-local, and its node has been unreachable for so long that clients should stop waiting.
-    func ownerIsSilent()
+    func ownerBecameUnreachable()
     /// The session has ended without being closed by its delegate. No further events follow.
     func ended(_ end: SessionEnd)
 }
 
 extension QueueSessionDelegate {
     func applied(through: UInt64) {}
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {}
-    func locate(_ consumer: UInt32, offset: UInt64) {}
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {}
+    func setPositionOffset(_ consumer: UInt32, offset: UInt64) {}
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {}
     func consumerGone(_ consumer: UInt32) {}
     func recalled(_ numbers: ClosedRange<UInt64>) {}
-    func ownerIsSilent() {}
+    func ownerBecameUnreachable() {}
 }
 
 enum SessionEnd {

@@ -47,17 +47,20 @@ package struct RestoredMessage: Sendable {
 extension RestoredMessage {
     /// Returns the message without its additional routing keys, which nodes of older releases cannot read.
     ///
-    /// - Parameter knowsDeaths: whether those nodes can read the origin of a dead letter.
-    fileprivate func downgraded(knowsDeaths: Bool) -> RestoredMessage {
+    /// - Parameter supportsDeathCounts: whether those nodes can read the origin of a dead letter.
+    fileprivate func downgraded(supportsDeathCounts: Bool) -> RestoredMessage {
         message.withUnsafeBytes { buffer in
-            guard let view = try? MessageView(buffer), view.deaths > 0 || view.furtherKeys != nil else { return self }
+            guard let view = try? MessageView(buffer), view.deaths > 0 || view.extraRoutingKeys != nil else {
+                return self
+            }
             var head = EnvelopeHead()
-            head.begin(exchange: view.exchange, routingKey: view.routingKey, deaths: knowsDeaths ? view.deaths : 0)
+            head.begin(
+                exchange: view.exchange, routingKey: view.routingKey, deaths: supportsDeathCounts ? view.deaths : 0)
             head.finish(properties: view.properties)
-            var older = self
-            older.message = head.message(body: view.body)
-            older.options.headLength = UInt32(clamping: head.count)
-            return older
+            var legacyMessage = self
+            legacyMessage.message = head.message(body: view.body)
+            legacyMessage.options.headLength = UInt32(clamping: head.count)
+            return legacyMessage
         }
     }
 
@@ -65,9 +68,9 @@ extension RestoredMessage {
 
     /// The message with `isKept` set, so that a full queue that refuses it does not dead-letter it.
     fileprivate var asKept: RestoredMessage {
-        var kept = self
-        kept.options.isKept = true
-        return kept
+        var copy = self
+        copy.options.isKept = true
+        return copy
     }
 }
 
@@ -106,26 +109,30 @@ extension GatewayLoop {
         _ answer: @escaping (RestorationOutcome) -> Void
     ) {
         if let alarm = queueAlarms.reason(for: group) { return answer(.alarm(alarm)) }
-        let knowsDeaths = node.topology.isEnabled(.deathCounts)
-        let isCurrent = node.topology.isEnabled(.deadLettersBeforeDeletion)
-        if !isCurrent, let format = messages.compactMap(\.unknownFormat).first { return answer(.unknownFormat(format)) }
+        let supportsDeathCounts = node.topology.isEnabled(.deathCounts)
+        let supportsFurtherKeys = node.topology.isEnabled(.deadLettersBeforeDeletion)
+        if !supportsFurtherKeys, let format = messages.compactMap(\.unknownFormat).first {
+            return answer(.unknownFormat(format))
+        }
         guard node.topology.isEnabled(.amqp10) || !messages.contains(where: \.isAMQP10) else {
             return answer(.unknownFormat(MessageFormat.amqp10.rawValue))
         }
-        let messages = messages.map { isCurrent ? $0.asKept : $0.downgraded(knowsDeaths: knowsDeaths) }
+        let messages = messages.map {
+            supportsFurtherKeys ? $0.asKept : $0.downgraded(supportsDeathCounts: supportsDeathCounts)
+        }
         let limit = configuration.maxMessageSize
         guard messages.allSatisfy({ $0.bodyLength <= limit }) else { return answer(.tooLarge(limit: limit)) }
         guard let handle = queues.existing(group) else { return answer(.unknown) }
         guard !messages.isEmpty else { return answer(.stored(refused: 0)) }
         let mustFit = mustFit && node.topology.isEnabled(.fittingInsertions)
         BatchSession.run(at: handle, until: .allApplied) { session in
-            let rule = adoptsKeys ? handle.workQueue?.jobs : nil
+            let jobRule = adoptsKeys ? handle.workQueue?.jobRule : nil
             return messages.map { message in
                 message.message.withUnsafeBytes { bytes in
                     var options = message.options
                     options.group = handle.messageGroup(of: bytes)
                     options.mustFit = mustFit && options.delay == nil
-                    guard let job = rule?.header(copying: bytes, .adopt) else {
+                    guard let job = jobRule?.header(copying: bytes, .adopt) else {
                         return handle.client.publish(session, options, length: bytes.count) {
                             $0.copyMemory(from: bytes)
                         }

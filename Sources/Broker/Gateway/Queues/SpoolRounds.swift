@@ -11,18 +11,18 @@ final class SpoolRounds {
         var handles: [QueueHandle] = []
         var backlogs: [SpoolAppend.Backlog] = []
         /// The distinct chunks, which `backlogs` refer to by index.
-        var table: [Bytes] = []
+        var chunkTable: [Bytes] = []
 
-        var writers: [SpoolWriter] { handles.compactMap { $0.ownerWatch?.spool } }
+        var writers: [SpoolWriter] { handles.compactMap { $0.ownerMonitor?.spool } }
         var isShared: Bool { gateway.node.topology.isEnabled(.sharedSpools) && !gateway.planted(.spoolsEachCopy) }
     }
 
-    private var due: [QueueHandle] = []
+    private var dueHandles: [QueueHandle] = []
     private var isWriting = false
 
     /// Includes a queue's `SpoolWriter` in the next round.
-    func enlist(_ handle: QueueHandle) {
-        due.append(handle)
+    func addToNextRound(_ handle: QueueHandle) {
+        dueHandles.append(handle)
         guard !isWriting else { return }
         isWriting = true
         // Defer the round, because the caller may be submitting commands that must share a batch.
@@ -31,30 +31,31 @@ final class SpoolRounds {
 
     private func begin() {
         invariant(isWriting, "a round in progress keeps another from being scheduled")
-        guard let gateway = due.first?.gateway else {
+        guard let gateway = dueHandles.first?.gateway else {
             isWriting = false
             return
         }
         var round = Round(gateway: gateway)
-        var numbers: [Bytes: Int] = [:]
+        var chunkIndices: [Bytes: Int] = [:]
         var size = 0
-        let handles = due
-        due = []
+        let handles = dueHandles
+        dueHandles = []
         for handle in handles {
-            guard let writer = handle.ownerWatch?.spool, let (chunks, offset) = writer.beginRound() else { continue }
+            guard let writer = handle.ownerMonitor?.spool, let (chunks, offset) = writer.beginRound() else { continue }
             let isShared = round.isShared
-            let new = isShared ? Set(chunks.filter { numbers[$0] == nil }).map(\.count) : chunks.map(\.count)
-            let needed = new.reduce(0, +) + (isShared ? new.count * Spools.chunkOverhead : 0)
-            guard gateway.node.topology.spools.hasRoom(for: size + needed) else {
+            let newChunkSizes =
+                isShared ? Set(chunks.filter { chunkIndices[$0] == nil }).map(\.count) : chunks.map(\.count)
+            let neededBytes = newChunkSizes.reduce(0, +) + (isShared ? newChunkSizes.count * Spools.chunkOverhead : 0)
+            guard gateway.node.topology.spools.hasRoom(for: size + neededBytes) else {
                 writer.endRound()
                 continue
             }
-            size += needed
+            size += neededBytes
             let indices = chunks.map { chunk in
-                if let known = numbers[chunk] { return known }
-                numbers[chunk] = round.table.count
-                round.table.append(chunk)
-                return round.table.count - 1
+                if let existingIndex = chunkIndices[chunk] { return existingIndex }
+                chunkIndices[chunk] = round.chunkTable.count
+                round.chunkTable.append(chunk)
+                return round.chunkTable.count - 1
             }
             round.handles.append(handle)
             round.backlogs.append(SpoolAppend.Backlog(spool: writer.id, offset: offset, chunks: indices))
@@ -63,13 +64,13 @@ final class SpoolRounds {
     }
 
     private func writeNext(of round: Round) {
-        var rest = round
+        var remainingRound = round
         let spools = round.gateway.node.topology.spools
         // A spool that has missed a chunk accepts no later chunks.
-        rest.backlogs.removeAll { spools.length(of: $0.spool) != $0.offset }
-        let append = SpoolAppend(taking: &rest.backlogs, of: round.table)
+        remainingRound.backlogs.removeAll { spools.length(of: $0.spool) != $0.offset }
+        let append = SpoolAppend(taking: &remainingRound.backlogs, of: round.chunkTable)
         guard !append.isEmpty else { return end(round) }
-        propose(round.isShared ? [.appendToSpools(append)] : append.unshared, of: rest)
+        propose(round.isShared ? [.appendToSpools(append)] : append.unshared, of: remainingRound)
     }
 
     private func propose(_ commands: [TopologyCommand], of round: Round) {
@@ -92,8 +93,8 @@ final class SpoolRounds {
 
     private func end(_ round: Round) {
         for handle in round.handles {
-            handle.ownerWatch?.spool?.endRound()
-            handle.reviewOwner()
+            handle.ownerMonitor?.spool?.endRound()
+            handle.checkOwnerReachability()
         }
         begin()
     }

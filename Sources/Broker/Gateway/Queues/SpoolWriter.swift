@@ -12,7 +12,7 @@ final class SpoolWriter {
     /// An upper bound on how long a metadata proposal can stay in flight.
     private static let requestLifetime = Interval.seconds(60)
 
-    private struct Confirmed {
+    private struct ConfirmedSession {
         var through: UInt64
         var isClosed = false
     }
@@ -25,12 +25,12 @@ final class SpoolWriter {
     private var isWriting = false
     /// Set if the metadata has no room. Later messages wait for the queue's own answer.
     private var isFull = false
-    private var waiting: [SessionID: (_ through: UInt64) -> Void] = [:]
+    private var pendingConfirms: [SessionID: (_ through: UInt64) -> Void] = [:]
     /// The commands that the current round will confirm, and the spool's length after that round.
-    private var round: [(session: SessionID, last: UInt64, confirm: (_ through: UInt64) -> Void)] = []
-    private var roundEnd = 0
+    private var roundConfirms: [(session: SessionID, last: UInt64, confirm: (_ through: UInt64) -> Void)] = []
+    private var lengthAfterRound = 0
     /// The sessions whose messages were confirmed from the spool.
-    private var confirmed: [SessionID: Confirmed] = [:]
+    private var confirmedSessions: [SessionID: ConfirmedSession] = [:]
     /// False if the queue has lost or refused a message that was confirmed from the spool.
     private var isDelivered = true
     /// Whether the proposal of the first chunk has timed out. It could then recreate the spool after its removal.
@@ -48,27 +48,27 @@ final class SpoolWriter {
     /// session is answered.
     func whenSpooled(_ session: SessionID, _ confirm: @escaping (_ through: UInt64) -> Void) {
         guard !isFull else { return }
-        waiting[session] = confirm
+        pendingConfirms[session] = confirm
         guard !isWriting else { return }
         isWriting = true
-        handle.gateway.flushing.spools.enlist(handle)
+        handle.gateway.flushing.spools.addToNextRound(handle)
     }
 
     /// Returns the chunks of the messages that are not in the spool yet, and their offset in the spool.
     func beginRound() -> (chunks: [Bytes], offset: Int)? {
-        invariant(isWriting && round.isEmpty, "a writer is in one round at a time")
-        round = waiting.sorted { $0.key < $1.key }.compactMap { session, confirm in
+        invariant(isWriting && roundConfirms.isEmpty, "a writer is in one round at a time")
+        roundConfirms = pendingConfirms.sorted { $0.key < $1.key }.compactMap { session, confirm in
             handle.client.lastUnanswered(session).map { (session: session, last: $0, confirm: confirm) }
         }
-        waiting = [:]
-        isWriting = !round.isEmpty
+        pendingConfirms = [:]
+        isWriting = !roundConfirms.isEmpty
         guard isWriting else { return nil }
         let batches = handle.client.unansweredBatches(from: nextBatch)
         let chunks = SpooledBatches.encode(batches, chunkLimit: Spools.chunkLimit)
         handle.markDirty()
         nextBatch = handle.client.openBatch
-        roundEnd = chunks.reduce(length) { $0 + $1.count }
-        guard roundEnd > SpoolWriter.lengthLimit else { return (chunks, length) }
+        lengthAfterRound = chunks.reduce(length) { $0 + $1.count }
+        guard lengthAfterRound > SpoolWriter.lengthLimit else { return (chunks, length) }
         endRound()
         return nil
     }
@@ -77,19 +77,19 @@ final class SpoolWriter {
 
     /// Confirms the round's messages if the spool has all of them, and otherwise stops spooling.
     func endRound() {
-        invariant(isWriting && !round.isEmpty, "a round ends once, after it has begun")
-        let finished = round
-        round = []
-        guard handle.gateway.node.topology.spools.length(of: id) == roundEnd else {
-            return (isFull, isWriting, waiting) = (true, false, [:])
+        invariant(isWriting && !roundConfirms.isEmpty, "a round ends once, after it has begun")
+        let finished = roundConfirms
+        roundConfirms = []
+        guard handle.gateway.node.topology.spools.length(of: id) == lengthAfterRound else {
+            return (isFull, isWriting, pendingConfirms) = (true, false, [:])
         }
-        length = roundEnd
+        length = lengthAfterRound
         for (session, last, confirm) in finished where handle.isOpen(session) {
-            confirmed[session] = Confirmed(through: last)
+            confirmedSessions[session] = ConfirmedSession(through: last)
             confirm(last)
         }
-        isWriting = !waiting.isEmpty
-        if isWriting { handle.gateway.flushing.spools.enlist(handle) }
+        isWriting = !pendingConfirms.isEmpty
+        if isWriting { handle.gateway.flushing.spools.addToNextRound(handle) }
     }
 
     /// Whether the queue has answered every batch that is in the spool or being written to it.
@@ -98,24 +98,24 @@ final class SpoolWriter {
     /// Returns whether a session must stay open until the spool ends. Otherwise the queue client could not distinguish
     /// its own close from the queue ending the session without storing the messages.
     func defersClose(of session: SessionID) -> Bool {
-        confirmed[session]?.isClosed = true
-        return confirmed[session] != nil
+        confirmedSessions[session]?.isClosed = true
+        return confirmedSessions[session] != nil
     }
 
     func sessionLost(_ session: SessionID) {
-        if confirmed.removeValue(forKey: session) != nil { isDelivered = false }
+        if confirmedSessions.removeValue(forKey: session) != nil { isDelivered = false }
     }
 
     /// A policy that was set while the node was unreachable can make the queue refuse a confirmed message.
     func rejected(_ sequence: UInt64, of session: SessionID) {
-        if sequence <= confirmed[session]?.through ?? 0 { isDelivered = false }
+        if sequence <= confirmedSessions[session]?.through ?? 0 { isDelivered = false }
     }
 
     /// Removes the spool if the queue has answered all of its messages, and returns whether it did.
     func finish() -> Bool {
         guard !isWriting, isAnswered else { return false }
-        invariant(waiting.isEmpty && round.isEmpty, "no confirm waits for a spool that ends")
-        for session in confirmed.filter(\.value.isClosed).keys.sorted() { handle.client.leaveSession(session) }
+        invariant(pendingConfirms.isEmpty && roundConfirms.isEmpty, "no confirm waits for a spool that ends")
+        for session in confirmedSessions.filter(\.value.isClosed).keys.sorted() { handle.client.leaveSession(session) }
         handle.markDirty()
         guard nextBatch != 0 else { return true }
         let (gateway, end) = (handle.gateway, TopologyCommand.endSpool(id, isDelivered: isDelivered))

@@ -90,30 +90,30 @@ package final class Alarms {
     }
 
     func receive(_ resources: NodeResources, of sender: NodeID) {
-        let known = peerResources.updateValue(resources, forKey: sender)
+        let previous = peerResources.updateValue(resources, forKey: sender)
         // The peer has just become reachable, and may not have this node's report yet.
-        if known == nil { reportResources(to: sender) }
-        guard known?.alarms ?? [] != resources.alarms else { return }
+        if previous == nil { reportResources(to: sender) }
+        guard previous?.alarms ?? [] != resources.alarms else { return }
         gateway.logger.warning(
             "the resource alarms of another node changed",
             metadata: ["node": "\(sender)", "alarm": "\(resources.alarms.reason ?? "none")"])
         combineAlarms()
     }
 
-    func forgetResources(of lost: NodeID) {
-        guard let known = peerResources.removeValue(forKey: lost), !known.alarms.isEmpty else { return }
-        gateway.logger.warning("cleared the resource alarms of an unreachable node", metadata: ["node": "\(lost)"])
+    func forgetResources(of lostNode: NodeID) {
+        guard let previous = peerResources.removeValue(forKey: lostNode), !previous.alarms.isEmpty else { return }
+        gateway.logger.warning("cleared the resource alarms of an unreachable node", metadata: ["node": "\(lostNode)"])
         combineAlarms()
     }
 
     private func combineAlarms() {
-        var all = peerResources.mapValues(\.alarms)
-        all[node.nodeID] = monitor.state.alarms
+        var alarmsByNode = peerResources.mapValues(\.alarms)
+        alarmsByNode[node.nodeID] = monitor.state.alarms
         node.setAlarmedNodes(alarmedNodes)
         // An older node sends no key ceiling, so this node's ceiling is applied for that node's alarm too.
-        let alarms = node.topology.isEnabled(.keyCeilings) ? [monitor.state.alarms] : Array(all.values)
+        let alarms = node.topology.isEnabled(.keyCeilings) ? [monitor.state.alarms] : Array(alarmsByNode.values)
         if alarms.contains(where: { $0.contains(.memory) }) { DeduplicationKeyLimiter.run(on: gateway) }
-        setActive(ClusterAlarms(all, on: node.nodeID, clusterSize: node.topology.nodes.count))
+        setActive(ClusterAlarms(alarmsByNode, on: node.nodeID, clusterSize: node.topology.nodes.count))
     }
 
     /// Raises or clears the alarms that block publishers. A connection that publishes during an alarm has to wait, and
@@ -121,12 +121,12 @@ package final class Alarms {
     func setActive(_ next: ClusterAlarms) {
         guard active != next else { return }
         let affectsAll = (reason == nil) != (next.reason == nil)
-        if active.scoped != next.scoped { gateway.invalidateRoutes() }
-        if next.scoped.isEmpty { toleratedBytes = 0 }
+        if active.perNodeAlarms != next.perNodeAlarms { gateway.invalidateRoutes() }
+        if next.perNodeAlarms.isEmpty { toleratedBytes = 0 }
         active = next
         for connection in gateway.connections.values.sorted(by: { $0.id < $1.id })
         where affectsAll || connection.alarmedQueue != nil || connection.output.transport.freesMemoryByPublishing {
-            connection.reviewAlarm()
+            connection.updateAlarmState()
         }
     }
 
@@ -138,23 +138,26 @@ package final class Alarms {
             nextAbort = nil
             return
         }
-        let due = nextAbort ?? now + Alarms.abortDelay
-        nextAbort = now < due ? due : now + Alarms.abortInterval
-        guard now >= due else { return }
+        let abortTime = nextAbort ?? now + Alarms.abortDelay
+        nextAbort = now < abortTime ? abortTime : now + Alarms.abortInterval
+        guard now >= abortTime else { return }
         func size(_ channel: GatewayChannel) -> Int {
             channel.publisher.held.countedBytes + channel.namedTransactions.countedBytes
         }
-        let blocked = gateway.channels.values.filter {
+        let blockedChannels = gateway.channels.values.filter {
             ($0.connection.isAlarmed || $0.connection.limitsPublishersByCredit) && size($0) > 0
-                && $0.publisher.pace.distribution == nil && !$0.hasLostClient
+                && $0.publisher.flowControl.distribution == nil && !$0.hasLostClient
         }
-        let relief = gateway.configuration.resourceLimits.transactionAbortBytes
-        var wanted = relief / max(1, gateway.configuration.eventLoops)
-        guard gateway.clientMemory.transactionBytes >= relief, blocked.reduce(0, { $0 + size($1) }) >= wanted else {
+        let nodeBytesToFree = gateway.configuration.resourceLimits.transactionAbortBytes
+        var bytesToFree = nodeBytesToFree / max(1, gateway.configuration.eventLoops)
+        guard gateway.clientMemory.transactionBytes >= nodeBytesToFree,
+            blockedChannels.reduce(0, { $0 + size($1) }) >= bytesToFree
+        else {
             return
         }
-        for channel in blocked.sorted(by: { (size($0), $0.serial) > (size($1), $1.serial) }) where wanted > 0 {
-            wanted -= size(channel)
+        for channel in blockedChannels.sorted(by: { (size($0), $0.serial) > (size($1), $1.serial) })
+        where bytesToFree > 0 {
+            bytesToFree -= size(channel)
             channel.connection.log("aborted a transaction to clear the memory alarm", level: .warning)
             channel.adapter?.fail(.invalid("the transaction was aborted because the node is low on memory"))
         }

@@ -18,11 +18,11 @@ package final class ClientBudget {
     private let limit: Int
     private let loops: Int
     /// The connections with a nonzero charge, by ID.
-    private var holders: [UInt64: GatewayConnection] = [:]
+    private var chargedConnections: [UInt64: GatewayConnection] = [:]
     /// The newest shared body of each fingerprint. A body removes itself when its last receiver has it.
     private var bodies: [SharedBody.Fingerprint: Unmanaged<SharedBody>] = [:]
     /// The bytes charged since `shedIfExhausted` last examined the backlogs.
-    private var growth = 0
+    private var bytesSinceLastShed = 0
     /// The bytes that dropping all volatile backlogs would free.
     package var volatileBytes = 0
 
@@ -39,12 +39,12 @@ package final class ClientBudget {
 
     fileprivate func charge(_ change: Int) {
         memory.addHeldBytes(change)
-        growth += max(0, change)
+        bytesSinceLastShed += max(0, change)
     }
 
     func charge(_ connection: GatewayConnection, from old: Int, to new: Int) {
         charge(new - old)
-        if (old == 0) != (new == 0) { holders[connection.id] = new == 0 ? nil : connection }
+        if (old == 0) != (new == 0) { chargedConnections[connection.id] = new == 0 ? nil : connection }
     }
 
     /// Returns one copy of a body for all receivers that wait for the same bytes.
@@ -52,9 +52,9 @@ package final class ClientBudget {
     /// - Parameter owner: the memory of `bytes`, if it may be kept instead of a copy.
     func share(_ bytes: UnsafeRawBufferPointer, owner: Bytes?) -> SharedBody {
         let fingerprint = SharedBody.Fingerprint(bytes)
-        if let known = bodies[fingerprint]?.takeUnretainedValue(), known.equals(bytes) { return known }
-        let kept = owner.flatMap { $0.heldByteCount <= 2 * $0.count ? $0 : nil } ?? Bytes(copying: bytes)
-        let body = SharedBody(kept, fingerprint, self)
+        if let existing = bodies[fingerprint]?.takeUnretainedValue(), existing.equals(bytes) { return existing }
+        let retainedBytes = owner.flatMap { $0.heldByteCount <= 2 * $0.count ? $0 : nil } ?? Bytes(copying: bytes)
+        let body = SharedBody(retainedBytes, fingerprint, self)
         bodies[fingerprint] = .passUnretained(body)
         return body
     }
@@ -69,14 +69,14 @@ package final class ClientBudget {
 
     /// Recomputes the charges. This runs periodically, because a socket does not report partial writes.
     func recount() {
-        for connection in holders.values.sorted(by: { $0.id < $1.id }) { connection.output.updateCharge() }
+        for connection in chargedConnections.values.sorted(by: { $0.id < $1.id }) { connection.output.updateCharge() }
     }
 
     /// Drops the largest volatile backlogs, if the budget is exhausted and they use over half of this loop's quota.
     func shedIfExhausted() {
-        guard growth > limit / 64, isExhausted, volatileBytes > limit / 2 / loops else { return }
-        growth = 0
-        let backlogs = holders.values.compactMap { connection in
+        guard bytesSinceLastShed > limit / 64, isExhausted, volatileBytes > limit / 2 / loops else { return }
+        bytesSinceLastShed = 0
+        let backlogs = chargedConnections.values.compactMap { connection in
             connection.output.backlog.map { (size: $0.volatileBytes, id: connection.id, backlog: $0) }
         }
         for largest in backlogs.sorted(by: { ($0.size, $0.id) > ($1.size, $1.id) }) {
@@ -121,16 +121,16 @@ package final class SharedBody {
     deinit { budget.remove(self) }
 
     fileprivate func equals(_ other: UnsafeRawBufferPointer) -> Bool {
-        bytes.withUnsafeBytes { own in
-            guard own.baseAddress != other.baseAddress else { return true }
-            let words = own.count / 8
+        bytes.withUnsafeBytes { ownBytes in
+            guard ownBytes.baseAddress != other.baseAddress else { return true }
+            let words = ownBytes.count / 8
             var difference: UInt64 = 0
             for index in 0..<words {
                 difference |=
-                    own.loadUnaligned(fromByteOffset: index &* 8, as: UInt64.self)
+                    ownBytes.loadUnaligned(fromByteOffset: index &* 8, as: UInt64.self)
                     ^ other.loadUnaligned(fromByteOffset: index &* 8, as: UInt64.self)
             }
-            return difference == 0 && own[(words * 8)...].elementsEqual(other[(words * 8)...])
+            return difference == 0 && ownBytes[(words * 8)...].elementsEqual(other[(words * 8)...])
         }
     }
 }

@@ -8,7 +8,7 @@ struct ClusterAlarms: Equatable, Sendable {
     /// The reason of the alarm that blocks all publishers; nil if there is none.
     private(set) var reason: String?
     /// Per-node alarms, which block only publishing to queues that have a replica on that node.
-    private(set) var scoped: [NodeID: ResourceAlarms] = [:]
+    private(set) var perNodeAlarms: [NodeID: ResourceAlarms] = [:]
 
     init() {}
 
@@ -19,12 +19,12 @@ struct ClusterAlarms: Equatable, Sendable {
         }
         // Messages pass through the memory of their client's node, wherever they are stored.
         reason = alarms[local]?.intersection(.memory).reason
-        scoped = alarms.filter { !$0.value.isEmpty }
+        perNodeAlarms = alarms.filter { !$0.value.isEmpty }
     }
 
-    var isEmpty: Bool { reason == nil && scoped.isEmpty }
+    var isEmpty: Bool { reason == nil && perNodeAlarms.isEmpty }
 
-    func scopedAlarms(of members: [NodeID]) -> ResourceAlarms {
-        members.reduce(ResourceAlarms()) { $0.union(scoped[$1] ?? []) }
+    func combinedAlarms(of members: [NodeID]) -> ResourceAlarms {
+        members.reduce(ResourceAlarms()) { $0.union(perNodeAlarms[$1] ?? []) }
     }
 }

@@ -27,8 +27,9 @@ package struct ControlGroup {
     /// if a control group has a CPU quota. A fraction is rounded up.
     package static func processors(online: Int, _ read: (String) -> String?) -> Int {
         let mask = read("/proc/self/status")?.split(separator: "\n").first { $0.hasPrefix("Cpus_allowed:") }
-        let allowed = mask?.drop { $0 != ":" }.reduce(0) { $0 + ($1.hexDigitValue?.nonzeroBitCount ?? 0) } ?? online
-        return max(all(of: "cpu", read).compactMap { $0.quota(read) }.reduce(min(online, allowed), min), 1)
+        let allowedProcessors =
+            mask?.drop { $0 != ":" }.reduce(0) { $0 + ($1.hexDigitValue?.nonzeroBitCount ?? 0) } ?? online
+        return max(all(of: "cpu", read).compactMap { $0.quota(read) }.reduce(min(online, allowedProcessors), min), 1)
     }
 
     private func quota(_ read: (String) -> String?) -> Int? {

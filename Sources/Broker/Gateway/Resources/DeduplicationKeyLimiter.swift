@@ -9,11 +9,11 @@ package enum DeduplicationKeyLimiter {
     /// Returns the most keys that each queue may keep, so that all together take a quarter of the memory limit. Only
     /// the largest queues exceed it.
     package static func ceiling(of counts: [Int], memoryLimit: UInt64) -> Int {
-        var free = Int(clamping: memoryLimit / 4 / keySize)
+        var remainingKeys = Int(clamping: memoryLimit / 4 / keySize)
         for (index, count) in counts.sorted().enumerated() {
-            let quota = free / (counts.count - index)
+            let quota = remainingKeys / (counts.count - index)
             guard count <= quota else { return quota }
-            free -= count
+            remainingKeys -= count
         }
         return .max
     }

@@ -3,8 +3,7 @@
 /// Trimming locks the heap while it runs. It is therefore done only near the memory limit, or when the process is
 /// almost idle and has grown since the last trim, as after a burst of clients.
 package struct HeapTrimming: Sendable {
-    /// The minimum growth in bytes that justifies a trim.
-    private static let step: UInt64 = 1 << 20
+    private static let minGrowthBytes: UInt64 = 1 << 20
 
     private let limit: UInt64
     /// The lowest resident size in bytes since the last trim.
@@ -19,7 +18,7 @@ package struct HeapTrimming: Sendable {
     package mutating func isDue(resident: UInt64, load: Double) -> Bool {
         if resident >= limit - limit / 20 { return true }
         minResident = min(minResident, resident)
-        return load < 0.1 && resident >= minResident + HeapTrimming.step
+        return load < 0.1 && resident >= minResident + HeapTrimming.minGrowthBytes
     }
 
     package mutating func trimmed(resident: UInt64) { minResident = resident }

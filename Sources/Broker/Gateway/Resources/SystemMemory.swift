@@ -5,7 +5,7 @@ package enum SystemMemory {
     ///
     /// - Parameter read: the text of the file at a path, nil when there is none.
     package static func available(_ read: (String) -> String?) -> UInt64? {
-        var least = read("/proc/meminfo").flatMap(total)
+        var lowestLimit = read("/proc/meminfo").flatMap(total)
         for group in ControlGroup.all(of: "memory", read) {
             // Above `memory.high`, the kernel throttles the process instead of killing it.
             for file in group.isVersion2 ? ["memory.max", "memory.high"] : ["memory.limit_in_bytes"] {
@@ -13,10 +13,10 @@ package enum SystemMemory {
                 guard let limit = read("\(group.directory)/\(file)").flatMap({ UInt64($0.trimmed) }), limit > 0 else {
                     continue
                 }
-                least = min(least ?? limit, limit)
+                lowestLimit = min(lowestLimit ?? limit, limit)
             }
         }
-        return least
+        return lowestLimit
     }
 
     /// Resident bytes of a process.

@@ -6,9 +6,9 @@ import Topology
 final class UsageLimiter {
     private unowned let gateway: GatewayLoop
     /// The usage counters that have a limit, as of the topology's access generation `generation`.
-    private var limited: [Usage] = []
+    private var limitedCounters: [Usage] = []
     private var generation: UInt64?
-    private var reported: [Usage: Int] = [:]
+    private var reportedUsage: [Usage: Int] = [:]
     private var reportedAt = Instant.zero
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
@@ -21,17 +21,17 @@ final class UsageLimiter {
     /// - Throws: if its user or virtual host has reached the connection limit.
     func admit(_ name: String, to vhost: String) throws(Refusal) {
         let topology = node.topology
-        let host = Usage(.connections, of: .virtualHost(vhost))
-        let hostLimit = topology.limits(of: host.owner).maximum(.connections)
-        guard usage.enter(host, most: hostLimit) else {
+        let vhostUsage = Usage(.connections, of: .virtualHost(vhost))
+        let vhostLimit = topology.limits(of: vhostUsage.owner).maximum(.connections)
+        guard usage.enter(vhostUsage, maximumCount: vhostLimit) else {
             throw .notAllowed(
                 "access to vhost '\(vhost)' refused for user '\(name)': connection limit "
-                    + "(\(hostLimit ?? 0)) is reached")
+                    + "(\(vhostLimit ?? 0)) is reached")
         }
         let user = Usage(.connections, of: .user(name))
         let userLimit = topology.limits(of: user.owner).maximum(.connections)
-        guard usage.enter(user, most: userLimit) else {
-            usage.leave(host)
+        guard usage.enter(user, maximumCount: userLimit) else {
+            usage.leave(vhostUsage)
             throw .notAllowed(
                 "connection refused for user '\(name)': user connection limit (\(userLimit ?? 0)) is "
                     + "reached")
@@ -43,7 +43,7 @@ final class UsageLimiter {
     /// - Throws: if the user has reached the channel limit.
     func admitChannel(of user: String) throws(Refusal) {
         let limit = node.topology.limits(of: .user(user)).maximum(.channels)
-        guard usage.enter(Usage(.channels, of: .user(user)), most: limit) else {
+        guard usage.enter(Usage(.channels, of: .user(user)), maximumCount: limit) else {
             throw .notAllowed(
                 "number of channels opened for user '\(user)' has reached the maximum allowed user limit of "
                     + "\(limit ?? 0)")
@@ -55,14 +55,14 @@ final class UsageLimiter {
         let topology = node.topology
         if topology.accessGeneration != generation {
             generation = topology.accessGeneration
-            limited = topology.limitedOwners.flatMap { owner in
+            limitedCounters = topology.limitedOwners.flatMap { owner in
                 owner.limits.filter { $0 != .queues }.map { Usage($0, of: owner) }
             }
         }
-        guard !limited.isEmpty || !reported.isEmpty else { return }
-        let current = usage.own(limited)
-        guard current != reported || gateway.now - reportedAt >= Interval.seconds(1) else { return }
-        reported = current
+        guard !limitedCounters.isEmpty || !reportedUsage.isEmpty else { return }
+        let current = usage.localCounts(limitedCounters)
+        guard current != reportedUsage || gateway.now - reportedAt >= Interval.seconds(1) else { return }
+        reportedUsage = current
         reportedAt = gateway.now
         for other in topology.nodes.map(\.id).sorted() where other != node.nodeID {
             gateway.messaging.post(.usage(current), to: GatewayID(node: other, loop: 0))

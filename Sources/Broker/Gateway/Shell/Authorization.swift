@@ -49,7 +49,7 @@ package final class Authorization: Hashable, Sendable {
     func decision(on request: PermissionRequest, now: Instant?) -> AccessDecision {
         if let isAllowed = policy.decision(on: request, for: client) { return AccessDecision(isAllowed: isAllowed) }
         return state.withLock { state in
-            if let known = state.answers.decision(on: request, now: now) { return known }
+            if let cachedDecision = state.answers.decision(on: request, now: now) { return cachedDecision }
             let hasCapacity = state.undecided.count < Self.maxRequests && state.undecidedSize < Self.maxRequestBytes
             if hasCapacity && state.undecided.insert(request).inserted { state.undecidedSize += request.size }
             return .denied
@@ -93,10 +93,10 @@ package final class Authorization: Hashable, Sendable {
     ) {
         ask(requests, for: user, on: gateway) { [self] decisions in
             let now = gateway.now
-            let isIncomplete = decisions.contains { request, decision in
+            let hasBackendFailure = decisions.contains { request, decision in
                 decision == .unavailable && !state.withLock { $0.answers.isInGracePeriod(request, now: now) }
             }
-            guard isIncomplete && mayWait() else {
+            guard hasBackendFailure && mayWait() else {
                 record(decisions, on: gateway)
                 return done()
             }

@@ -2,40 +2,42 @@ import Synchronization
 
 /// Counts the memory that only clients or unreachable nodes can release, across all event loops of a node.
 final class ClientMemory: Sendable {
-    private let transactions = Atomic<Int>(0)
-    private let answers = Atomic<Int>(0)
-    private let held = Atomic<Int>(0)
-    private let kept = Atomic<Int>(0)
-    private let alarm = Atomic<Bool>(false)
+    private let transactionCounter = Atomic<Int>(0)
+    private let replyCounter = Atomic<Int>(0)
+    private let heldCounter = Atomic<Int>(0)
+    private let unreachableQueueCounter = Atomic<Int>(0)
+    private let alarmFlag = Atomic<Bool>(false)
 
-    var transactionBytes: Int { transactions.load(ordering: .relaxed) }
+    var transactionBytes: Int { transactionCounter.load(ordering: .relaxed) }
 
     /// The bytes of returns and other answers that clients have not read.
-    var replyBytes: Int { answers.load(ordering: .relaxed) }
+    var replyBytes: Int { replyCounter.load(ordering: .relaxed) }
 
     /// The bytes that are charged to the `ClientBudget` of any event loop.
-    var heldBytes: Int { held.load(ordering: .relaxed) }
+    var heldBytes: Int { heldCounter.load(ordering: .relaxed) }
 
-    /// The bytes of messages that wait for node-local queues on unreachable nodes; see `OwnerWatch`.
-    var keptBytes: Int { kept.load(ordering: .relaxed) }
+    /// The bytes of messages that wait for node-local queues on unreachable nodes; see `QueueOwnerMonitor`.
+    var unreachableQueueBytes: Int { unreachableQueueCounter.load(ordering: .relaxed) }
 
     /// Whether this node's own memory alarm is raised.
     var hasMemoryAlarm: Bool {
-        get { alarm.load(ordering: .relaxed) }
-        set { alarm.store(newValue, ordering: .relaxed) }
+        get { alarmFlag.load(ordering: .relaxed) }
+        set { alarmFlag.store(newValue, ordering: .relaxed) }
     }
 
     func addTransactionBytes(_ change: Int) {
-        let total = transactions.add(change, ordering: .relaxed).newValue
+        let total = transactionCounter.add(change, ordering: .relaxed).newValue
         precondition(total >= 0)
     }
 
-    func addHeldBytes(_ change: Int) { held.add(change, ordering: .relaxed) }
+    func addHeldBytes(_ change: Int) { heldCounter.add(change, ordering: .relaxed) }
 
-    func addKeptBytes(_ change: Int) { if change != 0 { kept.add(change, ordering: .relaxed) } }
+    func addUnreachableQueueBytes(_ change: Int) {
+        if change != 0 { unreachableQueueCounter.add(change, ordering: .relaxed) }
+    }
 
     func addReplyBytes(_ change: Int) {
-        let total = answers.add(change, ordering: .relaxed).newValue
+        let total = replyCounter.add(change, ordering: .relaxed).newValue
         precondition(total >= 0)
     }
 }

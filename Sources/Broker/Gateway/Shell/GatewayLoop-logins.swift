@@ -16,26 +16,28 @@ extension GatewayLoop {
         let host = request.client.address
         let backends = (request.client.clientProtocol == .http ? logins.httpBackends : nil) ?? logins.backends
         let chain = BackendChain(backends: backends, request: request, gateway: self, observer: observer)
-        let conclude: LoginAnswer = { [self] result in
-            let verdict: Result<Principal, LoginRefusal> = result.flatMap {
+        let finishLogin: LoginAnswer = { [self] result in
+            let finalResult: Result<Principal, LoginRefusal> = result.flatMap {
                 guard !request.client.isLoopback, let refusal = logins.refusal(ofRemote: $0, in: node.topology) else {
                     return .success($0)
                 }
                 return .failure(refusal)
             }
-            let isAccepted = (try? verdict.get()) != nil
+            let isAccepted = (try? finalResult.get()) != nil
             if isAccepted { statistics.churn.loginsSucceeded += 1 } else { statistics.churn.loginsFailed += 1 }
             connectionCount.loginAttempts.count(request.client.clientProtocol, isAccepted: isAccepted)
-            answer(verdict)
+            answer(finalResult)
         }
-        guard case .password(let user, let password) = request.credentials else { return chain.ask(conclude) }
+        guard case .password(let user, let password) = request.credentials else {
+            return chain.authenticateInOrder(finishLogin)
+        }
         guard node.topology.isBootstrapped else { return answer(.failure(.noUsers)) }
         // Clients with tokens often share a user name, so a few expired tokens would lock the others out.
         let isThrottled = !request.credentials.isToken
         if isThrottled, let pause = connectionCount.logins.withLock({ $0.pause(user: user, host: host, now: now) }) {
-            return conclude(.failure(.tooManyGuesses(pause)))
+            return finishLogin(.failure(.tooManyGuesses(pause)))
         }
-        chain.ask { [self] result in
+        chain.authenticateInOrder { [self] result in
             switch result {
             case .success:
                 if isThrottled { connectionCount.logins.withLock { $0.succeeded(user: user, host: host) } }
@@ -44,7 +46,7 @@ extension GatewayLoop {
                     connectionCount.logins.withLock { $0.failed(user: user, host: host, password: password, now: now) }
                 }
             }
-            conclude(result)
+            finishLogin(result)
         }
     }
 }
@@ -55,14 +57,18 @@ private struct BackendChain {
     let gateway: GatewayLoop
     let observer: GatewayLoop.LoginObserver?
 
-    /// - Parameter earlier: the refusals of the backends that were asked already.
-    func ask(after earlier: [LoginRefusal.BackendRefusal] = [], _ answer: @escaping GatewayLoop.LoginAnswer) {
-        guard let backend = backends.dropFirst(earlier.count).first else { return answer(.failure(.byAll(earlier))) }
+    /// - Parameter earlierRefusals: the refusals of the backends that were asked already.
+    func authenticateInOrder(
+        after earlierRefusals: [LoginRefusal.BackendRefusal] = [], _ answer: @escaping GatewayLoop.LoginAnswer
+    ) {
+        guard let backend = backends.dropFirst(earlierRefusals.count).first else {
+            return answer(.failure(.byAll(earlierRefusals)))
+        }
         backend.authenticate(request, on: gateway) { result in
             observer?(backend.name, result)
             let isOnlyInternal = backends.count == 1 && backend is InternalAuthenticator
             guard case .failure(let refusal) = result, !isOnlyInternal else { return answer(result) }
-            ask(after: earlier + [.init(backend: backend.name, refusal: refusal)], answer)
+            authenticateInOrder(after: earlierRefusals + [.init(backend: backend.name, refusal: refusal)], answer)
         }
     }
 }

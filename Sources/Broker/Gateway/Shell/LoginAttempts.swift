@@ -15,10 +15,10 @@ package final class LoginAttempts: Sendable {
     package func reset() { state.withLock { $0 = [:] } }
 
     func count(_ clientProtocol: ClientProtocol, isAccepted: Bool) {
-        state.withLock { all in
-            var counts = all[clientProtocol] ?? Counts()
+        state.withLock { countsByProtocol in
+            var counts = countsByProtocol[clientProtocol] ?? Counts()
             if isAccepted { counts.succeeded += 1 } else { counts.failed += 1 }
-            all[clientProtocol] = counts
+            countsByProtocol[clientProtocol] = counts
         }
     }
 }

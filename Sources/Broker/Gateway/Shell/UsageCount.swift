@@ -17,11 +17,11 @@ package struct Usage: Hashable, Sendable {
 /// latest reports from the other nodes.
 package final class UsageCount: Sendable {
     private struct State {
-        var own: [Usage: Int] = [:]
-        var others: [NodeID: [Usage: Int]] = [:]
+        var localCounts: [Usage: Int] = [:]
+        var peerCounts: [NodeID: [Usage: Int]] = [:]
 
         func total(_ usage: Usage) -> Int {
-            others.values.reduce(own[usage, default: 0]) { $0 + $1[usage, default: 0] }
+            peerCounts.values.reduce(localCounts[usage, default: 0]) { $0 + $1[usage, default: 0] }
         }
     }
 
@@ -29,11 +29,11 @@ package final class UsageCount: Sendable {
 
     package init() {}
 
-    /// Increments this node's count, or returns false if the cluster-wide total has reached `most`.
-    package func enter(_ usage: Usage, most: Int64?) -> Bool {
+    /// Increments this node's count, or returns false if the cluster-wide total has reached `maximumCount`.
+    package func enter(_ usage: Usage, maximumCount: Int64?) -> Bool {
         state.withLock { state in
-            if let most, Int64(state.total(usage)) >= most { return false }
-            state.own[usage, default: 0] += 1
+            if let maximumCount, Int64(state.total(usage)) >= maximumCount { return false }
+            state.localCounts[usage, default: 0] += 1
             return true
         }
     }
@@ -43,20 +43,21 @@ package final class UsageCount: Sendable {
     package func leave(_ usage: Usage, _ count: Int = 1) {
         guard count > 0 else { return }
         state.withLock { state in
-            let rest = state.own[usage, default: 0] - count
-            state.own[usage] = rest > 0 ? rest : nil
+            let remaining = state.localCounts[usage, default: 0] - count
+            state.localCounts[usage] = remaining > 0 ? remaining : nil
         }
     }
 
     /// Returns this node's counts for `usages`, omitting those that are zero.
-    package func own(_ usages: [Usage]) -> [Usage: Int] {
+    package func localCounts(_ usages: [Usage]) -> [Usage: Int] {
         state.withLock { state in
-            Dictionary(uniqueKeysWithValues: usages.compactMap { usage in state.own[usage].map { (usage, $0) } })
+            Dictionary(
+                uniqueKeysWithValues: usages.compactMap { usage in state.localCounts[usage].map { (usage, $0) } })
         }
     }
 
     /// Records the counts that another node has reported. Pass nil when that node is gone.
-    package func learn(_ usage: [Usage: Int]?, of node: NodeID) {
-        state.withLock { $0.others[node] = usage }
+    package func setPeerUsage(_ usage: [Usage: Int]?, of node: NodeID) {
+        state.withLock { $0.peerCounts[node] = usage }
     }
 }

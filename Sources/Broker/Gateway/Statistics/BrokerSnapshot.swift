@@ -82,7 +82,7 @@ package struct ConsumerSnapshot: Sendable {
     /// The acknowledgement timeout in milliseconds; nil for no limit.
     package var timeout: UInt64?
     package var unacknowledged = 0
-    package var pace = ConsumerRate()
+    package var ackRate = ConsumerRate()
     /// The ID by which its queue knows the consumer; nil at a stream.
     package var id: ConsumerID?
     /// The consumer's ID at a queue with a single active consumer; nil at other queues.
@@ -123,10 +123,10 @@ extension GatewayLoop {
     package var clientsByProtocol: ByProtocol<ClientTotals> {
         var totals = ByProtocol(repeating: ClientTotals())
         if let bridge { totals[.mqtt] = bridge.clientTotals }
-        for connection in connections.values where connection.isListed {
+        for connection in connections.values where connection.isVisibleInManagement {
             totals[connection.clientProtocol].connections += 1
         }
-        for channel in channels.values where channel.connection.isListed && !channel.hasLostClient {
+        for channel in channels.values where channel.connection.isVisibleInManagement && !channel.hasLostClient {
             let clientProtocol = channel.connection.clientProtocol
             totals[clientProtocol].channels += 1
             totals[clientProtocol].consumers += channel.consumerCount

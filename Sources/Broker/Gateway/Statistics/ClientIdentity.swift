@@ -36,14 +36,14 @@ package struct ClientFilter: Codable, Sendable {
     }
 
     func matches(_ connection: GatewayConnection) -> Bool {
-        connection.isListed
+        connection.isVisibleInManagement
             && matches(connection: connection.endpoints.name, vhost: connection.vhost, user: connection.user)
     }
 }
 
 extension GatewayConnection {
     /// A connection outlives its socket while its last publishes wait, but its client no longer exists.
-    var isListed: Bool { !output.hasLostSocket }
+    var isVisibleInManagement: Bool { !output.hasLostSocket }
 
     var identity: ClientIdentity {
         var client = ClientIdentity()

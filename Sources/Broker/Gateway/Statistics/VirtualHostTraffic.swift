@@ -33,11 +33,11 @@ extension GatewayLoop {
     /// Counts messages of clients that have no channel.
     package func count(_ traffic: MessageTraffic, of clientProtocol: ClientProtocol, in vhost: String) {
         statistics.endedTraffic[clientProtocol] += traffic
-        noteEnded(in: vhost) { $0.messages += traffic }
+        recordEndedTraffic(in: vhost) { $0.messages += traffic }
     }
 
     /// Keeps the counts of a channel or connection that ends, unless its virtual host is gone.
-    func noteEnded(in vhost: String, _ add: (inout VirtualHostTraffic) -> Void) {
+    func recordEndedTraffic(in vhost: String, _ add: (inout VirtualHostTraffic) -> Void) {
         guard node.topology.virtualHost(vhost) != nil else { return }
         add(&statistics.endedByVirtualHost[Bytes(vhost), default: .init()])
     }

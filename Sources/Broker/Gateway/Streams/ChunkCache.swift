@@ -11,12 +11,12 @@ struct ChunkCache {
     /// The runs of each stream, ordered by their first offset. They may overlap.
     private var runs: [GroupID: [ChunkRun]] = [:]
     /// Runs that lost their last reader, oldest first. Another reader may have found them since.
-    private var unused = Ring<ChunkRun>()
+    private var unusedRuns = Ring<ChunkRun>()
 
     func run(of group: GroupID, holding offset: UInt64) -> ChunkRun? {
-        guard let list = runs[group] else { return nil }
-        let end = list.partitioningIndex { $0.offsets.lowerBound > offset }
-        return list[..<end].suffix(4).last { $0.offsets.contains(offset) }
+        guard let streamRuns = runs[group] else { return nil }
+        let end = streamRuns.partitioningIndex { $0.offsets.lowerBound > offset }
+        return streamRuns[..<end].suffix(4).last { $0.offsets.contains(offset) }
     }
 
     mutating func insert(_ run: ChunkRun) {
@@ -26,7 +26,7 @@ struct ChunkCache {
     }
 
     /// Keeps a run without readers for cursors that are slightly behind, until `evictUnused` needs its memory.
-    mutating func keepUnused(_ run: ChunkRun) { unused.append(run) }
+    mutating func keepUnused(_ run: ChunkRun) { unusedRuns.append(run) }
 
     mutating func evict(_ run: ChunkRun) {
         guard !run.chunks.isEmpty else { return }
@@ -41,10 +41,10 @@ struct ChunkCache {
     }
 
     mutating func evictUnused(downTo limit: Int) {
-        while bytes > limit, let run = unused.popFirst() {
+        while bytes > limit, let run = unusedRuns.popFirst() {
             if run.readers.isEmpty { evict(run) }
         }
-        if bytes == 0 { unused.removeAll() }
+        if bytes == 0 { unusedRuns.removeAll() }
     }
 
     /// The runs that may be taken from their readers, least recently used first.

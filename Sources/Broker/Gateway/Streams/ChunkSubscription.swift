@@ -33,7 +33,7 @@ package final class ChunkSubscription {
         /// Another member of the group is active.
         case waiting
         /// The client was told that it has become active or inactive, and has not answered.
-        case asking(isActive: Bool, since: Instant)
+        case awaitingActivityAck(isActive: Bool, since: Instant)
         /// The stream's leader is resolving the position. The number identifies the attempt.
         case opening(UInt64)
         case reading(StreamCursor)
@@ -52,18 +52,18 @@ package final class ChunkSubscription {
 
     package let stream: QueueRecord
     private let request: Request
-    private let owner: StreamChannel
+    private let streamChannel: StreamChannel
     private var state = State.waiting
     private var membership: Membership?
     private var credit: Int
-    private var consumed: UInt64 = 0
+    private var consumedCount: UInt64 = 0
     /// Whether the subscription is in its channel's `ready` list.
-    private var isListed = false
+    private var isInReadyList = false
 
-    init(_ request: Request, to stream: QueueRecord, on owner: StreamChannel) {
+    init(_ request: Request, to stream: QueueRecord, on streamChannel: StreamChannel) {
         self.request = request
         self.stream = stream
-        self.owner = owner
+        self.streamChannel = streamChannel
         credit = request.credit
     }
 
@@ -74,7 +74,7 @@ package final class ChunkSubscription {
     func start(_ cursor: StreamCursor) {
         state = .reading(cursor)
         cursor.onChunks = { [self] in wake() }
-        cursor.onEnd = { [self] in owner.end(stream, reason: "it was deleted") }
+        cursor.onEnd = { [self] in streamChannel.end(stream, reason: "it was deleted") }
         wake()
     }
 
@@ -85,9 +85,9 @@ package final class ChunkSubscription {
     }
 
     private func wake() {
-        guard !isListed, credit > 0, case .reading = state else { return }
-        isListed = true
-        owner.becameReady(self)
+        guard !isInReadyList, credit > 0, case .reading = state else { return }
+        isInReadyList = true
+        streamChannel.becameReady(self)
     }
 
     /// Delivers the next chunk, or skips it if the filter rules it out.
@@ -95,7 +95,7 @@ package final class ChunkSubscription {
     /// - Returns: whether the subscription may have more to deliver. Otherwise it calls `becameReady` when it has.
     func deliverNext(budget: inout Int) -> Bool {
         guard credit > 0, case .reading(let cursor) = state, let first = cursor.next() else {
-            isListed = false
+            isInReadyList = false
             return false
         }
         budget -= first.footprint + request.properties.count * max(1, first.lengths.count)
@@ -103,21 +103,21 @@ package final class ChunkSubscription {
         let chunk = DeliveredChunk.make(first, joining: request.filter == nil ? cursor : nil)
         budget -= max(0, chunk.data.count - first.data.count)
         credit -= 1
-        consumed += UInt64(chunk.recordCount)
-        owner.traffic[.stream].toAutoAckConsumers += UInt64(chunk.recordCount)
-        owner.adapter?.deliver(chunk, to: id, newestChunk: max(chunk.firstOffset, cursor.lastChunkOffset))
+        consumedCount += UInt64(chunk.recordCount)
+        streamChannel.traffic[.stream].toAutoAckConsumers += UInt64(chunk.recordCount)
+        streamChannel.adapter?.deliver(chunk, to: id, newestChunk: max(chunk.firstOffset, cursor.lastChunkOffset))
         return true
     }
 
     // MARK: Single active consumer
 
     /// When the client was sent the activity change that it has not acknowledged yet.
-    var askedAt: Instant? { if case .asking(_, let since) = state { since } else { nil } }
+    var askedAt: Instant? { if case .awaitingActivityAck(_, let since) = state { since } else { nil } }
 
     /// Joins a group. The client is sent no activity change before `answer` is called.
     func join(_ group: String, partition: UInt32?, _ answer: @escaping Operations.Answer<Void>) {
-        let writer = owner.writer(for: stream)
-        let consumer = owner.channel.gateway.nextNumber()
+        let writer = streamChannel.writer(for: stream)
+        let consumer = streamChannel.channel.gateway.nextNumber()
         writer.join(group, consumer: consumer, partition: partition) { [self] hasJoined in
             guard hasJoined else {
                 return answer(.failure(.unavailable("the stream is not available, or has too many group members")))
@@ -135,21 +135,21 @@ package final class ChunkSubscription {
     ///
     /// - Parameter position: where an activated consumer starts; nil for the position that it subscribed with.
     package func activityAcknowledged(from position: StreamPosition?) {
-        guard case .asking(let isActive, _) = state else { return }
+        guard case .awaitingActivityAck(let isActive, _) = state else { return }
         if isActive { open(at: position ?? request.position) } else { state = .waiting }
         followGroup()
     }
 
     private func open(at position: StreamPosition) {
-        let attempt = owner.channel.gateway.nextNumber()
+        let attempt = streamChannel.channel.gateway.nextNumber()
         state = .opening(attempt)
-        let operations = Operations(on: owner.channel) { [self] in
+        let operations = Operations(on: streamChannel.channel) { [self] in
             if case .opening(attempt) = state { true } else { false }
         }
         operations.read(stream.name, from: position) { [self] result in
             switch result {
             case .success(let cursor): start(cursor)
-            case .failure(let refusal): owner.end(stream, reason: refusal.text)
+            case .failure(let refusal): streamChannel.end(stream, reason: refusal.text)
             }
         }
     }
@@ -157,22 +157,22 @@ package final class ChunkSubscription {
     /// Advances `state` towards the group's latest status.
     private func followGroup() {
         guard let member = membership, let status = member.status else { return }
-        let isChosen = status.active == member.session.member(member.consumer)
-        let mayRead = isChosen && !status.isHandingOver
+        let isActiveMember = status.active == member.session.member(member.consumer)
+        let mayRead = isActiveMember && !status.isHandingOver
         switch state {
-        case .waiting where mayRead: ask(isActive: true)
-        case .waiting where isChosen && member.releasedVersion < status.version:
+        case .waiting where mayRead: sendActivityChange(isActive: true)
+        case .waiting where isActiveMember && member.releasedVersion < status.version:
             membership?.releasedVersion = status.version
             member.session.perform(.release(group: member.group, consumer: member.consumer))
-        case .opening where !mayRead, .reading where !mayRead: ask(isActive: false)
+        case .opening where !mayRead, .reading where !mayRead: sendActivityChange(isActive: false)
         default: break
         }
     }
 
-    private func ask(isActive: Bool) {
+    private func sendActivityChange(isActive: Bool) {
         if case .reading(let cursor) = state { cursor.close() }
-        state = .asking(isActive: isActive, since: owner.channel.gateway.now)
-        owner.adapter?.activityChanged(of: id, isActive: isActive)
+        state = .awaitingActivityAck(isActive: isActive, since: streamChannel.channel.gateway.now)
+        streamChannel.adapter?.activityChanged(of: id, isActive: isActive)
     }
 
     func end() {
@@ -192,11 +192,12 @@ package final class ChunkSubscription {
             details = StreamConsumerSnapshot(nextOffset: cursor.position, endOffset: cursor.endOffset)
             details.activity = membership == nil ? .up : .singleActive
         }
-        details.consumed = consumed
+        details.consumed = consumedCount
         details.subscription = (id, credit)
         details.properties = request.properties
         var snapshot = ConsumerSnapshot(
-            client: owner.channel.connection.identity, channel: owner.channel.number, tag: "stream.subid-\(id)",
+            client: streamChannel.channel.connection.identity, channel: streamChannel.channel.number,
+            tag: "stream.subid-\(id)",
             queue: stream.name)
         snapshot.arguments = FieldTable(request.properties.map { FieldTable.Field($0.name, .string($0.value)) })
         snapshot.ackRequired = false

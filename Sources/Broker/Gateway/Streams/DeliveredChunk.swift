@@ -6,9 +6,9 @@ import StreamLog
 /// Turns stored chunks into the chunks that stream protocol clients receive.
 enum DeliveredChunk {
     /// A client spends a credit and a round trip on every chunk, so small ones are joined up to this size.
-    private static let joinedSize = 64 << 10
+    private static let maxJoinedSize = 64 << 10
     /// Joined chunks have the time of the first, so their times may differ by at most this many milliseconds.
-    private static let joinedTime: UInt64 = 1_000
+    private static let maxJoinedTimeSpan: UInt64 = 1_000
 
     /// Returns a chunk in the format `amqp10` that starts with the records of `first`.
     ///
@@ -18,22 +18,23 @@ enum DeliveredChunk {
         var entries = first.entryCount
         var records = first.recordCount
         func takeNext() -> StreamChunk? {
-            guard let next = cursor?.peek, size + next.data.count <= joinedSize, next.data.count <= joinedSize / 8,
+            guard let next = cursor?.peek, size + next.data.count <= maxJoinedSize,
+                next.data.count <= maxJoinedSize / 8,
                 entries + next.entryCount <= Int(UInt16.max), next.firstOffset == first.firstOffset + UInt64(records),
-                next.time.milliseconds &- first.time.milliseconds <= joinedTime
+                next.time.milliseconds &- first.time.milliseconds <= maxJoinedTimeSpan
             else { return nil }
             size += next.data.count
             entries += next.entryCount
             records += next.recordCount
             return cursor?.next()
         }
-        var following = size <= joinedSize / 8 ? takeNext() : nil
-        guard following != nil || first.format == .envelopes else { return first }
+        var nextChunk = size <= maxJoinedSize / 8 ? takeNext() : nil
+        guard nextChunk != nil || first.format == .envelopes else { return first }
         var writer = ByteWriter(capacity: 2 * size)
         append(first, to: &writer)
-        while let chunk = following {
+        while let chunk = nextChunk {
             append(chunk, to: &writer)
-            following = takeNext()
+            nextChunk = takeNext()
         }
         let data = writer.take()
         var chunk = StreamChunk(

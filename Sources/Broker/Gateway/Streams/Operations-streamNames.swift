@@ -15,7 +15,7 @@ extension Operations {
     package func deleteStream(_ name: String, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
             try access.check(.configure, queue: name)
-            try checkCurrent()
+            try requireCurrentMetadata()
             let stream = try stream(named: name, .configure)
             propose(.deleteQueue(vhost: vhost, name: stream.name, expected: stream.id), answer) { answer(.success(())) }
         }
@@ -26,17 +26,18 @@ extension Operations {
     /// - Parameter answer: gets nil for each such stream, and a refusal for each other name.
     package func findStreams(_ names: [String], _ answer: @escaping Answer<[Refusal?]>) {
         attempt(answer) { () throws(Refusal) in
-            let found = names.map { name -> Refusal? in
+            let refusals = names.map { name -> Refusal? in
                 do throws(Refusal) {
-                    let stream = try stream(named: name, access.best(of: [.read, .write], .queue, name) ?? .write)
+                    let stream = try stream(
+                        named: name, access.bestPermission(of: [.read, .write], .queue, name) ?? .write)
                     return gateway.streams.outages.isUnavailable(stream) ? .outage(of: stream) : nil
                 } catch {
                     return error
                 }
             }
-            for case .forbidden(let text)? in found where access.isUndecided { throw .forbidden(text) }
-            for case .notFound? in found { try checkCurrent() }
-            answer(.success(found))
+            for case .forbidden(let text)? in refusals where access.isUndecided { throw .forbidden(text) }
+            for case .notFound? in refusals { try requireCurrentMetadata() }
+            answer(.success(refusals))
         }
     }
 
@@ -49,9 +50,10 @@ extension Operations {
     }
 
     private func stream(named name: String, _ kind: PermissionKind) throws(Refusal) -> QueueRecord {
-        let name = access.plain(queue: name)
+        let name = access.normalizedName(queue: name)
         try access.check(kind, queue: name)
-        guard let record = topology.queue(name, vhost: vhost), record.type == .stream || kind == .read && hasLog(record)
+        guard let record = topology.queue(name, vhost: vhost),
+            record.type == .stream || kind == .read && hasStreamLog(record)
         else { throw .notFound("no stream '\(name)' in vhost '\(vhost)'") }
         return record
     }

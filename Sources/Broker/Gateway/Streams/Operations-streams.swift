@@ -9,13 +9,13 @@ package import Topology
 // that was committed before it, and everything that the channel had sent to the stream.
 extension Operations {
     /// Whether a queue is a stream, or has a policy that keeps its history.
-    package func hasLog(_ record: QueueRecord) -> Bool {
+    package func hasStreamLog(_ record: QueueRecord) -> Bool {
         record.type == .stream || StreamSettings(of: record, in: topology).role == .history
     }
 
     /// Opens a cursor, if the user may read the stream. No chunk arrives before the answer.
     package func read(_ name: String, from position: StreamPosition, _ answer: @escaping Answer<StreamCursor>) {
-        ask(.resolve(position), of: name, answer) { [gateway] reply, record in
+        queryStream(.resolve(position), of: name, answer) { [gateway] reply, record in
             guard case .position(let offset, let status) = reply else { return nil }
             return StreamCursor(record, from: offset, status, readers: gateway.streams.readers)
         }
@@ -28,7 +28,7 @@ extension Operations {
         _ answer: @escaping Answer<(start: UInt64, end: UInt64, chunks: [StreamChunk])>
     ) {
         withLog(name, .read, answer) { record, ifGone in
-            ask(.resolve(position), of: record, answer, ifGone: ifGone) { reply in
+            queryStream(.resolve(position), of: record, answer, ifGone: ifGone) { reply in
                 guard case .position(let start, let status) = reply else {
                     return answer(.failure(noResponse(of: record)))
                 }
@@ -50,7 +50,7 @@ extension Operations {
     package func resolve(
         _ position: StreamPosition, in name: String, _ answer: @escaping Answer<(offset: UInt64, status: StreamStatus)>
     ) {
-        ask(.resolve(position), of: name, answer) { reply, _ in
+        queryStream(.resolve(position), of: name, answer) { reply, _ in
             if case .position(let offset, let status) = reply { (offset, status) } else { nil }
         }
     }
@@ -61,19 +61,19 @@ extension Operations {
 
     /// Finds the offset that a consumer has stored under its name.
     package func storedOffset(of consumer: String, in name: String, _ answer: @escaping Answer<UInt64?>) {
-        number(.storedOffset(name: consumer), named: consumer, in: name, answer)
+        queryNumber(.storedOffset(name: consumer), named: consumer, in: name, answer)
     }
 
     /// Finds the highest publishing ID of a reference.
     package func publisherSequence(of reference: String, in name: String, _ answer: @escaping Answer<UInt64?>) {
-        number(.sequence(reference: reference), named: reference, in: name, answer)
+        queryNumber(.sequence(reference: reference), named: reference, in: name, answer)
     }
 
     /// Lists all stored offsets and publisher sequences.
     package func streamTracking(
         _ name: String, _ answer: @escaping Answer<(offsets: [NamedNumber], sequences: [NamedNumber])>
     ) {
-        ask(.tracking, of: name, answer) { reply, _ in
+        queryStream(.tracking, of: name, answer) { reply, _ in
             if case .tracking(let offsets, let sequences) = reply { (offsets, sequences) } else { nil }
         }
     }
@@ -86,7 +86,7 @@ extension Operations {
         _ answer: @escaping Answer<(removed: UInt64, status: StreamStatus)>
     ) {
         withLog(name, .configure, answer) { record, ifGone in
-            ask(.resolve(position), of: record, answer, ifGone: ifGone) { reply in
+            queryStream(.resolve(position), of: record, answer, ifGone: ifGone) { reply in
                 guard case .position(let end, let before) = reply else { return }
                 // A mistyped position must not empty the stream.
                 var isBeyondEnd = end > before.nextOffset
@@ -130,14 +130,15 @@ extension Operations {
 
     // MARK: Steps
 
-    private func number(
+    private func queryNumber(
         _ request: StreamRequest, named key: String, in name: String, _ answer: @escaping Answer<UInt64?>
     ) {
         // A longer name cannot have been stored, and the leader's node would not decode the request.
         guard key.utf8.count <= StreamCommand.nameLimit else {
             return withLog(name, .read, answer) { _, _ in answer(.success(nil)) }
         }
-        ask(request, of: name, answer) { reply, _ in if case .number(let number) = reply { .some(number) } else { nil }
+        queryStream(request, of: name, answer) { reply, _ in
+            if case .number(let number) = reply { .some(number) } else { nil }
         }
     }
 
@@ -146,8 +147,8 @@ extension Operations {
         _ use: @escaping (QueueRecord, _ ifGone: @escaping () -> Void) throws(Refusal) -> Void
     ) {
         withQueue(name, kind, answer) { record, ifGone throws(Refusal) in
-            guard hasLog(record) else {
-                try checkCurrent()
+            guard hasStreamLog(record) else {
+                try requireCurrentMetadata()
                 throw .invalid(
                     "\(TopologyResource.queue(record.name, vhost: vhost)) is not a stream, and has no policy with "
                         + "'history-max-age' or 'history-max-bytes'")
@@ -156,18 +157,18 @@ extension Operations {
         }
     }
 
-    private func ask<Value>(
+    private func queryStream<Value>(
         _ request: StreamRequest, of name: String, _ answer: @escaping Answer<Value>,
         _ interpret: @escaping (StreamReply, QueueRecord) -> Value?
     ) {
         withLog(name, .read, answer) { record, ifGone in
-            ask(request, of: record, answer, ifGone: ifGone) { reply in
+            queryStream(request, of: record, answer, ifGone: ifGone) { reply in
                 answer(interpret(reply, record).map { .success($0) } ?? .failure(noResponse(of: record)))
             }
         }
     }
 
-    private func ask<Value>(
+    private func queryStream<Value>(
         _ request: StreamRequest, of record: QueueRecord, _ answer: @escaping Answer<Value>,
         ifGone: @escaping () -> Void, _ use: @escaping (StreamReply) -> Void
     ) {

@@ -4,7 +4,7 @@ import Topology
 
 // A super stream is a direct exchange whose bindings lead to its partitions, which are streams, and give their order.
 extension Operations {
-    private static let marker = "x-super-stream"
+    private static let markerArgument = "x-super-stream"
     private static let orderArgument = "x-stream-partition-order"
 
     /// Creates a super stream. The steps are not atomic, but a repeated request completes one that was interrupted.
@@ -18,7 +18,7 @@ extension Operations {
     ) {
         attempt(answer) { () throws(Refusal) in
             try checkSuperStream(name, partitions: partitions, bindingKeys: bindingKeys)
-            try checkCurrent()
+            try requireCurrentMetadata()
             let existing = topology.exchange(name, vhost: vhost)
             var arguments = arguments
             if arguments["x-queue-leader-locator"] == nil { arguments["x-queue-leader-locator"] = "balanced" }
@@ -36,19 +36,19 @@ extension Operations {
                 }
             }
             if let existing {
-                guard existing.arguments[Operations.marker] != nil else {
+                guard existing.arguments[Operations.markerArgument] != nil else {
                     throw .conflict("\(TopologyResource.exchange(name, vhost: vhost)) is not a super stream")
                 }
                 // The exchange is created after the last partition, so only bindings can be missing.
-                let bound = streams(boundTo: name).map(\.stream)
-                let isIncomplete =
-                    bound.count < partitions.count && partitions.starts(with: bound)
+                let boundStreams = streams(boundTo: name).map(\.stream)
+                let lacksBindings =
+                    boundStreams.count < partitions.count && partitions.starts(with: boundStreams)
                     && partitions.allSatisfy { topology.queue($0, vhost: vhost)?.type == .stream }
-                return isIncomplete ? bindAll() : answer(.success(false))
+                return lacksBindings ? bindAll() : answer(.success(false))
             }
             let exchange = ExchangeRequest(
                 name, type: "direct", durable: true, autoDelete: false, isInternal: false,
-                arguments: [Operations.marker: true])
+                arguments: [Operations.markerArgument: true])
             forEach(indices, answer) { index, done in
                 declareStream(partitions[index], arguments: partitionArguments) { done($0.map { _ in }) }
             } then: {
@@ -84,8 +84,8 @@ extension Operations {
     package func deleteSuperStream(_ name: String, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
             try access.check(.configure, exchange: name)
-            try checkCurrent()
-            guard topology.exchange(name, vhost: vhost)?.arguments[Operations.marker] != nil else {
+            try requireCurrentMetadata()
+            guard topology.exchange(name, vhost: vhost)?.arguments[Operations.markerArgument] != nil else {
                 throw .notFound("no super stream '\(name)' in vhost '\(vhost)'")
             }
             let partitions = streams(boundTo: name).map(\.stream)
@@ -103,7 +103,7 @@ extension Operations {
     /// Lists the partitions of a super stream in their order, if the user may read or write it.
     package func partitions(of name: String, _ answer: @escaping Answer<[String]>) {
         attempt(answer) { () throws(Refusal) in
-            try access.check(access.best(of: [.write, .read], .exchange, name) ?? .read, exchange: name)
+            try access.check(access.bestPermission(of: [.write, .read], .exchange, name) ?? .read, exchange: name)
             answer(.success(try currentPartitions(of: name).map(\.stream)))
         }
     }
@@ -119,24 +119,24 @@ extension Operations {
 
     /// Clients cache the answer, so an incomplete list from outdated metadata would misroute their messages.
     private func currentPartitions(of name: String) throws(Refusal) -> [(stream: String, key: Bytes)] {
-        try checkCurrent()
+        try requireCurrentMetadata()
         guard topology.exchange(name, vhost: vhost) != nil else { throw .missing(.exchange(name, vhost: vhost)) }
         return streams(boundTo: name)
     }
 
     /// The streams that are bound to an exchange, in the order of their partitions.
     func streams(boundTo name: String) -> [(stream: String, key: Bytes)] {
-        var found: [(order: Int64, stream: String, key: Bytes)] = []
+        var boundPartitions: [(order: Int64, stream: String, key: Bytes)] = []
         for binding in topology.bindings(source: name, vhost: vhost) {
             guard case .queue(let stream) = binding.destination, topology.queue(stream, vhost: vhost)?.type == .stream
             else { continue }
             switch binding.arguments[Operations.orderArgument] {
-            case .int(let order)?: found.append((order, stream, binding.routingKey))
-            case .string(let order)?: found.append((Int64(order) ?? .max, stream, binding.routingKey))
-            default: found.append((.max, stream, binding.routingKey))
+            case .int(let order)?: boundPartitions.append((order, stream, binding.routingKey))
+            case .string(let order)?: boundPartitions.append((Int64(order) ?? .max, stream, binding.routingKey))
+            default: boundPartitions.append((.max, stream, binding.routingKey))
             }
         }
-        return found.sorted { ($0.order, $0.stream) < ($1.order, $1.stream) }.map { ($0.stream, $0.key) }
+        return boundPartitions.sorted { ($0.order, $0.stream) < ($1.order, $1.stream) }.map { ($0.stream, $0.key) }
     }
 
     private func forEach<Value>(

@@ -29,10 +29,10 @@ package struct StreamBackups {
 
     package init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
-    private var hasCopies: Bool { gateway.node.topology.isEnabled(.streamCopies) }
+    private var supportsStreamCopies: Bool { gateway.node.topology.isEnabled(.streamCopies) }
 
     @discardableResult
-    private func ask<Value>(
+    private func query<Value>(
         _ request: StreamRequest, of group: GroupID, _ answer: @escaping Answer<Value>,
         onMissing: ((NodeID, UInt64) -> Void)? = nil, _ use: @escaping (StreamReply) -> Void
     ) -> UInt64 {
@@ -49,8 +49,8 @@ package struct StreamBackups {
 
     /// Reads the state of a stream at one moment.
     package func checkpoint(of group: GroupID, withNames: Bool, _ answer: @escaping Answer<StreamCheckpoint>) {
-        guard hasCopies else { return answer(.failure(.needsUpgrade)) }
-        ask(.checkpoint(withNames: withNames), of: group, answer) { reply in
+        guard supportsStreamCopies else { return answer(.failure(.needsUpgrade)) }
+        query(.checkpoint(withNames: withNames), of: group, answer) { reply in
             if case .checkpoint(let state) = reply { answer(.success(state)) } else { answer(.failure(.unavailable)) }
         }
     }
@@ -64,14 +64,14 @@ package struct StreamBackups {
             part.sequences = sequences
             return part
         }
-        guard !hasCopies else {
+        guard !supportsStreamCopies else {
             return checkpoint(of: group, withNames: true) { result in
                 answer(result.map { part(at: $0.offsets.upperBound, $0.storedOffsets, $0.sequences) })
             }
         }
         // An older leader needs two requests. In this order, the sequences never cover a message that the backup lacks.
-        ask(.tracking, of: group, answer) { tracking in
-            ask(.resolve(.next), of: group, answer) { reply in
+        query(.tracking, of: group, answer) { tracking in
+            query(.resolve(.next), of: group, answer) { reply in
                 guard case .tracking(let offsets, let sequences) = tracking, case .position(let end, _) = reply
                 else { return answer(.failure(.unavailable)) }
                 answer(.success(part(at: end, offsets, sequences)))
@@ -81,7 +81,7 @@ package struct StreamBackups {
 
     /// Reads the part that starts at an offset, unless retention has removed that record.
     package func backUp(stream group: GroupID, from offset: UInt64, _ answer: @escaping Answer<StreamBackupPart>) {
-        ask(.resolve(.offsetOrNext(offset)), of: group, answer) { reply in
+        query(.resolve(.offsetOrNext(offset)), of: group, answer) { reply in
             guard case .position(let start, let status) = reply else { return answer(.failure(.unavailable)) }
             let first = max(offset, status.firstOffset)
             // The resolved position is after the stream's last records if those were marked as lost.
@@ -93,18 +93,20 @@ package struct StreamBackups {
 
     private func read(_ group: GroupID, from start: UInt64, _ answer: @escaping Answer<StreamBackupPart>) {
         var request = UInt64(0)
-        var lacking = [NodeID: (until: UInt64, since: Instant)]()
-        func note(_ node: NodeID, lacksUntil end: UInt64) {
-            lacking[node] = (end, lacking[node]?.since ?? gateway.now)
-            let running = (gateway.node.topology.queue(group: group)?.members ?? []).filter(gateway.node.isUp)
-            let reports = running.compactMap { lacking[$0] }
-            guard reports.count == running.count, let end = reports.map(\.until).min(), end > start,
+        var missingByNode = [NodeID: (until: UInt64, since: Instant)]()
+        func recordMissing(_ node: NodeID, lacksUntil end: UInt64) {
+            missingByNode[node] = (end, missingByNode[node]?.since ?? gateway.now)
+            let liveReplicas = (gateway.node.topology.queue(group: group)?.members ?? []).filter(gateway.node.isUp)
+            let reports = liveReplicas.compactMap { missingByNode[$0] }
+            guard reports.count == liveReplicas.count, let end = reports.map(\.until).min(), end > start,
                 reports.allSatisfy({ gateway.now - $0.since >= StreamBackups.lossDelay })
             else { return }
             gateway.streams.cancel(request)
             answer(.success(StreamBackupPart(lost: start..<end, .missing)))
         }
-        request = ask(.read(from: start, byteLimit: StreamRequest.readLimit), of: group, answer, onMissing: note) {
+        request = query(
+            .read(from: start, byteLimit: StreamRequest.readLimit), of: group, answer, onMissing: recordMissing
+        ) {
             guard case .chunks(let chunks, let status) = $0, let first = chunks.first, first.endOffset > start else {
                 return answer(.failure(.unavailable))
             }
@@ -119,14 +121,14 @@ package struct StreamBackups {
 
     /// Stores a part of a backup in a stream that is empty or holds the preceding parts. It can be repeated.
     package func restore(_ part: StreamBackupPart, into group: GroupID, _ answer: @escaping Answer<Void>) {
-        guard hasCopies || !part.hasGaps else { return answer(.failure(.needsUpgrade)) }
-        let names: [StreamCommand] =
+        guard supportsStreamCopies || !part.hasGaps else { return answer(.failure(.needsUpgrade)) }
+        let trackingCommands: [StreamCommand] =
             part.storedOffsets.map { .storeOffset(name: $0.name, offset: $0.value) }
             + part.sequences.map { .restoreSequence(reference: $0.name, id: $0.value) }
         // The stream refuses the last command if it has ignored a chunk that was not a duplicate.
         send(
             [.restore(offset: part.offsets.lowerBound)], part.chunks, from: .backup,
-            names + [.restore(offset: part.offsets.upperBound)], to: group, answer)
+            trackingCommands + [.restore(offset: part.offsets.upperBound)], to: group, answer)
     }
 
     /// Adds a part to the `StreamCopy` of a stream or history, and begins the copy if the target is empty. Idempotent.
@@ -138,16 +140,16 @@ package struct StreamBackups {
         _ part: StreamBackupPart, into queue: QueueRecord, isOpen: Bool, takesSequences: Bool,
         _ answer: @escaping Answer<Void>
     ) {
-        guard hasCopies else { return answer(.failure(.needsUpgrade)) }
+        guard supportsStreamCopies else { return answer(.failure(.needsUpgrade)) }
         // The leader of a new queue may not have started its history yet.
         var first: [StreamCommand] = queue.type == .stream ? [] : [.keepHistory(true)]
         first += [.copy(.begin(isOpen: isOpen))] + (takesSequences ? [] : [.copy(.freezeSequences)])
-        let names: [StreamCommand] =
+        let trackingCommands: [StreamCommand] =
             part.storedOffsets.map { .copy(.storeOffset(name: $0.name, offset: $0.value)) }
             + part.sequences.map {
                 .copy(.raiseSequence(reference: $0.name, id: $0.value, at: part.offsets.upperBound))
             }
-        let last = names + [.copy(.check(offset: part.offsets.upperBound))]
+        let last = trackingCommands + [.copy(.check(offset: part.offsets.upperBound))]
         send(first, part.chunks, from: .copy, last, to: queue.group, answer)
     }
 

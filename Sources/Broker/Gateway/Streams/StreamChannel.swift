@@ -38,9 +38,9 @@ package final class StreamChannel {
 
     private var writers: [GroupID: StreamWriter] = [:]
     /// Publishers whose batch may have entries.
-    private var collecting: [StreamPublisher] = []
+    private var batchingPublishers: [StreamPublisher] = []
     /// Subscriptions that may have both credit and chunks, in the order of their turns.
-    private var ready = Ring<ChunkSubscription>()
+    private var readySubscriptions = Ring<ChunkSubscription>()
     private var holdsReading = false
     private var isWriteCheckScheduled = false
 
@@ -63,7 +63,7 @@ package final class StreamChannel {
             return .unavailable("there was no answer in time")
         }
         guard let stream = name.flatMap({ channel.access.topology.queue($0, vhost: channel.access.vhost) }),
-            waited >= StreamOutages.probeDelay, operations(while: { true }).hasLog(stream)
+            waited >= StreamOutages.probeDelay, operations(while: { true }).hasStreamLog(stream)
         else { return nil }
         outages.probe(stream.group)
         return outages.isUnavailable(stream) ? .outage(of: stream) : nil
@@ -77,7 +77,7 @@ package final class StreamChannel {
     }
 
     func writer(for stream: QueueRecord) -> StreamWriter {
-        if let known = writers[stream.group] { return known }
+        if let existing = writers[stream.group] { return existing }
         let writer = StreamWriter(stream, on: self)
         writers[stream.group] = writer
         return writer
@@ -117,10 +117,12 @@ package final class StreamChannel {
             return
         }
         isWriteCheckScheduled = true
-        channel.gateway.node.schedule(after: Authorization.recheckInterval) { [weak self] in self?.checkWriting() }
+        channel.gateway.node.schedule(after: Authorization.recheckInterval) { [weak self] in
+            self?.checkWritePermissions()
+        }
     }
 
-    private func checkWriting() {
+    private func checkWritePermissions() {
         isWriteCheckScheduled = false
         guard !channel.hasEnded else { return }
         let access = channel.access
@@ -158,13 +160,13 @@ package final class StreamChannel {
 
     func beganBatch(_ publisher: StreamPublisher) {
         if let alarm = channel.gateway.alarms.reason { channel.connection.blockForAlarm(alarm, size: 0) }
-        if collecting.last !== publisher { collecting.append(publisher) }
+        if batchingPublishers.last !== publisher { batchingPublishers.append(publisher) }
         channel.connection.markDirty()
     }
 
     package func sendBatches() {
-        for publisher in collecting { publisher.sendBatch() }
-        collecting.removeAll(keepingCapacity: true)
+        for publisher in batchingPublishers { publisher.sendBatch() }
+        batchingPublishers.removeAll(keepingCapacity: true)
     }
 
     /// Pauses reading while the event loop has too many unconfirmed bytes and this connection contributes to them.
@@ -209,7 +211,7 @@ package final class StreamChannel {
             guard (1...StreamCommand.nameLimit).contains(group.utf8.count) else {
                 throw .invalid("a single active consumer needs a name of 1 to \(StreamCommand.nameLimit) bytes")
             }
-            if request.superStream != nil { try operations.checkCurrent() }
+            if request.superStream != nil { try operations.requireCurrentMetadata() }
             let partition = request.superStream.flatMap { name in
                 operations.streams(boundTo: name).firstIndex { $0.stream.hasSameBytes(as: stream.name) }
             }
@@ -267,7 +269,7 @@ package final class StreamChannel {
     }
 
     func becameReady(_ subscription: ChunkSubscription) {
-        ready.append(subscription)
+        readySubscriptions.append(subscription)
         channel.connection.markDirty()
     }
 
@@ -278,10 +280,10 @@ package final class StreamChannel {
         let output: ConnectionOutput = channel.connection.output
         let start = output.position
         defer { if output.position > start { output.noteRecords(from: start) } }
-        while !ready.isEmpty && output.hasCapacityOrWaits() {
+        while !readySubscriptions.isEmpty && output.hasCapacityOrWaits() {
             guard budget > 0 else { return channel.connection.markDirty() }
-            guard let subscription = ready.popFirst() else { return }
-            if subscription.deliverNext(budget: &budget) { ready.append(subscription) }
+            guard let subscription = readySubscriptions.popFirst() else { return }
+            if subscription.deliverNext(budget: &budget) { readySubscriptions.append(subscription) }
         }
     }
 
@@ -298,8 +300,8 @@ package final class StreamChannel {
             detachIfUnavailable(writer)
         }
         for publisher in publishers.values where publisher.releaseIdleMemory() { isActive = true }
-        guard let asked = subscriptions.values.compactMap(\.askedAt).min() else { return isActive }
-        if now - asked > channel.gateway.configuration.operationTimeout {
+        guard let oldestActivityRequest = subscriptions.values.compactMap(\.askedAt).min() else { return isActive }
+        if now - oldestActivityRequest > channel.gateway.configuration.operationTimeout {
             channel.adapter?.fail(.notAllowed("a single active consumer did not answer its ConsumerUpdate in time"))
         }
         return true
@@ -329,10 +331,10 @@ package final class StreamChannel {
     /// Removes the publishers and subscriptions of streams that the user may no longer use.
     func endForbidden() {
         let access = channel.access
-        let forbidden =
+        let forbiddenStreams =
             publishers.values.map(\.stream).filter { access.isRevoked(.write, queue: $0.name) }
             + subscriptions.values.map(\.stream).filter { access.isRevoked(.read, queue: $0.name) }
-        for stream in forbidden.sorted(by: { $0.group < $1.group }) {
+        for stream in forbiddenStreams.sorted(by: { $0.group < $1.group }) {
             end(stream, reason: "the user's permission was revoked")
         }
     }
@@ -359,7 +361,7 @@ package final class StreamChannel {
         for writer in writers.values { writer.abandon() }
         publishers = [:]
         writers = [:]
-        ready = Ring()
+        readySubscriptions = Ring()
         checkMemory()
     }
 

@@ -28,9 +28,9 @@ package final class StreamCursor {
     private let stream: StreamReaders.Stream
     /// The run that holds `position`, and the index of that chunk in it.
     private var current: (run: ChunkRun, index: Int)?
-    private var following: ChunkRun?
+    private var nextRun: ChunkRun?
     /// The offset of the run that the cursor waits for.
-    private var awaited: UInt64?
+    private var awaitedOffset: UInt64?
     /// The bytes to request per read. It shrinks when runs are evicted unconsumed, and grows when they are consumed.
     private var readSize = StreamCursor.readSizes.upperBound
     /// Read-ahead starts only after the consumer has finished a run, and stops after an eviction.
@@ -74,7 +74,7 @@ package final class StreamCursor {
     func noteUse() {
         guard let run = current?.run else { return }
         run.lastUse = readers.now
-        if readsAhead, following == nil, awaited == nil, readers.allowsReadAhead { fetch(run.offsets.upperBound) }
+        if readsAhead, nextRun == nil, awaitedOffset == nil, readers.allowsReadAhead { fetch(run.offsets.upperBound) }
     }
 
     /// Like `load`, but consumes the chunk.
@@ -92,7 +92,7 @@ package final class StreamCursor {
             current = (run, index + 1)
             return
         }
-        current = following.take().map(locate)
+        current = nextRun.take().map(findChunk)
         readSize = min(2 * readSize, StreamCursor.readSizes.upperBound)
         readsAhead = true
         readers.release(run, of: stream, by: self)
@@ -110,18 +110,18 @@ package final class StreamCursor {
     }
 
     private func fetch(_ offset: UInt64) {
-        guard awaited == nil, !isClosed else { return }
-        awaited = offset
+        guard awaitedOffset == nil, !isClosed else { return }
+        awaitedOffset = offset
         if let run = readers.fetch(offset, of: stream, size: readSize, for: self) { receive(run) }
     }
 
-    private func locate(in run: ChunkRun) -> (run: ChunkRun, index: Int) {
+    private func findChunk(in run: ChunkRun) -> (run: ChunkRun, index: Int) {
         (run, run.chunks.partitioningIndex { $0.endOffset > position })
     }
 
     private func dropRuns() {
-        if let offset = awaited.take() { readers.cancelFetch(offset, of: stream, for: self) }
-        for run in [current.take()?.run, following.take()] {
+        if let offset = awaitedOffset.take() { readers.cancelFetch(offset, of: stream, for: self) }
+        for run in [current.take()?.run, nextRun.take()] {
             if let run { readers.release(run, of: stream, by: self) }
         }
     }
@@ -129,16 +129,16 @@ package final class StreamCursor {
     // MARK: Events
 
     func receive(_ run: ChunkRun) {
-        awaited = nil
+        awaitedOffset = nil
         run.readers[id] = self
-        if current == nil { current = locate(in: run) } else { following = run }
+        if current == nil { current = findChunk(in: run) } else { nextRun = run }
     }
 
     /// Forgets a run that has been evicted. It is read again when the owner asks for its chunks.
-    func lose(_ run: ChunkRun) {
+    func runEvicted(_ run: ChunkRun) {
         readsAhead = false
         run.readers[id] = nil
-        if following === run { following = nil }
+        if nextRun === run { nextRun = nil }
         guard current?.run === run else { return }
         current = nil
         readSize = max(readSize / 4, StreamCursor.readSizes.lowerBound)

@@ -12,8 +12,7 @@ final class StreamOutages {
 
     private unowned let gateway: GatewayLoop
     private unowned let requests: StreamRequests
-    /// When each unanswered probe was sent.
-    private var probes: [GroupID: Instant] = [:]
+    private var pendingProbeTimes: [GroupID: Instant] = [:]
 
     init(_ gateway: GatewayLoop, _ requests: StreamRequests) {
         self.gateway = gateway
@@ -22,29 +21,30 @@ final class StreamOutages {
 
     /// Sends a liveness probe to a stream's leader. A leader that is merely busy still answers.
     func probe(_ group: GroupID) {
-        guard probes[group] == nil else { return }
-        probes[group] = gateway.now
+        guard pendingProbeTimes[group] == nil else { return }
+        pendingProbeTimes[group] = gateway.now
         requests.ask(.resolve(.next), of: group, timeout: gateway.configuration.operationTimeout) { [self] _ in
-            probes[group] = nil
+            pendingProbeTimes[group] = nil
         }
     }
 
     func isUnavailable(_ stream: QueueRecord) -> Bool {
-        guard let since = probes[stream.group] else { return lacksMajority(stream) }
+        guard let since = pendingProbeTimes[stream.group] else { return lacksMajority(stream) }
         return gateway.now - since >= StreamOutages.threshold || lacksMajority(stream)
     }
 
     private func lacksMajority(_ stream: QueueRecord) -> Bool {
         let node = gateway.node
         guard let members = node.topology.queue(group: stream.group)?.members else { return false }
-        let down = members.count { member in
+        let downCount = members.count { member in
             !node.isUp(member)
                 && gateway.messaging.unreachableSince[member].map { gateway.now - $0 >= Self.threshold } ?? false
         }
-        guard down > 0, 2 * down >= members.count else { return false }
+        guard downCount > 0, 2 * downCount >= members.count else { return false }
         probe(stream.group)
         // In a partial partition, the leader may reach members that this node does not.
-        return down == members.count || probes[stream.group].map { gateway.now - $0 >= Self.probeDelay } ?? false
+        return downCount == members.count
+            || pendingProbeTimes[stream.group].map { gateway.now - $0 >= Self.probeDelay } ?? false
     }
 }
 

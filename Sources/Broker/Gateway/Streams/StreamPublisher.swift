@@ -12,7 +12,7 @@ package final class StreamPublisher {
     package let stream: QueueRecord
     let reference: String
 
-    private let owner: StreamChannel
+    private let streamChannel: StreamChannel
     private let writer: StreamWriter
     private let sizeLimit: Int
     private var batch: StreamBatch
@@ -25,18 +25,18 @@ package final class StreamPublisher {
     private var confirmedCount: UInt64 = 0
     private var errorCount: UInt64 = 0
     /// Whether a batch has been sent since the last call of `releaseIdleMemory`.
-    private var wasBusy = false
+    private var hasSentRecently = false
     private var hasEnded = false
 
-    init(_ id: UInt8, reference: String, to stream: QueueRecord, on owner: StreamChannel) {
+    init(_ id: UInt8, reference: String, to stream: QueueRecord, on streamChannel: StreamChannel) {
         self.id = id
         self.reference = reference
         self.stream = stream
-        self.owner = owner
-        writer = owner.writer(for: stream)
-        sizeLimit = owner.channel.gateway.configuration.maxMessageSize
+        self.streamChannel = streamChannel
+        writer = streamChannel.writer(for: stream)
+        sizeLimit = streamChannel.channel.gateway.configuration.maxMessageSize
         batch = StreamBatch(reference: Bytes(reference))
-        if case .int(let size)? = owner.channel.access.topology.effectiveArguments(of: stream)[
+        if case .int(let size)? = streamChannel.channel.access.topology.effectiveArguments(of: stream)[
             "stream-filter-size-bytes"]
         {
             filter = StreamFilter.Builder(size: Int(clamping: size))
@@ -55,7 +55,7 @@ package final class StreamPublisher {
         guard size <= sizeLimit else { return false }
         if batch.entryCount == StreamPublisher.entryLimit || !batch.accepts(id: id, size: entry.count) { sendBatch() }
         if batch.isEmpty {
-            owner.beganBatch(self)
+            streamChannel.beganBatch(self)
             (runFirst, runLast) = (id, id)
         } else if id == runLast &+ 1 && id != 0 {
             runLast = id
@@ -77,19 +77,19 @@ package final class StreamPublisher {
         batch.compress()
         let records = UInt64(batch.recordCount)
         sentCount += records
-        owner.traffic.received += records
-        owner.traffic.receivedToConfirm += records
+        streamChannel.traffic.received += records
+        streamChannel.traffic.receivedToConfirm += records
         writer.append(batch, ids: runs + [runFirst...runLast], of: self)
         batch.removeAll(keepingCapacity: true)
         runs = []
-        wasBusy = true
+        hasSentRecently = true
     }
 
     func confirm(_ ids: [ClosedRange<UInt64>], records: Int) {
         confirmedCount += UInt64(records)
-        owner.traffic.confirmed += UInt64(records)
+        streamChannel.traffic.confirmed += UInt64(records)
         // The client may have given the ID to another publisher.
-        if !hasEnded { owner.adapter?.confirm(ids, of: id) }
+        if !hasEnded { streamChannel.adapter?.confirm(ids, of: id) }
     }
 
     var unconfirmed: Int { Int(sentCount - confirmedCount) }
@@ -98,8 +98,8 @@ package final class StreamPublisher {
     ///
     /// - Returns: whether the publisher still holds a buffer.
     func releaseIdleMemory() -> Bool {
-        defer { wasBusy = false }
-        guard !wasBusy && batch.isEmpty else { return true }
+        defer { hasSentRecently = false }
+        guard !hasSentRecently && batch.isEmpty else { return true }
         batch.removeAll(keepingCapacity: false)
         return false
     }
@@ -112,7 +112,7 @@ package final class StreamPublisher {
 
     var snapshot: StreamPublisherSnapshot {
         var snapshot = StreamPublisherSnapshot(
-            client: owner.channel.connection.identity, id: id, stream: stream.name, reference: reference)
+            client: streamChannel.channel.connection.identity, id: id, stream: stream.name, reference: reference)
         snapshot.published = sentCount + errorCount
         snapshot.confirmed = confirmedCount
         snapshot.errored = errorCount

@@ -32,7 +32,7 @@ final class StreamReaders {
 
         func hasRecords(from offset: UInt64) -> Bool { max(offset, firstOffset) < endOffset }
 
-        fileprivate func note(_ status: StreamStatus) {
+        fileprivate func update(_ status: StreamStatus) {
             firstOffset = max(firstOffset, status.firstOffset)
             endOffset = max(endOffset, status.nextOffset)
             lastChunkOffset = max(lastChunkOffset, status.lastChunkOffset)
@@ -46,9 +46,9 @@ final class StreamReaders {
         /// The cursors that wait for this read; empty once it has ended.
         var cursors: [UInt64: StreamCursor] = [:]
         var request: UInt64?
-        var reserved = 0
+        var reservedBytes = 0
         var reservedAt = Instant.zero
-        /// Whether the read is in `waiting` or `failed`. A late answer may arrive meanwhile.
+        /// Whether the read is in `waitingReads` or `failedReads`. A late answer may arrive meanwhile.
         var isQueued = false
 
         init(_ stream: Stream, from offset: UInt64, size: Int) {
@@ -63,11 +63,11 @@ final class StreamReaders {
     private let budget: Int
     private var cache = ChunkCache()
     private var streams: [GroupID: Stream] = [:]
-    private var reserved = 0
+    private var reservedBytes = 0
     private var reservations = Ring<(read: Read, since: Instant)>()
-    private var waiting = Ring<Read>()
+    private var waitingReads = Ring<Read>()
     /// Reads that no replica could answer. They queue up again at the next tick.
-    private var failed: [Read] = []
+    private var failedReads: [Read] = []
     private var nextStatus = Instant.zero
 
     init(_ gateway: GatewayLoop, _ requests: StreamRequests) {
@@ -80,8 +80,8 @@ final class StreamReaders {
 
     /// Whether there is memory for chunks that no cursor needs yet.
     var allowsReadAhead: Bool {
-        cache.evictUnused(downTo: budget / 2 - reserved)
-        return waiting.isEmpty && cache.bytes + reserved <= budget / 2
+        cache.evictUnused(downTo: budget / 2 - reservedBytes)
+        return waitingReads.isEmpty && cache.bytes + reservedBytes <= budget / 2
     }
 
     // MARK: Cursors
@@ -91,7 +91,7 @@ final class StreamReaders {
     func stream(_ group: GroupID, _ status: StreamStatus) -> Stream {
         let stream = streams[group] ?? Stream(group)
         streams[group] = stream
-        stream.note(status)
+        stream.update(status)
         return stream
     }
 
@@ -122,19 +122,19 @@ final class StreamReaders {
         guard read.cursors.isEmpty else { return }
         stream.reads[offset] = nil
         // A read with a reservation keeps it until the answer in flight has arrived.
-        if read.reserved == 0 { cancelRequest(of: read) }
+        if read.reservedBytes == 0 { cancelRequest(of: read) }
     }
 
     func release(_ run: ChunkRun, of stream: Stream, by cursor: StreamCursor) {
         run.readers[cursor.id] = nil
         guard run.readers.isEmpty else { return }
         if stream.cursors.count > 1 { cache.keepUnused(run) } else { cache.evict(run) }
-        if !waiting.isEmpty { admit() }
+        if !waitingReads.isEmpty { startWaitingReads() }
     }
 
     func refreshEnd(of stream: Stream, _ done: @escaping () -> Void) {
         requests.ask(.resolve(.next), of: stream.group, timeout: StreamReaders.statusInterval) { result in
-            if case .success(.position(_, let status)) = result { stream.note(status) }
+            if case .success(.position(_, let status)) = result { stream.update(status) }
             done()
         }
     }
@@ -145,39 +145,39 @@ final class StreamReaders {
         guard !read.isQueued else { return }
         guard read.stream.hasRecords(from: read.offset) else { return send(read, size: read.size) }
         read.isQueued = true
-        waiting.append(read)
-        admit()
+        waitingReads.append(read)
+        startWaitingReads()
     }
 
-    private func admit() {
-        while let read = waiting.first {
+    private func startWaitingReads() {
+        while let read = waitingReads.first {
             if read.cursors.isEmpty {
-                waiting.popFirst()
+                waitingReads.popFirst()
                 continue
             }
             if let run = cache.run(of: read.stream.group, holding: read.offset) {
-                waiting.popFirst()
+                waitingReads.popFirst()
                 cancelRequest(of: read)
-                pass(run, toCursorsOf: read)
+                deliver(run, toCursorsOf: read)
                 continue
             }
-            let size = waiting.count > 1 ? min(read.size, StreamReaders.contendedReadSize) : read.size
-            let needed = size + (read.stream.chunkSize ?? budget / 4)
-            cache.evictUnused(downTo: budget - reserved - needed)
-            let used = cache.bytes + reserved
-            guard used + needed <= budget || used <= budget / 2 else { return }
-            waiting.popFirst()
+            let size = waitingReads.count > 1 ? min(read.size, StreamReaders.contendedReadSize) : read.size
+            let neededBytes = size + (read.stream.chunkSize ?? budget / 4)
+            cache.evictUnused(downTo: budget - reservedBytes - neededBytes)
+            let usedBytes = cache.bytes + reservedBytes
+            guard usedBytes + neededBytes <= budget || usedBytes <= budget / 2 else { return }
+            waitingReads.popFirst()
             read.isQueued = false
-            read.reserved = needed
+            read.reservedBytes = neededBytes
             read.reservedAt = now
-            reserved += needed
+            reservedBytes += neededBytes
             reservations.append((read, now))
             if let request = read.request { requests.resume(request) } else { send(read, size: size) }
         }
     }
 
     private func send(_ read: Read, size: Int) {
-        let onPause: (() -> Void)? = read.reserved == 0 ? nil : { [self] in postpone(read) }
+        let onPause: (() -> Void)? = read.reservedBytes == 0 ? nil : { [self] in postpone(read) }
         let request = StreamRequest.read(from: read.offset, byteLimit: size)
         read.request = requests.ask(request, of: read.stream.group, onPause: onPause) { [self] result in
             read.request = nil
@@ -187,7 +187,7 @@ final class StreamReaders {
             case .failure(.streamDeleted): end(read.stream)
             case .success, .failure(.timedOut): postpone(read)
             }
-            admit()
+            startWaitingReads()
         }
     }
 
@@ -199,9 +199,9 @@ final class StreamReaders {
             cancelRequest(of: read)
         } else if !read.isQueued {
             read.isQueued = true
-            failed.append(read)
+            failedReads.append(read)
         }
-        admit()
+        startWaitingReads()
     }
 
     private func cancelRequest(of read: Read) {
@@ -209,22 +209,22 @@ final class StreamReaders {
     }
 
     private func endReservation(of read: Read) {
-        reserved -= read.reserved
-        read.reserved = 0
+        reservedBytes -= read.reservedBytes
+        read.reservedBytes = 0
     }
 
     private func receive(_ chunks: [StreamChunk], _ status: StreamStatus, for read: Read) {
-        read.stream.note(status)
+        read.stream.update(status)
         guard !read.cursors.isEmpty else { return }
         guard let run = ChunkRun(chunks, of: read.stream.group, from: read.offset, now: now) else {
             return enqueue(read)
         }
         read.stream.chunkSize = chunks.lazy.map(\.footprint).max()
         cache.insert(run)
-        pass(run, toCursorsOf: read)
+        deliver(run, toCursorsOf: read)
     }
 
-    private func pass(_ run: ChunkRun, toCursorsOf read: Read) {
+    private func deliver(_ run: ChunkRun, toCursorsOf read: Read) {
         let cursors = read.cursors.values.sorted { $0.id < $1.id }
         read.cursors = [:]
         read.stream.reads[read.offset] = nil
@@ -247,25 +247,25 @@ final class StreamReaders {
 
     func tick(now: Instant) {
         while let first = reservations.first,
-            first.read.reserved == 0 || now - first.since >= StreamReaders.reservationTime
+            first.read.reservedBytes == 0 || now - first.since >= StreamReaders.reservationTime
         {
             reservations.popFirst()
             if first.read.reservedAt == first.since { endReservation(of: first.read) }
         }
-        for read in failed { waiting.append(read) }
-        failed = []
+        for read in failedReads { waitingReads.append(read) }
+        failedReads = []
         cache.evictUnused(downTo: 0)
-        admit()
-        if !waiting.isEmpty || cache.bytes > budget { evictFromReaders(now: now) }
+        startWaitingReads()
+        if !waitingReads.isEmpty || cache.bytes > budget { evictFromReaders(now: now) }
         if now >= nextStatus { refreshStatus(now: now) }
     }
 
     private func evictFromReaders(now: Instant) {
-        for run in cache.evictable(now: now) where !waiting.isEmpty || cache.bytes > budget {
+        for run in cache.evictable(now: now) where !waitingReads.isEmpty || cache.bytes > budget {
             let cursors = run.readers.values.sorted { $0.id < $1.id }
             cache.evict(run)
-            for cursor in cursors { cursor.lose(run) }
-            admit()
+            for cursor in cursors { cursor.runEvicted(run) }
+            startWaitingReads()
         }
     }
 
@@ -274,7 +274,7 @@ final class StreamReaders {
         nextStatus = now + StreamReaders.statusInterval
         for stream in streamsInOrder where stream.reads[stream.endOffset] == nil {
             requests.ask(.read(from: 0, byteLimit: 0), of: stream.group, timeout: StreamReaders.statusInterval) {
-                if case .success(.chunks(_, let status)) = $0 { stream.note(status) }
+                if case .success(.chunks(_, let status)) = $0 { stream.update(status) }
             }
         }
     }

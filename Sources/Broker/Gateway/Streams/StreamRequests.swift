@@ -20,7 +20,7 @@ final class StreamRequests {
     private static let minBackoff = Interval.milliseconds(2)
     private static let maxBackoff = Interval.milliseconds(250)
 
-    private struct Pending {
+    private struct PendingRequest {
         let group: GroupID
         var query: StreamReplicaRequest
         let deadline: Instant
@@ -29,14 +29,14 @@ final class StreamRequests {
         let onMissing: ((NodeID, _ until: UInt64) -> Void)?
         /// The node that was asked; nil while the request waits for its next round.
         var node: NodeID?
-        var repeatAt = Instant.distantFuture
+        var retryAt = Instant.distantFuture
         /// The nodes that have been asked in this round.
-        var tried: [NodeID] = []
+        var triedNodes: [NodeID] = []
         var backoff = StreamRequests.minBackoff
     }
 
     private unowned let gateway: GatewayLoop
-    private var pending: [UInt64: Pending] = [:]
+    private var pending: [UInt64: PendingRequest] = [:]
     /// No request is due before this.
     private var nextDue = Instant.distantFuture
     private(set) lazy var readers = StreamReaders(gateway, self)
@@ -59,7 +59,7 @@ final class StreamRequests {
     ) -> UInt64 {
         let query = StreamReplicaRequest(
             request, from: gateway.id, gateway.node.incarnation, serial: gateway.nextNumber())
-        pending[query.id] = Pending(
+        pending[query.id] = PendingRequest(
             group: group, query: query, deadline: timeout.map { gateway.now + $0 } ?? .distantFuture,
             onPause: onPause, answer: answer, onMissing: onMissing)
         send(query.id)
@@ -74,25 +74,26 @@ final class StreamRequests {
     private func send(_ id: UInt64, hint: NodeID? = nil) {
         guard var request = pending[id] else { return }
         let node = gateway.node
-        let here = gateway.id.node
+        let localNode = gateway.id.node
         let members = node.topology.queue(group: request.group)?.members ?? []
         // Rotate the order, so that nodes without a replica spread their requests over the replicas.
-        let start = members.isEmpty ? 0 : Int(here.rawValue) % members.count
+        let start = members.isEmpty ? 0 : Int(localNode.rawValue) % members.count
         let candidates =
-            [hint, members.contains(here) ? here : nil].compactMap { $0 } + members[start...] + members[..<start]
-        request.node = candidates.first { node.isUp($0) && !request.tried.contains($0) }
+            [hint, members.contains(localNode) ? localNode : nil].compactMap { $0 } + members[start...]
+            + members[..<start]
+        request.node = candidates.first { node.isUp($0) && !request.triedNodes.contains($0) }
         if let target = request.node {
             let pollTime = request.query.request.needsLeader ? .zero : StreamRequest.pollTime
             let timeout = request.onPause == nil ? StreamRequests.answerTimeout + pollTime : StreamRequests.readTimeout
-            request.tried.append(target)
-            request.repeatAt = gateway.now + timeout
-            nextDue = min(nextDue, request.repeatAt, request.deadline)
+            request.triedNodes.append(target)
+            request.retryAt = gateway.now + timeout
+            nextDue = min(nextDue, request.retryAt, request.deadline)
             pending[id] = request
             return node.send(.stream(request.query), group: request.group, to: target)
         }
         let delay = request.backoff
-        request.tried = []
-        request.repeatAt = .distantFuture
+        request.triedNodes = []
+        request.retryAt = .distantFuture
         request.backoff = min(delay * 2, StreamRequests.maxBackoff)
         nextDue = min(nextDue, request.deadline)
         pending[id] = request
@@ -120,11 +121,11 @@ final class StreamRequests {
             request.onMissing?(node, end)
             if request.node == node { send(answer.id) }
         case .chunks(let chunks, let status) where request.onMissing == nil && chunks.contains { $0.format == .gap }:
-            let rest = chunks.filter { $0.format != .gap }
-            guard rest.isEmpty, case .read(_, let limit) = request.query.request, let end = chunks.last?.endOffset
-            else { return finish(answer.id, .success(.chunks(rest, status))) }
+            let dataChunks = chunks.filter { $0.format != .gap }
+            guard dataChunks.isEmpty, case .read(_, let limit) = request.query.request, let end = chunks.last?.endOffset
+            else { return finish(answer.id, .success(.chunks(dataChunks, status))) }
             pending[answer.id]?.query.request = .read(from: end, byteLimit: limit)
-            pending[answer.id]?.tried = []
+            pending[answer.id]?.triedNodes = []
             send(answer.id, hint: node)
         default: finish(answer.id, .success(answer.reply))
         }
@@ -147,10 +148,10 @@ final class StreamRequests {
             guard let request = pending[id] else { continue }
             if now >= request.deadline {
                 finish(id, .failure(.timedOut))
-            } else if now >= request.repeatAt {
+            } else if now >= request.retryAt {
                 send(id)
             } else {
-                nextDue = min(nextDue, request.deadline, request.repeatAt)
+                nextDue = min(nextDue, request.deadline, request.retryAt)
             }
         }
     }

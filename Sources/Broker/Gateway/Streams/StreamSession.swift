@@ -29,7 +29,7 @@ package final class StreamSession: QueueSessionDelegate {
     private let handle: QueueHandle
     private let channel: GatewayChannel
     private var isOpen = true
-    private var waiting = Ring<(sequence: UInt64, done: () -> Void)>()
+    private var commitWaiters = Ring<(sequence: UInt64, done: () -> Void)>()
     /// The pending request of each watch.
     private var watches: [UInt64: UInt64] = [:]
 
@@ -42,7 +42,7 @@ package final class StreamSession: QueueSessionDelegate {
     /// Appends a batch that is not empty, and returns its sequence number; 0 if the session has ended.
     package func append(_ batch: borrowing StreamBatch) -> UInt64 {
         let sequence = handle.client.publish(id, length: batch.encodedLength) { batch.encode(into: $0) }
-        handle.noteUnanswered()
+        handle.updateUnansweredBytes()
         didSend()
         return sequence
     }
@@ -74,7 +74,7 @@ package final class StreamSession: QueueSessionDelegate {
     /// Calls `done` when the commands so far are committed, or the stream has ended the session.
     package func whenCommitted(_ done: @escaping () -> Void) {
         guard isOpen, let sequence = handle.client.lastUnanswered(id) else { return done() }
-        waiting.append((sequence, done))
+        commitWaiters.append((sequence, done))
     }
 
     // MARK: Consumer groups
@@ -87,9 +87,9 @@ package final class StreamSession: QueueSessionDelegate {
     /// be reported as one.
     ///
     /// - Returns: a number for `unwatch`.
-    package func watch(group: String, _ changed: @escaping (StreamGroupStatus) -> Void) -> UInt64 {
+    package func watch(group: String, _ onChange: @escaping (StreamGroupStatus) -> Void) -> UInt64 {
         let watch = channel.gateway.nextNumber()
-        if isOpen { poll(watch, group, after: 0, changed) }
+        if isOpen { poll(watch, group, after: 0, onChange) }
         return watch
     }
 
@@ -97,15 +97,16 @@ package final class StreamSession: QueueSessionDelegate {
         if let request = watches.removeValue(forKey: watch) { channel.gateway.streams.cancel(request) }
     }
 
-    private func poll(_ watch: UInt64, _ group: String, after: UInt64, _ changed: @escaping (StreamGroupStatus) -> Void)
-    {
+    private func poll(
+        _ watch: UInt64, _ group: String, after: UInt64, _ onChange: @escaping (StreamGroupStatus) -> Void
+    ) {
         watches[watch] = channel.gateway.streams.ask(.watch(group: group, after: after), of: handle.group) { [self] in
             guard case .success(.group(let status)) = $0 else {
                 watches[watch] = nil
                 return
             }
-            poll(watch, group, after: status?.version ?? after, changed)
-            if let status { changed(status) }
+            poll(watch, group, after: status?.version ?? after, onChange)
+            if let status { onChange(status) }
         }
     }
 
@@ -114,8 +115,8 @@ package final class StreamSession: QueueSessionDelegate {
     func applied(through: UInt64) {
         ignoresBackPressure = false
         onApplied?(through)
-        while let first = waiting.first, first.sequence <= through {
-            waiting.popFirst()
+        while let first = commitWaiters.first, first.sequence <= through {
+            commitWaiters.popFirst()
             first.done()
         }
     }
@@ -124,7 +125,7 @@ package final class StreamSession: QueueSessionDelegate {
 
     func ended(_ end: SessionEnd) {
         let notify = onEnd
-        let waiters = waiting
+        let waiters = commitWaiters
         forget()
         if case .queueGone = end { notify?(.streamDeleted) } else { notify?(.lost) }
         for waiter in waiters { waiter.done() }
@@ -133,7 +134,7 @@ package final class StreamSession: QueueSessionDelegate {
     /// Ends the session after its commands, which removes its consumers from their groups. Only the callbacks of
     /// `whenCommitted` follow, unless the channel has ended.
     package func close() {
-        let waiters = waiting
+        let waiters = commitWaiters
         forget()
         handle.close(id)
         guard !channel.hasEnded else { return }
@@ -143,7 +144,7 @@ package final class StreamSession: QueueSessionDelegate {
     private func forget() {
         for watch in watches.keys { unwatch(watch) }
         isOpen = false
-        waiting = Ring()
+        commitWaiters = Ring()
         onApplied = nil
         onRefused = nil
         onEnd = nil
@@ -154,7 +155,7 @@ package final class StreamSession: QueueSessionDelegate {
 extension GatewayChannel {
     /// Returns the channel's session with an existing stream, and opens it on first use. It closes with the channel.
     package func streamSession(for stream: QueueRecord) -> StreamSession {
-        if let known = streamSessions[stream.group] { return known }
+        if let existing = streamSessions[stream.group] { return existing }
         let handle = gateway.queues.handle(for: stream.group)
         let session = handle.open { StreamSession(handle, $0, channel: self) }
         streamSessions[stream.group] = session

@@ -16,21 +16,21 @@ final class StreamWriter {
     let stream: QueueRecord
     let session: StreamSession
     private var pendingBytes = 0
-    private let owner: StreamChannel
-    private var pending = Ring<PendingBatch>()
+    private let streamChannel: StreamChannel
+    private var pendingBatches = Ring<PendingBatch>()
     /// Group members whose `join` is not committed yet.
-    private var joining: [UInt64: (Bool) -> Void] = [:]
+    private var pendingJoins: [UInt64: (Bool) -> Void] = [:]
 
     /// The session's callbacks hold the writer until the session ends.
-    init(_ stream: QueueRecord, on owner: StreamChannel) {
+    init(_ stream: QueueRecord, on streamChannel: StreamChannel) {
         self.stream = stream
-        self.owner = owner
-        session = owner.channel.streamSession(for: stream)
+        self.streamChannel = streamChannel
+        session = streamChannel.channel.streamSession(for: stream)
         session.onApplied = { [self] in applied(through: $0) }
-        session.onRefused = { [self] in joining.removeValue(forKey: $0)?(false) }
+        session.onRefused = { [self] in pendingJoins.removeValue(forKey: $0)?(false) }
         session.onEnd = { [self] end in
-            owner.forgetWriter(of: stream)
-            owner.end(stream, reason: end == .streamDeleted ? "it was deleted" : "its leader ended the session")
+            streamChannel.forgetWriter(of: stream)
+            streamChannel.end(stream, reason: end == .streamDeleted ? "it was deleted" : "its leader ended the session")
             abandon()
         }
     }
@@ -41,12 +41,12 @@ final class StreamWriter {
     func append(_ batch: borrowing StreamBatch, ids: [ClosedRange<UInt64>], of publisher: StreamPublisher) {
         let sequence = session.append(batch)
         let bytes = batch.encodedLength
-        pending.append(
+        pendingBatches.append(
             PendingBatch(
                 sequence: sequence == 0 ? .max : sequence, publisher: publisher, ids: ids, records: batch.recordCount,
-                bytes: bytes, sentAt: owner.channel.gateway.node.instant))
+                bytes: bytes, sentAt: streamChannel.channel.gateway.node.instant))
         pendingBytes += bytes
-        owner.checkMemory()
+        streamChannel.checkMemory()
     }
 
     /// Adds a consumer to a group.
@@ -54,27 +54,27 @@ final class StreamWriter {
     /// - Parameter done: gets false if the stream has too many group members, or if the session ends first.
     func join(_ group: String, consumer: UInt64, partition: UInt32?, _ done: @escaping (Bool) -> Void) {
         let sequence = session.perform(.join(group: group, consumer: consumer, partition: partition))
-        if sequence == 0 { done(false) } else { joining[sequence] = done }
+        if sequence == 0 { done(false) } else { pendingJoins[sequence] = done }
     }
 
     private func applied(through: UInt64) {
-        let gateway = owner.channel.gateway
-        while let batch = pending.first, batch.sequence <= through {
-            pending.popFirst()
+        let gateway = streamChannel.channel.gateway
+        while let batch = pendingBatches.first, batch.sequence <= through {
+            pendingBatches.popFirst()
             pendingBytes -= batch.bytes
             gateway.statistics.confirmTimes.note(gateway.node.instant - batch.sentAt)
             batch.publisher.confirm(batch.ids, records: batch.records)
         }
-        owner.checkMemory()
-        for sequence in joining.keys.sorted() where sequence <= through {
-            joining.removeValue(forKey: sequence)?(true)
+        streamChannel.checkMemory()
+        for sequence in pendingJoins.keys.sorted() where sequence <= through {
+            pendingJoins.removeValue(forKey: sequence)?(true)
         }
     }
 
     /// Drops the unanswered commands. Their publishers and callbacks would otherwise keep the writer alive.
     func abandon() {
-        pending = Ring()
+        pendingBatches = Ring()
         pendingBytes = 0
-        for sequence in joining.keys.sorted() { joining.removeValue(forKey: sequence)?(false) }
+        for sequence in pendingJoins.keys.sorted() { pendingJoins.removeValue(forKey: sequence)?(false) }
     }
 }

@@ -41,7 +41,7 @@ extension GatewayConnection {
 
     fileprivate func copy(
         _ event: String, _ exchange: String, _ key: UnsafeRawBufferPointer, _ properties: UnsafeRawBufferPointer,
-        _ body: UnsafeRawBufferPointer, _ more: FieldTable, channel: UInt16
+        _ body: UnsafeRawBufferPointer, _ extraHeaders: FieldTable, channel: UInt16
     ) {
         // A resource alarm blocks publishing, which includes trace copies.
         guard gateway.alarms.active.isEmpty else { return }
@@ -54,10 +54,10 @@ extension GatewayConnection {
                 "connection": .string(self.endpoints.name), "channel": .int32(Int32(channel)),
                 "user": .string(self.user),
             ]
-            headers.fields += more.fields
-            var copied = BasicProperties()
-            copied.headers = headers
-            return copied
+            headers.fields += extraHeaders.fields
+            var traceProperties = BasicProperties()
+            traceProperties.headers = headers
+            return traceProperties
         }
     }
 }
@@ -66,7 +66,7 @@ extension BasicProperties {
     /// The properties that are set, keyed by their names in the AMQP specification.
     fileprivate var table: FieldTable {
         func text(_ property: PropertyFlags) -> FieldValue? { self[bytes: property].map { .longString($0) } }
-        let all: [(String, FieldValue?)] = [
+        let namedValues: [(String, FieldValue?)] = [
             ("content_type", text(.contentType)), ("content_encoding", text(.contentEncoding)),
             ("headers", headers.map { .table($0) }), ("delivery_mode", deliveryMode.map { .int32(Int32($0)) }),
             ("priority", priority.map { .int32(Int32($0)) }), ("correlation_id", text(.correlationID)),
@@ -74,6 +74,6 @@ extension BasicProperties {
             ("timestamp", timestamp.map { .timestamp($0) }), ("type", text(.type)), ("user_id", text(.userID)),
             ("app_id", text(.appID)), ("cluster_id", text(.clusterID)),
         ]
-        return FieldTable(all.compactMap { name, value in value.map { FieldTable.Field(name, $0) } })
+        return FieldTable(namedValues.compactMap { name, value in value.map { FieldTable.Field(name, $0) } })
     }
 }

@@ -51,24 +51,24 @@ extension GatewayChannel {
     func noteReceived(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         if gateway.tracing.isFirehoseOn(access.vhost) { copyPublishToFirehose(targets, body) }
         guard let trace = publisher.publish.trace else { return }
-        if targets.isEmpty { note(trace, .unrouted) }
+        if targets.isEmpty { recordStep(trace, .unrouted) }
         for case .queue(let session) in targets {
-            note(trace, .received, at: access.topology.queue(group: session.handle.group)?.name ?? "")
+            recordStep(trace, .received, at: access.topology.queue(group: session.handle.group)?.name ?? "")
         }
     }
 
     /// Tracks the current publish after it is passed to its queues. `tag` is 0 unless the publisher awaits a confirm.
-    func follow(_ targets: [RouteTarget], tag: UInt64) {
+    func trackTrace(_ targets: [RouteTarget], tag: UInt64) {
         guard let trace = publisher.publish.trace else { return }
         if tag != 0 { traced.append(publish: tag, trace) }
-        for case .queue(let session) in targets { session.handle.follow(trace) }
+        for case .queue(let session) in targets { session.handle.trackTrace(trace) }
     }
 
     /// Records that a publisher confirm or nack is being sent to the client.
-    func noteAnswer(_ answer: ConfirmAnswer) {
+    func traceConfirm(_ answer: ConfirmAnswer) {
         traced.publishes.removeAll { publish in
             guard answer.tags.contains(publish.tag) else { return false }
-            note(publish.trace, answer.isAck ? .confirmed : .refused)
+            recordStep(publish.trace, answer.isAck ? .confirmed : .refused)
             return true
         }
     }
@@ -81,7 +81,7 @@ extension GatewayChannel {
             copyDeliveryToFirehose(envelope, from: queue, redelivered: redelivered)
         }
         guard let trace = envelope.trace else { return }
-        note(trace, .delivered, at: queue)
+        recordStep(trace, .delivered, at: queue)
         if let tag { traced.append(TracedMessages.Delivery(tag: tag, trace: trace, queue: queue)) }
     }
 
@@ -109,7 +109,7 @@ extension GatewayChannel {
     func noteRecovery() {
         traced.deliveries.removeAll { delivery in
             guard delivery.settlement == nil else { return false }
-            note(delivery.trace, .returned, at: delivery.queue)
+            recordStep(delivery.trace, .returned, at: delivery.queue)
             return true
         }
     }
@@ -118,12 +118,12 @@ extension GatewayChannel {
     func noteSettlements() {
         traced.deliveries.removeAll { delivery in
             guard let settlement = delivery.settlement else { return false }
-            note(delivery.trace, settlement, at: delivery.queue)
+            recordStep(delivery.trace, settlement, at: delivery.queue)
             return true
         }
     }
 
-    private func note(_ trace: String, _ step: TraceStep, at queue: String = "") {
+    private func recordStep(_ trace: String, _ step: TraceStep, at queue: String = "") {
         var record = TraceRecord(trace: trace, at: gateway.node.instant, step: step, vhost: access.vhost, queue: queue)
         record.connection = connection.endpoints.name
         gateway.tracing.journal.note(record)

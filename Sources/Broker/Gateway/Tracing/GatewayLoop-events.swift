@@ -13,9 +13,9 @@ extension GatewayLoop {
     /// Publishes an event with the current time as its timestamp.
     func announce(_ event: String, _ details: () -> FieldTable) {
         guard internalPublisher.hasEventSubscribers else { return }
-        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
+        let emptyBody = UnsafeRawBufferPointer(start: nil, count: 0)
         internalPublisher.publish(
-            to: GatewayLoop.eventExchange, in: configuration.eventVirtualHost, key: event, nothing
+            to: GatewayLoop.eventExchange, in: configuration.eventVirtualHost, key: event, emptyBody
         ) {
             let time = node.wallTime.milliseconds
             var headers = details()
@@ -48,7 +48,7 @@ extension GatewayConnection {
                 FieldTable.Field("name", .string(endpoints.name)),
                 FieldTable.Field("user_provided_name", clientProperties["connection_name"] ?? .string("")),
                 FieldTable.Field("user", .string(user)), FieldTable.Field("vhost", .string(vhost)),
-                FieldTable.Field("client_properties", TopologyArguments(clientProperties).terms),
+                FieldTable.Field("client_properties", TopologyArguments(clientProperties).erlangTerms),
             ]
             return headers
         }

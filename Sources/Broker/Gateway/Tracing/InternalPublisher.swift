@@ -34,12 +34,12 @@ final class InternalPublisher {
         _ properties: () -> BasicProperties
     ) {
         let key = Bytes(key.clipped(toBytes: 255))
-        var made: BasicProperties?
+        var cachedProperties: BasicProperties?
         func message() -> BasicProperties {
-            if let made { return made }
-            let new = properties()
-            made = new
-            return new
+            if let cachedProperties { return cachedProperties }
+            let created = properties()
+            cachedProperties = created
+            return created
         }
         guard let routing = gateway.routeInternally(to: exchange, in: vhost, key: key, properties: message) else {
             return

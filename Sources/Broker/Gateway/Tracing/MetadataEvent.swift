@@ -18,13 +18,13 @@ struct MetadataEvent {
         switch change {
         case .virtualHostCreated(let name): [MetadataEvent("vhost.created", ["name": .string(name)])]
         case .virtualHostDeleted(let name): [MetadataEvent("vhost.deleted", ["name": .string(name)])]
-        case .exchangeCreated(let exchange): [MetadataEvent("exchange.created", exchange.details)]
-        case .exchangeDeleted(let exchange): [MetadataEvent("exchange.deleted", exchange.details)]
-        case .queueCreated(let queue): queue.isMQTTStore ? [] : [MetadataEvent("queue.created", queue.details)]
-        case .queueDeleted(let queue): queue.isMQTTStore ? [] : [MetadataEvent("queue.deleted", queue.details)]
-        case .bindingCreated(let binding): [MetadataEvent("binding.created", binding.details)]
-        case .bindingDeleted(let binding): [MetadataEvent("binding.deleted", binding.details)]
-        case .policySet(let policy): [MetadataEvent("policy.set", policy.details)]
+        case .exchangeCreated(let exchange): [MetadataEvent("exchange.created", exchange.eventHeaders)]
+        case .exchangeDeleted(let exchange): [MetadataEvent("exchange.deleted", exchange.eventHeaders)]
+        case .queueCreated(let queue): queue.isMQTTStore ? [] : [MetadataEvent("queue.created", queue.eventHeaders)]
+        case .queueDeleted(let queue): queue.isMQTTStore ? [] : [MetadataEvent("queue.deleted", queue.eventHeaders)]
+        case .bindingCreated(let binding): [MetadataEvent("binding.created", binding.eventHeaders)]
+        case .bindingDeleted(let binding): [MetadataEvent("binding.deleted", binding.eventHeaders)]
+        case .policySet(let policy): [MetadataEvent("policy.set", policy.eventHeaders)]
         case .policyCleared(let policy):
             [
                 MetadataEvent(
@@ -34,10 +34,11 @@ struct MetadataEvent {
         case .userCreated(let user): [MetadataEvent("user.created", ["name": .string(user.name)]), tagsSet(user)]
         case .userChanged(let user, let before): events(of: user, before)
         case .userDeleted(let name): [MetadataEvent("user.deleted", ["name": .string(name)])]
-        case .permissionsSet(let permissions): [MetadataEvent("permission.created", permissions.details)]
+        case .permissionsSet(let permissions): [MetadataEvent("permission.created", permissions.eventHeaders)]
         case .permissionsCleared(let user, let vhost):
             [MetadataEvent("permission.deleted", ["user": .string(user), "vhost": .string(vhost)])]
-        case .topicPermissionsSet(let permissions): [MetadataEvent("topic.permission.created", permissions.details)]
+        case .topicPermissionsSet(let permissions):
+            [MetadataEvent("topic.permission.created", permissions.eventHeaders)]
         case .topicPermissionsCleared(let user, let vhost):
             [MetadataEvent("topic.permission.deleted", ["user": .string(user), "vhost": .string(vhost)])]
         case .limitsChanged(let owner, let limits): [event(of: owner, limits)]
@@ -75,39 +76,39 @@ struct MetadataEvent {
 }
 
 extension ExchangeRecord {
-    fileprivate var details: FieldTable {
+    fileprivate var eventHeaders: FieldTable {
         [
             "name": .string(name), "vhost": .string(vhost), "type": .string(type.rawValue), "durable": .bool(durable),
-            "auto_delete": .bool(autoDelete), "internal": .bool(isInternal), "arguments": arguments.terms,
+            "auto_delete": .bool(autoDelete), "internal": .bool(isInternal), "arguments": arguments.erlangTerms,
             "user_who_performed_action": .string(user),
         ]
     }
 }
 
 extension QueueRecord {
-    fileprivate var details: FieldTable {
+    fileprivate var eventHeaders: FieldTable {
         [
             "name": .string(name), "vhost": .string(vhost),
             "type": .string("rabbit_\(effectiveType.rawValue)_queue"),
             "durable": .bool(durable),
-            "auto_delete": .bool(autoDelete), "exclusive": .bool(isExclusive), "arguments": arguments.terms,
+            "auto_delete": .bool(autoDelete), "exclusive": .bool(isExclusive), "arguments": arguments.erlangTerms,
         ]
     }
 }
 
 extension Binding {
-    fileprivate var details: FieldTable {
+    fileprivate var eventHeaders: FieldTable {
         let isQueue = if case .queue = destination { true } else { false }
         return [
             "vhost": .string(vhost), "source_kind": .string("exchange"), "source_name": .string(source),
             "destination_kind": .string(isQueue ? "queue" : "exchange"), "destination_name": .string(destination.name),
-            "routing_key": .string(String(decoding: routingKey)), "arguments": arguments.terms,
+            "routing_key": .string(String(decoding: routingKey)), "arguments": arguments.erlangTerms,
         ]
     }
 }
 
 extension PolicyRecord {
-    fileprivate var details: FieldTable {
+    fileprivate var eventHeaders: FieldTable {
         [
             "name": .string(name), "vhost": .string(vhost), "pattern": .string(pattern),
             "apply-to": .string(scope.rawValue), "priority": .int64(priority),
@@ -117,7 +118,7 @@ extension PolicyRecord {
 }
 
 extension Permissions {
-    fileprivate var details: FieldTable {
+    fileprivate var eventHeaders: FieldTable {
         [
             "user": .string(user), "vhost": .string(vhost), "configure": .string(configure.text),
             "write": .string(write.text), "read": .string(read.text),
@@ -126,7 +127,7 @@ extension Permissions {
 }
 
 extension TopicPermissions {
-    fileprivate var details: FieldTable {
+    fileprivate var eventHeaders: FieldTable {
         [
             "user": .string(user), "vhost": .string(vhost), "exchange": .string(exchange), "write": .string(write),
             "read": .string(read),
@@ -136,7 +137,7 @@ extension TopicPermissions {
 
 extension TopologyArguments {
     /// The arguments formatted as Erlang terms, as in RabbitMQ's events.
-    var terms: FieldValue {
+    var erlangTerms: FieldValue {
         .array(fields.map { .string("{<<\"\($0.name)\">>,\($0.value.typeName),\($0.value.term)}") })
     }
 }

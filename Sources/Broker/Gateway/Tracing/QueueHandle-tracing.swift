@@ -14,7 +14,7 @@ struct PendingTrace {
 // Notifies the queue's leader of traced messages, so that it can trace their log entries.
 extension QueueHandle {
     /// Marks the most recently published message as traced.
-    func follow(_ trace: String) {
+    func trackTrace(_ trace: String) {
         guard !client.isGone, gateway.node.topology.isEnabled(.messageTracing) else { return }
         pendingTraces.append(PendingTrace(trace: trace, batch: client.openBatch))
     }

@@ -11,12 +11,12 @@ package struct Tracing {
     package internal(set) var journal = TraceJournal()
     /// One in `interval` publishes is traced; 0 disables sampling.
     private(set) var interval: UInt64 = 0
-    private var sinceLastSample: UInt64 = 0
+    private var publishesSinceSample: UInt64 = 0
     private var firehoseHosts: Set<Bytes> = []
     /// Whether the firehose tracer is on for any virtual host.
     package private(set) var isFirehoseOn = false
 
-    mutating func follow(_ topology: Topology) {
+    mutating func reloadParameters(_ topology: Topology) {
         if case .int(let number)? = topology.parameter(Topology.traceIntervalParameter)?.value {
             interval = UInt64(clamping: number)
         } else {
@@ -30,9 +30,9 @@ package struct Tracing {
 
     /// Counts a publish, and returns whether it is sampled for tracing.
     mutating func isDue() -> Bool {
-        sinceLastSample += 1
-        guard sinceLastSample >= interval else { return false }
-        sinceLastSample = 0
+        publishesSinceSample += 1
+        guard publishesSinceSample >= interval else { return false }
+        publishesSinceSample = 0
         return true
     }
 }

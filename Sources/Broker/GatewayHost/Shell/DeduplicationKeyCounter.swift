@@ -12,8 +12,8 @@ final class DeduplicationKeyCounter: Sendable {
 
     func run(on node: some WiredNode, _ done: @escaping (_ countsByQueue: [Int]) -> Void) {
         node.onEachShard { [self] shard in
-            let own = shard.rememberedKeyCounts
-            counts.withLock { $0 += own }
+            let shardCounts = shard.rememberedKeyCounts
+            counts.withLock { $0 += shardCounts }
         }
         node.schedule(after: DeduplicationKeyCounter.countingTime) { [self] in done(counts.withLock { $0 }) }
     }

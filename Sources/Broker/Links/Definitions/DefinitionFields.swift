@@ -13,10 +13,10 @@ struct DefinitionFields {
     /// - Throws: if the value is not a table or has a key that is not among `keys`.
     init(_ value: TopologyValue, of subject: String, keys: Set<String>) throws(InvalidDefinition) {
         guard let table = value.asTable else { throw InvalidDefinition("\(subject) must be an object") }
-        if let unknown = table.fields.first(where: { !keys.contains($0.name) })?.name {
+        if let unknownKey = table.fields.first(where: { !keys.contains($0.name) })?.name {
             // A misplaced quote can turn a URI into a key.
-            let isHarmless = unknown.utf8.count <= 64 && unknown.isAlphanumeric(or: "-_.")
-            throw InvalidDefinition("\(subject) has an unknown key" + (isHarmless ? " '\(unknown)'" : ""))
+            let isSafeToShow = unknownKey.utf8.count <= 64 && unknownKey.isAlphanumeric(or: "-_.")
+            throw InvalidDefinition("\(subject) has an unknown key" + (isSafeToShow ? " '\(unknownKey)'" : ""))
         }
         self.table = table
     }
@@ -91,7 +91,7 @@ struct DefinitionFields {
     /// An AMQP table, which is empty if the key is absent.
     func arguments(_ key: String) throws(InvalidDefinition) -> FieldTable {
         guard let value = self[key] else { return FieldTable() }
-        guard let table = value.asTable, value.hasShortNames else {
+        guard let table = value.asTable, value.keysFitShortStrings else {
             throw InvalidDefinition("'\(key)' must be an object whose keys have at most 255 bytes")
         }
         return FieldTable(table)
@@ -115,10 +115,10 @@ extension TopologyValue {
         return self == .list([]) ? TopologyArguments() : nil
     }
 
-    fileprivate var hasShortNames: Bool {
+    fileprivate var keysFitShortStrings: Bool {
         switch self {
-        case .table(let table): table.fields.allSatisfy { $0.name.utf8.count <= 255 && $0.value.hasShortNames }
-        case .list(let values): values.allSatisfy(\.hasShortNames)
+        case .table(let table): table.fields.allSatisfy { $0.name.utf8.count <= 255 && $0.value.keysFitShortStrings }
+        case .list(let values): values.allSatisfy(\.keysFitShortStrings)
         default: true
         }
     }

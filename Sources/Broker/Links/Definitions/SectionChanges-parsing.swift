@@ -37,8 +37,9 @@ extension SectionChanges {
         _ shovel: DefinitionFields, key: String, name: (String) -> AMQP10Value
     ) throws(InvalidDefinition) -> [AMQP10Value.Pair] {
         guard let value = shovel[key] else { return [] }
-        let invalid = InvalidDefinition("'\(key)' must be an object whose values are strings, numbers or booleans")
-        guard let table = value.asTable else { throw invalid }
+        let invalidValueError = InvalidDefinition(
+            "'\(key)' must be an object whose values are strings, numbers or booleans")
+        guard let table = value.asTable else { throw invalidValueError }
         var pairs: [AMQP10Value.Pair] = []
         for field in table.fields {
             let value: AMQP10Value
@@ -47,7 +48,7 @@ extension SectionChanges {
             case .int(let number): value = .long(number)
             case .double(let bits) where !Double(bitPattern: bits).isNaN: value = .double(Double(bitPattern: bits))
             case .bool(let flag): value = .boolean(flag)
-            default: throw invalid
+            default: throw invalidValueError
             }
             pairs.append(AMQP10Value.Pair(name(field.name), value))
         }

@@ -53,8 +53,8 @@ extension ShovelDefinition {
     ) throws(InvalidDefinition) -> (protocolName: String, uris: [LinkURI], address: String?) {
         let name = try fields.choice("\(end)-protocol", among: ["amqp091", "amqp10", "local"]) ?? "amqp091"
         let isAMQP10 = name == "amqp10"
-        let foreign = protocolKeys[end].map { isAMQP10 ? $0.amqp091 : $0.amqp10 } ?? []
-        if let key = foreign.first(where: { !fields.isBlank($0) }) {
+        let otherProtocolKeys = protocolKeys[end].map { isAMQP10 ? $0.amqp091 : $0.amqp10 } ?? []
+        if let key = otherProtocolKeys.first(where: { !fields.isBlank($0) }) {
             throw InvalidDefinition("'\(key)' cannot be set if '\(end)-protocol' is \(name)")
         }
         let uris = try fields.uris("\(end)-uri", isAMQP10: isAMQP10)

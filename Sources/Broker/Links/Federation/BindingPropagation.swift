@@ -19,22 +19,22 @@ package struct BindingPropagation {
         case unbind(Key)
     }
 
-    private let upstream: FederationSite
+    private let upstream: ClusterVhost
     private let maxHops: Int16
     private var bindings: Set<Binding> = []
     /// The number of downstream bindings that need each upstream binding; never 0.
-    private var wanted: [Key: Int] = [:]
+    private var referenceCounts: [Key: Int] = [:]
     /// The upstream's bindings once it has applied the changes that `next` has returned.
-    private var bound: Set<Key> = []
-    /// The keys to send again although they are in `bound`.
+    private var upstreamBindings: Set<Key> = []
+    /// The keys to send again although they are in `upstreamBindings`.
     private var toResend: Set<Key> = []
     private var additions = Ring<Key>()
     private var removals = Ring<Key>()
     /// The keys in `additions` and in `removals`.
-    private var adding = Set<Key>()
-    private var removing = Set<Key>()
+    private var queuedAdditionKeys = Set<Key>()
+    private var queuedRemovalKeys = Set<Key>()
 
-    package init(to upstream: FederationSite, maxHops: Int16) {
+    package init(to upstream: ClusterVhost, maxHops: Int16) {
         self.upstream = upstream
         self.maxHops = maxHops
     }
@@ -59,14 +59,14 @@ package struct BindingPropagation {
     ///
     /// - Parameter origin: names the downstream exchange and the internal exchange, which keeps the bindings of
     ///   successive internal exchanges distinct on the brokers further upstream.
-    package func arguments(of key: Key, from downstream: FederationSite, origin: String) -> FieldTable {
+    package func arguments(of key: Key, from downstream: ClusterVhost, origin: String) -> FieldTable {
         var arguments = FieldTable(key.arguments)
-        var own = FieldTable(downstream.fields)
-        own["exchange"] = .string(origin)
-        own["hops"] = .int16(hops(of: key.arguments))
+        var thisHop = FieldTable(downstream.fields)
+        thisHop["exchange"] = .string(origin)
+        thisHop["hops"] = .int16(hops(of: key.arguments))
         let name = FederationFilter.bindingArgument
-        let earlier: [FieldValue] = if case .array(let route)? = arguments[name] { route } else { [] }
-        arguments[name] = .array([.table(own)] + earlier)
+        let earlierHops: [FieldValue] = if case .array(let route)? = arguments[name] { route } else { [] }
+        arguments[name] = .array([.table(thisHop)] + earlierHops)
         return arguments
     }
 
@@ -76,32 +76,34 @@ package struct BindingPropagation {
         let key = Key(routingKey: binding.routingKey, arguments: binding.arguments)
         if exists {
             guard bindings.insert(binding).inserted else { return }
-            wanted[key, default: 0] += 1
-            if adding.insert(key).inserted { additions.append(key) }
+            referenceCounts[key, default: 0] += 1
+            if queuedAdditionKeys.insert(key).inserted { additions.append(key) }
         } else if bindings.remove(binding) != nil {
-            wanted[key] = wanted[key].flatMap { $0 > 1 ? $0 - 1 : nil }
-            if bound.contains(key), removing.insert(key).inserted { removals.append(key) }
+            referenceCounts[key] = referenceCounts[key].flatMap { $0 > 1 ? $0 - 1 : nil }
+            if upstreamBindings.contains(key), queuedRemovalKeys.insert(key).inserted { removals.append(key) }
         }
     }
 
     /// Records that the downstream has exactly these bindings.
     package mutating func setAll(_ current: [Binding]) {
         // The order of a set differs between runs, which the simulator must not depend on.
-        let gone = bindings.subtracting(current).map { (order: "\($0)", binding: $0) }.sorted { $0.order < $1.order }
+        let removedBindings = bindings.subtracting(current).map { (order: "\($0)", binding: $0) }.sorted {
+            $0.order < $1.order
+        }
         for binding in current { set(binding, exists: true) }
-        for (_, binding) in gone { set(binding, exists: false) }
+        for (_, binding) in removedBindings { set(binding, exists: false) }
     }
 
     /// Returns the next request for the upstream. Additions come first, so that replacing a binding leaves no gap.
     package mutating func next() -> Change? {
         while let key = additions.popFirst() {
-            adding.remove(key)
+            queuedAdditionKeys.remove(key)
             let mustResend = toResend.remove(key) != nil
-            if wanted[key] != nil, bound.insert(key).inserted || mustResend { return .bind(key) }
+            if referenceCounts[key] != nil, upstreamBindings.insert(key).inserted || mustResend { return .bind(key) }
         }
         while let key = removals.popFirst() {
-            removing.remove(key)
-            if wanted[key] == nil, bound.remove(key) != nil { return .unbind(key) }
+            queuedRemovalKeys.remove(key)
+            if referenceCounts[key] == nil, upstreamBindings.remove(key) != nil { return .unbind(key) }
         }
         return nil
     }
@@ -110,7 +112,7 @@ package struct BindingPropagation {
     package mutating func resend(_ binding: Binding) {
         let key = Key(routingKey: binding.routingKey, arguments: binding.arguments)
         toResend.insert(key)
-        if adding.insert(key).inserted { additions.append(key) }
+        if queuedAdditionKeys.insert(key).inserted { additions.append(key) }
     }
 }
 
@@ -123,13 +125,13 @@ struct BindingChanges {
 
     private var changes: [Source: [(binding: Binding, exists: Bool)]] = [:]
     /// A snapshot has replaced the metadata, so any binding may have changed.
-    private(set) var isIncomplete = false
+    private(set) var needsFullResync = false
 
     mutating func note(_ change: TopologyChange) {
         switch change {
         case .bindingCreated(let binding): append(binding, exists: true)
         case .bindingDeleted(let binding): append(binding, exists: false)
-        case .replaced: isIncomplete = true
+        case .replaced: needsFullResync = true
         default: break
         }
     }

@@ -15,19 +15,19 @@ final class ExchangeFederationRole: LinkRole {
     private let definition: UpstreamDefinition
     private let context: LinkContext
     /// The internal exchange that follows the downstream's bindings.
-    private var current: InternalExchange?
+    private var currentExchange: InternalExchange?
     /// This cluster under its current name, by which cycles are detected.
-    private let downstream: FederationSite
+    private let downstream: ClusterVhost
     private let state: LinkState
     /// See `UpstreamNames.cluster`. The clean-up needs it after the stored names are gone.
     private var clusterInQueueName: String
     /// The number of the internal exchange that the last connection did not finish.
-    private var unfinished: Int64?
-    /// The upstream's site, as the current connection reports it.
-    private var upstream: FederationSite?
+    private var unfinishedExchangeNumber: Int64?
+    /// The upstream's cluster and virtual host, as the current connection reports it.
+    private var upstream: ClusterVhost?
     private let filter: FederationFilter
     /// Whether the last declaration of an `x-federation-upstream` exchange got no reply.
-    private var isTypeUnanswered = false
+    private var isTypeDeclarationPending = false
     private var refreshedAt: Instant
     private var refreshOffset = 0
 
@@ -37,7 +37,7 @@ final class ExchangeFederationRole: LinkRole {
         self.context = context
         options = LinkOptions(id, definition)
         let name = context.gateway.node.topology.federationName(configured: context.gateway.configuration.clusterName)
-        downstream = FederationSite(cluster: name, vhost: id.vhost)
+        downstream = ClusterVhost(cluster: name, vhost: id.vhost)
         state = LinkState(exchangeLink: id)
         clusterInQueueName = UpstreamNames(state.value(in: context.gateway.node.topology))?.cluster ?? name
         filter = FederationFilter(
@@ -52,20 +52,20 @@ final class ExchangeFederationRole: LinkRole {
     private var bindings: [Binding] { topology.bindings(source: id.name, vhost: id.vhost) }
 
     private func queueName(at source: LinkConnection) -> String {
-        let site = FederationSite(cluster: clusterInQueueName, vhost: id.vhost)
-        return FederationNames.queue(from: id.source, in: source.site.vhost, to: id.name, at: site)
+        let clusterVhost = ClusterVhost(cluster: clusterInQueueName, vhost: id.vhost)
+        return FederationNames.queue(from: id.source, in: source.clusterVhost.vhost, to: id.name, at: clusterVhost)
     }
 
     // MARK: Declaring
 
     func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void) {
-        upstream = source.site
+        upstream = source.clusterVhost
         let arguments = FederationNames.queueArguments(definition, serverProperties: source.serverProperties)
         ensureUpstreamExchange(at: source) { [self] in
-            reserveExchange(for: source) { [self] number, older in
+            reserveExchange(for: source) { [self] number, olderNumbers in
                 let queue = queueName(at: source)
                 source.ensureQueue(queue, declaring: arguments) { [self] _ in
-                    switchExchanges(of: queue, to: number, from: older, at: source) { done(SourceQueue(queue)) }
+                    switchExchanges(of: queue, to: number, from: olderNumbers, at: source) { done(SourceQueue(queue)) }
                 }
             }
         }
@@ -74,51 +74,56 @@ final class ExchangeFederationRole: LinkRole {
     private func ensureUpstreamExchange(at source: LinkConnection, then next: @escaping () -> Void) {
         source.hasExchange(id.source) { [self] exists in
             guard !exists else { return next() }
-            guard let own = topology.exchange(id.name, vhost: id.vhost) else {
+            guard let downstreamExchange = topology.exchange(id.name, vhost: id.vhost) else {
                 return source.fail("the federated exchange was deleted")
             }
             let declare = ExchangeDeclare(
-                exchange: id.source, type: own.type.rawValue, durable: own.durable, autoDelete: own.autoDelete,
-                arguments: FieldTable(own.arguments))
+                exchange: id.source, type: downstreamExchange.type.rawValue, durable: downstreamExchange.durable,
+                autoDelete: downstreamExchange.autoDelete,
+                arguments: FieldTable(downstreamExchange.arguments))
             source.require(.exchangeDeclare(declare)) { _ in next() }
         }
     }
 
     /// Stores the number of this connection's internal exchange first, so that any later runner can delete it.
-    private func reserveExchange(for source: LinkConnection, then next: @escaping (Int64, _ older: [Int64]) -> Void) {
+    private func reserveExchange(
+        for source: LinkConnection, then next: @escaping (Int64, _ olderNumbers: [Int64]) -> Void
+    ) {
         var names = storedNames ?? UpstreamNames(cluster: clusterInQueueName, keepsQueue: false)
         clusterInQueueName = names.cluster
         names.keepsQueue = definition.keepsQueue
-        if let unfinished, names.exchanges.last == unfinished, names.exchanges.count >= UpstreamNames.exchangeLimit {
-            return next(unfinished, names.exchanges.dropLast())
+        if let unfinishedExchangeNumber, names.exchanges.last == unfinishedExchangeNumber,
+            names.exchanges.count >= UpstreamNames.exchangeLimit
+        {
+            return next(unfinishedExchangeNumber, names.exchanges.dropLast())
         }
         let number = names.addExchange(at: context.gateway.node.wallTime)
         state.store(names.stored, on: context.gateway.node) { [self] isStored in
             guard source.isOpen else { return }
             guard isStored else { return source.fail("the names of the link's exchanges could not be stored") }
-            unfinished = number
+            unfinishedExchangeNumber = number
             next(number, names.exchanges.dropLast())
         }
     }
 
     /// Fills a new internal exchange, and then deletes the older ones.
     private func switchExchanges(
-        of queue: String, to number: Int64, from older: [Int64], at source: LinkConnection,
+        of queue: String, to number: Int64, from olderNumbers: [Int64], at source: LinkConnection,
         then next: @escaping () -> Void
     ) {
         let exchange = InternalExchange(
             String(number), of: queue, id, maxHops: definition.maxHops, downstream: downstream, on: source)
-        current = exchange
+        currentExchange = exchange
         exchange.update { [bindings] in $0.setAll(bindings) }
         // RabbitMQ and Warren 0.2.0 alternate between the suffixes A and B.
-        let obsolete = (older.map { String($0) } + ["A", "B"]).map {
+        let deleteRequests = (olderNumbers.map { String($0) } + ["A", "B"]).map {
             Method.exchangeDelete(ExchangeDelete(exchange: FederationNames.exchange($0, of: queue)))
         }
-        if context.planted(.unbindsEarly) { source.require(all: obsolete[...]) {} }
+        if context.planted(.unbindsEarly) { source.require(all: deleteRequests[...]) {} }
         declareInternalExchange(exchange.name, at: source) { [self] in
             exchange.fill { [self] in
-                source.require(all: obsolete[...]) { [self] in
-                    forgetExchanges(older)
+                source.require(all: deleteRequests[...]) { [self] in
+                    forgetExchanges(olderNumbers)
                     next()
                 }
             }
@@ -127,7 +132,7 @@ final class ExchangeFederationRole: LinkRole {
 
     /// Removes deleted exchanges from the stored names. If this fails, the next connection deletes them again.
     private func forgetExchanges(_ deleted: [Int64]) {
-        unfinished = nil
+        unfinishedExchangeNumber = nil
         guard !deleted.isEmpty, var names = storedNames else { return }
         names.exchanges.removeAll(where: deleted.contains)
         state.store(names.stored, on: context.gateway.node) { _ in }
@@ -144,10 +149,10 @@ final class ExchangeFederationRole: LinkRole {
                     arguments: arguments))
         }
         let declareFanout = { source.require(declare(.fanout)) { _ in next() } }
-        isTypeUnanswered.toggle()
-        guard isTypeUnanswered else { return declareFanout() }
+        isTypeDeclarationPending.toggle()
+        guard isTypeDeclarationPending else { return declareFanout() }
         source.ask(declare(.federationUpstream)) { [self] result in
-            isTypeUnanswered = false
+            isTypeDeclarationPending = false
             if case .success = result { next() } else { declareFanout() }
         }
     }
@@ -164,19 +169,19 @@ final class ExchangeFederationRole: LinkRole {
     // MARK: Running
 
     func update(_ link: Link, topologyChanged: Bool) {
-        if context.bindingChanges.isIncomplete {
-            current?.update { [bindings] in $0.setAll(bindings) }
+        if context.bindingChanges.needsFullResync {
+            currentExchange?.update { [bindings] in $0.setAll(bindings) }
         } else if topologyChanged {
             let changes = context.bindingChanges.of(exchange: id.name, vhost: id.vhost)
-            current?.update { for (binding, exists) in changes { $0.set(binding, exists: exists) } }
+            currentExchange?.update { for (binding, exists) in changes { $0.set(binding, exists: exists) } }
         }
         guard context.now - refreshedAt >= Self.refreshInterval else { return }
         refreshedAt = context.now
-        let all = bindings
-        if refreshOffset >= all.count { refreshOffset = 0 }
-        let due = all.dropFirst(refreshOffset).prefix(Self.refreshCount)
-        refreshOffset += due.count
-        current?.update { for binding in due { $0.resend(binding) } }
+        let allBindings = bindings
+        if refreshOffset >= allBindings.count { refreshOffset = 0 }
+        let bindingsToResend = allBindings.dropFirst(refreshOffset).prefix(Self.refreshCount)
+        refreshOffset += bindingsToResend.count
+        currentExchange?.update { for binding in bindingsToResend { $0.resend(binding) } }
     }
 
     func rewrite(_ messages: inout [LinkMessage], from source: LinkURI, to target: LinkURI) {

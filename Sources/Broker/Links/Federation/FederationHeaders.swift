@@ -28,13 +28,13 @@ package enum FederationHeaders {
     ///
     /// - Parameter hop: the `uri` and the `queue`.
     package static func addQueueHop(_ hop: FieldTable, of message: LinkMessage, to headers: inout FieldTable) {
-        var earlier = route(in: headers)
-        if earlier.isEmpty || headers["x-original-exchange"] == nil {
+        var earlierHops = route(in: headers)
+        if earlierHops.isEmpty || headers["x-original-exchange"] == nil {
             headers["x-original-exchange"] = .string(String(decoding: message.exchange))
             headers["x-original-routing-key"] = .string(String(decoding: message.routingKey))
         }
         var visits: Int64 = 0
-        earlier.removeAll { element in
+        earlierHops.removeAll { element in
             guard case .table(let visit) = element, visit["uri"] == hop["uri"], visit["queue"] == hop["queue"] else {
                 return false
             }
@@ -44,11 +44,11 @@ package enum FederationHeaders {
         var hop = hop
         hop["redelivered"] = .bool(message.isRedelivered)
         hop["visit-count"] = .int64(min(visits, .max - 1) + 1)
-        headers[FederationFilter.routeHeader] = .array([.table(hop)] + earlier)
+        headers[FederationFilter.routeHeader] = .array([.table(hop)] + earlierHops)
         // The default exchange would route the message to the queues that these headers name.
-        if let copies = headers["CC"] {
+        if let ccHeader = headers["CC"] {
             headers["CC"] = nil
-            headers["x-original-cc"] = copies
+            headers["x-original-cc"] = ccHeader
         }
         headers["BCC"] = nil
     }

@@ -3,7 +3,7 @@ import Primitives
 import Topology
 
 /// A virtual host of a cluster, which is the unit in which federation detects cycles.
-package struct FederationSite: Hashable, Sendable {
+package struct ClusterVhost: Hashable, Sendable {
     /// Nil if the broker does not report its name.
     package var cluster: String?
     package var vhost: String
@@ -20,7 +20,7 @@ package struct FederationSite: Hashable, Sendable {
         self.vhost = vhost
     }
 
-    /// How the elements of `x-received-from` and `x-bound-from` name the site.
+    /// How the elements of `x-received-from` and `x-bound-from` name the cluster and the virtual host.
     var fields: [FieldTable.Field] {
         (cluster.map { [FieldTable.Field("cluster-name", .string($0))] } ?? [])
             + [FieldTable.Field("vhost", .string(vhost))]
@@ -35,7 +35,7 @@ package enum FederationNames {
 
     /// The queue that collects the messages of an upstream exchange for a downstream exchange.
     package static func queue(
-        from source: String, in upstreamVhost: String, to exchange: String, at downstream: FederationSite
+        from source: String, in upstreamVhost: String, to exchange: String, at downstream: ClusterVhost
     ) -> String {
         var name = "federation: \(source) -> \(downstream.cluster ?? "")"
         if !downstream.vhost.hasSameBytes(as: upstreamVhost) {
@@ -69,7 +69,7 @@ package enum FederationNames {
     }
 
     /// The arguments of an internal exchange of the type `x-federation-upstream`.
-    package static func exchangeArguments(maxHops: Int16, downstream: FederationSite) -> FieldTable {
+    package static func exchangeArguments(maxHops: Int16, downstream: ClusterVhost) -> FieldTable {
         [
             "x-max-hops": .int64(Int64(maxHops)), "x-downstream-name": .string(downstream.cluster ?? ""),
             "x-downstream-vhost": .string(downstream.vhost), purposeArgument: "federation",

@@ -22,8 +22,10 @@ struct FederationPlans {
     ///
     /// - Parameter parameters: sorted by virtual host and name.
     static func all(_ parameters: [LinkParameter], in topology: Topology) -> [LinkPlan] {
-        let byHost = Dictionary(grouping: parameters.filter { $0.component == .upstream }) { Bytes($0.vhost) }
-        return byHost.values.sorted { $0[0].vhost.utf8.lexicographicallyPrecedes($1[0].vhost.utf8) }
+        let parametersByVhost = Dictionary(grouping: parameters.filter { $0.component == .upstream }) {
+            Bytes($0.vhost)
+        }
+        return parametersByVhost.values.sorted { $0[0].vhost.utf8.lexicographicallyPrecedes($1[0].vhost.utf8) }
             .flatMap { FederationPlans($0, in: topology).plans }
     }
 
@@ -58,9 +60,9 @@ struct FederationPlans {
         var scopes: Set<PolicyScope> = []
         for policy in topology.policies(.user, vhost: vhost) {
             guard let federation = policy.federation else { continue }
-            let chosen = resolve(federation)
-            upstreamsOfPolicies[Bytes(policy.name)] = chosen
-            if !chosen.isEmpty { scopes.insert(policy.scope) }
+            let policyUpstreams = resolve(federation)
+            upstreamsOfPolicies[Bytes(policy.name)] = policyUpstreams
+            if !policyUpstreams.isEmpty { scopes.insert(policy.scope) }
         }
         if !scopes.isDisjoint(with: [.all, .exchanges]) {
             for exchange in topology.exchanges(vhost: vhost) where Self.isFederable(exchange) {
@@ -75,18 +77,18 @@ struct FederationPlans {
     }
 
     private func resolve(_ federation: FederationPolicy) -> [Upstream] {
-        func named(_ name: String) -> Upstream? { upstreams.first { $0.parameter.name.hasSameBytes(as: name) } }
+        func upstreamNamed(_ name: String) -> Upstream? { upstreams.first { $0.parameter.name.hasSameBytes(as: name) } }
         switch federation {
-        case .upstream(let name): return named(name).map { [$0] } ?? []
+        case .upstream(let name): return upstreamNamed(name).map { [$0] } ?? []
         case .pattern(let pattern):
-            return FederationPolicy.names(upstreams.map(\.parameter.name), matching: pattern).compactMap(named)
+            return FederationPolicy.names(upstreams.map(\.parameter.name), matching: pattern).compactMap(upstreamNamed)
         case .set("all"): return upstreams
         case .set(let name):
-            guard let stored = topology.linkParameter(.upstreamSet, vhost: vhost, name: name),
-                let set = try? UpstreamSet(stored.value)
+            guard let setParameter = topology.linkParameter(.upstreamSet, vhost: vhost, name: name),
+                let set = try? UpstreamSet(setParameter.value)
             else { return [] }
             return set.members.compactMap { member in
-                named(member.upstream).map {
+                upstreamNamed(member.upstream).map {
                     Upstream(parameter: $0.parameter, definition: member.applied(to: $0.definition))
                 }
             }
@@ -94,8 +96,8 @@ struct FederationPlans {
     }
 
     private mutating func addLinks(_ kind: LinkID.Kind, _ name: String, policy: PolicyRecord?) {
-        guard let policy, let chosen = upstreamsOfPolicies[Bytes(policy.name)] else { return }
-        for upstream in chosen {
+        guard let policy, let policyUpstreams = upstreamsOfPolicies[Bytes(policy.name)] else { return }
+        for upstream in policyUpstreams {
             let definition = upstream.definition
             var id = LinkID(kind, vhost: vhost, name: name, upstream: upstream.parameter.name)
             id.source = (kind == .exchange ? definition.exchange : definition.queue) ?? name

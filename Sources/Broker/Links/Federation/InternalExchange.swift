@@ -11,14 +11,14 @@ final class InternalExchange {
     private let id: LinkID
     private let suffix: String
     private let queue: String
-    private let downstream: FederationSite
+    private let downstream: ClusterVhost
     private weak var connection: LinkConnection?
     private var propagation: BindingPropagation
     /// Nothing is sent while the exchange is being declared or a request is unanswered.
     private var isBusy = true
 
     init(
-        _ suffix: String, of queue: String, _ id: LinkID, maxHops: Int16, downstream: FederationSite,
+        _ suffix: String, of queue: String, _ id: LinkID, maxHops: Int16, downstream: ClusterVhost,
         on connection: LinkConnection
     ) {
         self.suffix = suffix
@@ -27,7 +27,7 @@ final class InternalExchange {
         name = FederationNames.exchange(suffix, of: queue)
         self.downstream = downstream
         self.connection = connection
-        propagation = BindingPropagation(to: connection.site, maxHops: maxHops)
+        propagation = BindingPropagation(to: connection.clusterVhost, maxHops: maxHops)
     }
 
     /// Binds the queue to the exchange, which must exist, and calls `done` when the exchange has all bindings.
@@ -70,13 +70,13 @@ final class InternalExchange {
 }
 
 extension LinkConnection {
-    var site: FederationSite { FederationSite(serverProperties: serverProperties, vhost: uri.vhost ?? "/") }
+    var clusterVhost: ClusterVhost { ClusterVhost(serverProperties: serverProperties, vhost: uri.vhost ?? "/") }
 
     /// Sends a passive declaration, and tells whether its object exists. Any other refusal fails the connection.
-    func exists(_ passive: Method, then next: @escaping (Bool) -> Void) {
-        ask(passive) { [self] result in
-            guard case .failure(let refused) = result else { return next(true) }
-            if refused.code == ReplyCode.notFound.rawValue { next(false) } else { fail(refused.text) }
+    func exists(_ passiveDeclare: Method, then next: @escaping (Bool) -> Void) {
+        ask(passiveDeclare) { [self] result in
+            guard case .failure(let channelError) = result else { return next(true) }
+            if channelError.code == ReplyCode.notFound.rawValue { next(false) } else { fail(channelError.text) }
         }
     }
 

@@ -18,7 +18,7 @@ final class QueueFederationRole: LinkRole {
     private let context: LinkContext
     private weak var link: Link?
     /// The last answer of the local queue; nil if it gave none.
-    private var demand: QueueCounts?
+    private var localCounts: QueueCounts?
     private var interval = QueueFederationRole.shortestInterval
     /// When to ask next; nil while a request is unanswered.
     private var nextPoll: Instant? = .zero
@@ -30,9 +30,9 @@ final class QueueFederationRole: LinkRole {
         options = LinkOptions(id, definition)
     }
 
-    var wantsMessages: Bool { demand.map { $0.ready == 0 && $0.consumers > 0 } ?? false }
+    var wantsMessages: Bool { localCounts.map { $0.ready == 0 && $0.consumers > 0 } ?? false }
     /// Only a link that wants messages keeps its source alive, so that mutually federated queues can expire.
-    var needsSource: Bool { demand == nil || wantsMessages }
+    var needsSource: Bool { localCounts == nil || wantsMessages }
 
     private var queue: QueueRecord? { context.gateway.node.topology.queue(id.name, vhost: id.vhost) }
 
@@ -68,19 +68,19 @@ final class QueueFederationRole: LinkRole {
     }
 
     private func poll() {
-        guard let due = nextPoll, due <= context.now, link != nil, let queue else { return }
+        guard let pollTime = nextPoll, pollTime <= context.now, link != nil, let queue else { return }
         nextPoll = nil
         context.gateway.queues.counts(of: queue, asDemand: true) { [weak self] in self?.handle($0.counts) }
     }
 
     private func handle(_ answer: QueueCounts?) {
         // Poll faster while the backlog shrinks, because the consumers will soon be waiting.
-        let isDraining = (answer?.ready ?? 0) < (demand?.ready ?? 0)
-        let wanted = wantsMessages
-        demand = answer
+        let isDraining = (answer?.ready ?? 0) < (localCounts?.ready ?? 0)
+        let didWantMessages = wantsMessages
+        localCounts = answer
         interval = isDraining ? Self.shortestInterval : min(interval * 2, Self.longestInterval)
         schedulePoll()
-        if wantsMessages != wanted { link?.advance() }
+        if wantsMessages != didWantMessages { link?.advance() }
     }
 
     /// The supervisor's tick calls `poll` often enough for the longest interval.
@@ -102,6 +102,6 @@ final class QueueFederationRole: LinkRole {
         for index in messages.indices { (messages[index].exchange, messages[index].routingKey) = (Bytes(), key) }
         // Poll again soon, because these messages may have satisfied the demand.
         interval = Self.shortestInterval
-        if let due = nextPoll, due > context.now + interval { schedulePoll() }
+        if let pollTime = nextPoll, pollTime > context.now + interval { schedulePoll() }
     }
 }

@@ -94,8 +94,8 @@ package struct UpstreamSet {
         for value in values {
             let fields = try DefinitionFields(value, of: "a member of the upstream set", keys: keys)
             guard let upstream = try fields.name("upstream") else { throw InvalidDefinition("'upstream' is required") }
-            var trial = UpstreamDefinition()
-            try trial.readOptions(fields)
+            var scratchDefinition = UpstreamDefinition()
+            try scratchDefinition.readOptions(fields)
             members.append(Member(upstream: upstream, overrides: fields))
         }
     }

@@ -26,12 +26,12 @@ package struct StaticShovel: Equatable {
     }
 
     func parse() throws(InvalidDefinition) -> (shovel: ShovelDefinition, isPaused: Bool) {
-        let all = definition.asTable?.fields.map { ($0.name, $0.value) } ?? []
+        let allFields = definition.asTable?.fields.map { ($0.name, $0.value) } ?? []
         let keys: Set = ["src-declarations", "dest-declarations", "paused"]
-        let own = TopologyArguments(all.filter { keys.contains($0.0) })
-        let common = TopologyArguments(all.filter { !keys.contains($0.0) })
-        let fields = try DefinitionFields(.table(own), of: "the shovel's definition", keys: keys)
-        var shovel = try ShovelDefinition(.table(common))
+        let staticOnlyFields = TopologyArguments(allFields.filter { keys.contains($0.0) })
+        let parameterFields = TopologyArguments(allFields.filter { !keys.contains($0.0) })
+        let fields = try DefinitionFields(.table(staticOnlyFields), of: "the shovel's definition", keys: keys)
+        var shovel = try ShovelDefinition(.table(parameterFields))
         shovel.sourceDeclarations = try StaticShovel.methods(fields, key: "src-declarations")
         shovel.targetDeclarations = try StaticShovel.methods(fields, key: "dest-declarations")
         return (shovel, try fields.flag("paused") ?? false)

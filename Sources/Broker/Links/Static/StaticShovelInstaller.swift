@@ -9,19 +9,20 @@ package import Topology
 /// no member of the cluster has it any more.
 package final class StaticShovelInstaller {
     /// A shovel whose new definition is invalid has the value nil, and keeps its stored definition.
-    private let configured: [String: TopologyValue?]
+    private let configuredShovels: [String: TopologyValue?]
     private let keepsRemoved: Bool
     private unowned let gateway: GatewayLoop
     /// The shovels that already match this node's configuration. Another node may change them again.
-    private var finished: Set<String> = []
+    private var reconciledNames: Set<String> = []
     private var hasReportedWait = false
 
-    @discardableResult package init(_ configured: [String: TopologyValue?], keepsRemoved: Bool, on gateway: GatewayLoop)
-    {
-        self.configured = configured
+    @discardableResult package init(
+        _ configuredShovels: [String: TopologyValue?], keepsRemoved: Bool, on gateway: GatewayLoop
+    ) {
+        self.configuredShovels = configuredShovels
         self.keepsRemoved = keepsRemoved
         self.gateway = gateway
-        if !configured.isEmpty || !storedNames.isEmpty { start() }
+        if !configuredShovels.isEmpty || !storedNames.isEmpty { start() }
     }
 
     private var node: any BrokerNode { gateway.node }
@@ -43,14 +44,14 @@ package final class StaticShovelInstaller {
     private func retry() { node.schedule(after: .milliseconds(500)) { [self] in start() } }
 
     private func runNextStep() {
-        for name in Set(configured.keys).union(storedNames).subtracting(finished).sorted() {
+        for name in Set(configuredShovels.keys).union(storedNames).subtracting(reconciledNames).sorted() {
             guard let command = command(for: name) else {
-                finished.insert(name)
+                reconciledNames.insert(name)
                 continue
             }
             return node.propose(command) { [self] result in
                 guard (try? result.get()) == .done else { return retry() }
-                finished.insert(name)
+                reconciledNames.insert(name)
                 runNextStep()
             }
         }
@@ -58,20 +59,20 @@ package final class StaticShovelInstaller {
 
     private func command(for name: String) -> TopologyCommand? {
         let previous = node.topology.linkParameter(.shovel, vhost: StaticShovel.vhost, name: name)
-        let stored = previous.flatMap { StaticShovel(stored: $0.value) }
-        guard let definition = configured[name].flatMap({ $0 }) ?? stored?.definition else { return nil }
-        let own = Int64(node.nodeID.rawValue)
+        let storedShovel = previous.flatMap { StaticShovel(stored: $0.value) }
+        guard let definition = configuredShovels[name].flatMap({ $0 }) ?? storedShovel?.definition else { return nil }
+        let localNodeID = Int64(node.nodeID.rawValue)
         let members = node.members.map { Int64($0.rawValue) }
-        var nodes = stored?.nodes.filter { members.contains($0) && ($0 != own || keepsRemoved) } ?? []
-        if configured[name] != nil && !nodes.contains(own) { nodes = (nodes + [own]).sorted() }
+        var nodes = storedShovel?.nodes.filter { members.contains($0) && ($0 != localNodeID || keepsRemoved) } ?? []
+        if configuredShovels[name] != nil && !nodes.contains(localNodeID) { nodes = (nodes + [localNodeID]).sorted() }
         let metadata = LinkID(.shovel, vhost: StaticShovel.vhost, name: name).metadata
         guard !nodes.isEmpty else {
             gateway.logger.info("static shovel is deleted, because no node's configuration has it", metadata: metadata)
             return previous?.removal
         }
         let shovel = StaticShovel(definition: definition, nodes: nodes)
-        guard shovel != stored else { return nil }
-        if let stored, stored.definition != definition {
+        guard shovel != storedShovel else { return nil }
+        if let storedShovel, storedShovel.definition != definition {
             gateway.logger.info("static shovel gets the definition in this node's configuration", metadata: metadata)
         }
         var next = LinkParameter(

@@ -34,7 +34,7 @@ final class ChunkFinder {
     private var isExpectedCluster = false
     private var isOpen = false
     /// Changes whenever a subscription begins or ends, so that replies to earlier subscriptions are ignored.
-    private var subscriptions: UInt32 = 0
+    private var subscriptionGeneration: UInt32 = 0
     private var query: (start: StreamOffsetSpecification, answer: Answer)?
     private var lastActivity: Instant
 
@@ -73,14 +73,14 @@ final class ChunkFinder {
         guard let query else { return }
         request(.subscribe(id: 0, stream: stream, query.start, credit: 1, properties: []))
         // RabbitMQ sends an available chunk before its next reply, so a reply without a chunk means there is none.
-        subscriptions &+= 1
-        send(.request(correlation: subscriptions, .metadata(streams: [stream])))
+        subscriptionGeneration &+= 1
+        send(.request(correlation: subscriptionGeneration, .metadata(streams: [stream])))
     }
 
     private func answer(_ chunk: Chunk?) {
         guard let query = query.take() else { return }
         request(.unsubscribe(id: 0))
-        subscriptions &+= 1
+        subscriptionGeneration &+= 1
         query.answer(.success(chunk))
     }
 
@@ -104,7 +104,7 @@ final class ChunkFinder {
         case .response(let response) where response.key == .open:
             isOpen = true
             subscribe()
-        case .metadata(let correlation, _) where correlation == subscriptions: answer(nil)
+        case .metadata(let correlation, _) where correlation == subscriptionGeneration: answer(nil)
         case .close(_, _, let reason): socketFailed(reason.asOneLine)
         default: break
         }
@@ -139,11 +139,11 @@ extension ChunkFinder: LinkSocketDelegate {
         lastActivity = context.now
         let received = input + bytes.dropFirst(bytesToSkip)
         bytesToSkip -= min(bytesToSkip, bytes.count)
-        guard let used = try? received.withUnsafeBytes(parseFrames) else {
+        guard let consumedBytes = try? received.withUnsafeBytes(parseFrames) else {
             return socketFailed("it does not speak the stream protocol")
         }
-        input = Array(received.dropFirst(used))
-        bytesToSkip = bytesToSkip + max(0, used - received.count)
+        input = Array(received.dropFirst(consumedBytes))
+        bytesToSkip = bytesToSkip + max(0, consumedBytes - received.count)
     }
 
     func socketFailed(_ reason: String) {

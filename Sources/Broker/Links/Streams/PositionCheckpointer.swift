@@ -12,7 +12,7 @@ final class PositionCheckpointer {
     private let epoch: UInt64
     private let context: LinkContext
     /// The stored position as this runner read it, even if it belongs to another source.
-    private var loaded: StreamPosition?
+    private var loadedPosition: StreamPosition?
     private var lastWrite: Instant?
     private var isWriting = false
     private var hasFailed = false
@@ -28,18 +28,18 @@ final class PositionCheckpointer {
         self.context = context
     }
 
-    private var stored: StreamPosition? { StreamPosition(state.value(in: context.gateway.node.topology)) }
+    private var storedPosition: StreamPosition? { StreamPosition(state.value(in: context.gateway.node.topology)) }
 
     /// Whether an earlier runner has moved the position since `load`.
     var isOutdated: Bool {
-        guard saved == nil, let stored else { return false }
-        return stored.epoch < epoch && stored != loaded
+        guard saved == nil, let storedPosition else { return false }
+        return storedPosition.epoch < epoch && storedPosition != loadedPosition
     }
 
     /// Returns the stored position, if it belongs to this source.
     func load(for source: StreamSource) -> StreamPosition? {
-        loaded = stored
-        guard var position = loaded, position.source == source.digest, !context.planted(.forgetsPosition) else {
+        loadedPosition = storedPosition
+        guard var position = loadedPosition, position.source == source.digest, !context.planted(.forgetsPosition) else {
             return nil
         }
         // Drop the landmark, because a different filter may exclude that record.
@@ -58,18 +58,19 @@ final class PositionCheckpointer {
             return
         }
         let wait = !isUrgent ? PositionCheckpointer.interval : hasFailed ? .milliseconds(50) : .zero
-        guard lastWrite.map({ context.now - $0 >= wait }) ?? true, !isOutdated, stored?.epoch ?? 0 <= epoch else {
+        guard lastWrite.map({ context.now - $0 >= wait }) ?? true, !isOutdated, storedPosition?.epoch ?? 0 <= epoch
+        else {
             return
         }
         isWriting = true
         lastWrite = context.now
-        let covered = unsavedCount
+        let coveredCount = unsavedCount
         state.store(position?.stored, on: context.gateway.node) { [self] isStored in
             isWriting = false
             hasFailed = !isStored
             guard isStored else { return }
             saved = position
-            unsavedCount -= covered
+            unsavedCount -= coveredCount
             onSaved()
         }
     }

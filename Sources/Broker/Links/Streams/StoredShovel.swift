@@ -18,8 +18,8 @@ package struct StoredShovel {
         self.parameter = parameter
         self.source = source
         isRemote = uri.host != nil
-        let stored = StreamPosition(LinkState(shovel: parameter.token).value(in: topology))
-        position = stored?.source == source.digest ? stored : nil
+        let storedPosition = StreamPosition(LinkState(shovel: parameter.token).value(in: topology))
+        position = storedPosition?.source == source.digest ? storedPosition : nil
         let name = uri.host == nil ? definition.source.queue : nil
         localSource = name.flatMap { topology.queue($0, vhost: uri.vhost ?? "/") }
     }
@@ -34,8 +34,8 @@ package struct StoredShovel {
 
     /// A warning if the shovel could skip messages because a backup has no position for it; otherwise nil.
     func warningWithoutPosition(isComplete: Bool) -> String? {
-        guard position == nil, source.lookBack != nil else { return nil }
-        let isStream = source.isDeclared || localSource?.type == .stream
+        guard position == nil, source.startAgeMilliseconds != nil else { return nil }
+        let isStream = source.isDeclaredAsStream || localSource?.type == .stream
         guard isStream || (isRemote && !isComplete) else { return nil }
         return "has no position in the backup, so it may skip messages\(isStream ? "" : " if its source is a stream"). "
             + "Before you resume it, set its x-stream-offset to the first offset that the target lacks, or to 'first'"

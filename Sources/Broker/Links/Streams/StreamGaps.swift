@@ -33,11 +33,11 @@ final class StreamGaps {
     private weak var connection: (any EndConnection)?
     private var finder: ChunkFinder?
     /// At most one for each unacknowledged delivery. The finder has been asked about the first.
-    private var unchecked = Ring<Gap>()
+    private var uncheckedGaps = Ring<Gap>()
     private var nextAttempt = Instant.zero
     private var hasReported = false
     /// Whether the stream listener has ever answered. A failure after that is an outage, which the shovel waits out.
-    private var hasListener = false
+    private var hasListenerAnswered = false
     /// Offsets with messages that the shovel cannot receive. The shovel must not advance past them.
     var blockedOffsets: Range<Int64>?
     /// Called when the last gap has turned out to be harmless.
@@ -49,7 +49,7 @@ final class StreamGaps {
         self.context = context
     }
 
-    var isChecking: Bool { !unchecked.isEmpty }
+    var isChecking: Bool { !uncheckedGaps.isEmpty }
 
     /// Why the shovel stops at `blockedOffsets`.
     var blockingReason: String? {
@@ -62,7 +62,7 @@ final class StreamGaps {
     /// Forgets the gaps of a consumer that has ended.
     func reset() {
         finder.take()?.close()
-        unchecked = Ring()
+        uncheckedGaps = Ring()
         hasReported = false
     }
 
@@ -82,12 +82,12 @@ final class StreamGaps {
             return report(gap, connection.rabbitMQCluster == nil ? causes : StreamGaps.advice)
         }
         self.connection = connection
-        unchecked.append(gap)
-        if unchecked.count == 1 { checkNext() }
+        uncheckedGaps.append(gap)
+        if uncheckedGaps.count == 1 { checkNext() }
     }
 
     private func checkNext() {
-        guard let gap = unchecked.first, let connection, let cluster = connection.rabbitMQCluster else {
+        guard let gap = uncheckedGaps.first, let connection, let cluster = connection.rabbitMQCluster else {
             return onChecked()
         }
         var listener = connection.uri
@@ -104,15 +104,15 @@ final class StreamGaps {
     }
 
     private func handle(_ answer: Result<ChunkFinder.Chunk?, ChunkFinder.Failure>, for gap: Gap, at listener: LinkURI) {
-        if case .success = answer { hasListener = true }
+        if case .success = answer { hasListenerAnswered = true }
         switch answer {
         case .failure(let failure):
             let problem = "RabbitMQ's stream listener at port \(listener.port) cannot be asked: \(failure.reason)"
-            guard listener.streamPort == nil, !hasListener else {
+            guard listener.streamPort == nil, !hasListenerAnswered else {
                 return fail("the stream has left out offsets, and \(problem)")
             }
-            for index in 0..<unchecked.count { report(unchecked[index], "\(StreamGaps.advice) (\(problem))") }
-            unchecked = Ring()
+            for index in 0..<uncheckedGaps.count { report(uncheckedGaps[index], "\(StreamGaps.advice) (\(problem))") }
+            uncheckedGaps = Ring()
             nextAttempt = context.now + StreamGaps.retryDelay
         case .success(nil) where gap.isExact: return fail("RabbitMQ's stream listener lacks the offset \(gap.end)")
         case .success(let chunk?) where chunk.offsets.lowerBound < gap.end:
@@ -121,8 +121,8 @@ final class StreamGaps {
             }
             if chunk.beginsCompressed { return stop(at: chunk.offsets.lowerBound..<gap.end) }
             guard chunk.offsets.upperBound < gap.end, !chunk.offsets.isEmpty else { fallthrough }
-            unchecked[0].start = .offset(chunk.offsets.upperBound)
-        case .success: unchecked.popFirst()
+            uncheckedGaps[0].start = .offset(chunk.offsets.upperBound)
+        case .success: uncheckedGaps.popFirst()
         }
         checkNext()
     }

@@ -34,7 +34,7 @@ final class StreamProgress {
     private var refusesOffsets = false
 
     /// The state of the current consumer.
-    private struct Reading {
+    private struct ConsumerState {
         weak var connection: (any EndConnection)?
         /// Whether the consumer began at the definition's start, within `firstSubscriptionWindow`.
         var beganAtStart = false
@@ -44,22 +44,22 @@ final class StreamProgress {
         /// The record that has to arrive first, and when the link began to wait for it.
         var landmark: (record: StreamRecord, since: Instant)?
         /// The offset that follows the last delivery.
-        var expected: Int64?
+        var expectedOffset: Int64?
         /// The first record of a pass. It becomes the position once nothing is known to be missing before it.
         var first: StreamRecord?
         /// Whether the consumer has reached `StreamGaps.blockedOffsets`, and drops its deliveries.
         var isBlocked = false
         var unacknowledged = Ring<(tag: UInt64, record: StreamRecord)>()
         /// How many more deliveries the target may have stored already.
-        var repeats = 0
+        var possibleRepeats = 0
     }
 
-    private var reading = Reading()
+    private var consumerState = ConsumerState()
     private var landmarkTimeouts: UInt64 = 0
 
     /// Nil for a link whose source cannot be a stream.
     ///
-    /// - Parameter advance: called when `holdsBack` or `isSaved` may have changed.
+    /// - Parameter advance: called when `blocksPublishing` or `isSaved` may have changed.
     init?(
         _ id: LinkID, _ options: LinkOptions, token: UInt64, epoch: UInt64, _ context: LinkContext,
         advance: @escaping () -> Void
@@ -77,18 +77,18 @@ final class StreamProgress {
         gaps = StreamGaps(id, source, context)
         position = checkpointer.load(for: source)
         isFirstSubscription = position == nil
-        if !isStream && source.isDeclared { position = startingPosition() }
+        if !isStream && source.isDeclaredAsStream { position = startingPosition() }
         checkpointer.onSaved = advance
         gaps.onChecked = { [weak self] in
-            self?.anchor()
+            self?.setInitialPosition()
             advance()
         }
     }
 
     var isStream: Bool { position?.isTentative == false }
     /// Whether the source is a Warren stream, whose records a Warren target recognizes.
-    var isIdentified: Bool { position?.stream ?? 0 != 0 }
-    var isUndecided: Bool { reading.isUndecided }
+    var hasMessageIdentities: Bool { position?.stream ?? 0 != 0 }
+    var isUndecided: Bool { consumerState.isUndecided }
     var isSaved: Bool { position == checkpointer.saved && !isUndecided }
     /// Whether the start of this pass is not stored yet, so that another runner could not resume it.
     var isStarting: Bool {
@@ -96,15 +96,15 @@ final class StreamProgress {
         return checkpointer.saved?.pass != position.pass || (position.next != nil && checkpointer.saved?.next == nil)
     }
     /// Whether nothing may be published until the position is stored, or a gap is explained.
-    var holdsBack: Bool { isStarting || gaps.isChecking || checkpointer.unsavedCount >= maxUnsaved }
+    var blocksPublishing: Bool { isStarting || gaps.isChecking || checkpointer.unsavedCount >= maxUnsaved }
 
     /// The most records that another runner may resend, which the target must remember; nil if they have no identity.
-    var repeatLimit: UInt16? { isIdentified ? maxRepeats : nil }
+    var repeatLimit: UInt16? { hasMessageIdentities ? maxRepeats : nil }
 
     private func startingPosition(isTentative: Bool = false) -> StreamPosition {
         // The extra second allows for the difference between the brokers' clocks.
         let now = startWallTime.milliseconds
-        let since = source.lookBack.map { (now - min(now, $0 + 1_000)) / 1_000 }
+        let since = source.startAgeMilliseconds.map { (now - min(now, $0 + 1_000)) / 1_000 }
         return StreamPosition(
             source: source.digest, filter: source.filter, epoch: epoch, pass: context.gateway.randomNumber(),
             since: since, isTentative: isTentative)
@@ -115,58 +115,61 @@ final class StreamProgress {
     /// Makes a consumer's arguments continue at the position.
     func resume(_ arguments: inout FieldTable) {
         endReading()
-        reading.beganAtStart = isFirstSubscription && context.now - startedAt < StreamProgress.firstSubscriptionWindow
+        consumerState.beganAtStart =
+            isFirstSubscription && context.now - startedAt < StreamProgress.firstSubscriptionWindow
         isFirstSubscription = false
         arguments[LinkFrame.streamArgument] = .int64(Int64(bitPattern: position?.stream ?? 0))
         guard let position, isStream else { return }
         if position.stream == 0, let landmark = position.landmark {
             arguments[StreamSource.offsetKey] = .int64(landmark.offset)
-            reading.landmark = (landmark, context.now)
+            consumerState.landmark = (landmark, context.now)
         } else if let next = position.next {
             arguments[StreamSource.offsetKey] = .int64(next)
-        } else if let since = position.since, !reading.beganAtStart {
+        } else if let since = position.since, !consumerState.beganAtStart {
             arguments[StreamSource.offsetKey] = .timestamp(since)
         }
     }
 
     /// The source has accepted the consumer. This may fail the connection, to subscribe again at another position.
-    func began(on connection: any EndConnection) {
-        reading.connection = connection
-        reading.repeats = Int(maxRepeats)
-        reading.landmark?.since = context.now
+    func consumerStarted(on connection: any EndConnection) {
+        consumerState.connection = connection
+        consumerState.possibleRepeats = Int(maxRepeats)
+        consumerState.landmark?.since = context.now
         switch connection.streamStart {
         case nil:
-            guard isIdentified else { break }
+            guard hasMessageIdentities else { break }
             position?.stream = 0
             return connection.fail("the source no longer identifies its stream, so the position is checked")
         case let start? where start.stream == 0:
-            reading.isQueue = true
-            reading.landmark = nil
+            consumerState.isQueue = true
+            consumerState.landmark = nil
             position = nil
         case let start?:
-            guard isStream || adopt(on: connection) else { return }
-            if isIdentified && position?.stream != start.stream {
+            guard isStream || adoptAsStream(on: connection) else { return }
+            if hasMessageIdentities && position?.stream != start.stream {
                 warn("the shovel's stream was replaced, so it reads the new one from its first record")
                 beginPass(at: nil)
             }
             // Adopt the stream's ID only after the landmark has verified that the position belongs to this stream.
-            if reading.landmark == nil { position?.stream = start.stream }
+            if consumerState.landmark == nil { position?.stream = start.stream }
             if position?.next == nil { position?.next = Int64(clamping: start.offset) }
         }
-        reading.expected = position?.next.flatMap { $0 > 0 ? $0 : nil }
+        consumerState.expectedOffset = position?.next.flatMap { $0 > 0 ? $0 : nil }
         save()
     }
 
     /// Asks a source of unknown type whether it is a stream. Waiting for the first delivery is not enough: after a
     /// failover, the next runner would skip the records that were written in the meantime.
     func detect(_ queue: String, on connection: any EndConnection, then advance: @escaping () -> Void) {
-        guard !isStream, !reading.isQueue, !refusesOffsets, reading.connection === connection else { return }
-        reading.isUndecided = true
+        guard !isStream, !consumerState.isQueue, !refusesOffsets, consumerState.connection === connection else {
+            return
+        }
+        consumerState.isUndecided = true
         connection.detectStream(queue) { [self] answer in
-            guard reading.isUndecided else { return }
-            reading.isUndecided = false
+            guard consumerState.isUndecided else { return }
+            consumerState.isUndecided = false
             switch answer {
-            case true?: if !isStream && !adopt(on: connection) { return advance() }
+            case true?: if !isStream && !adoptAsStream(on: connection) { return advance() }
             case false?: position = nil
             case nil: position = position ?? startingPosition(isTentative: true)
             }
@@ -176,13 +179,13 @@ final class StreamProgress {
     }
 
     /// Treats the source as a stream. Returns false, and fails the connection, if the consumer began too late.
-    private func adopt(on connection: any EndConnection) -> Bool {
+    private func adoptAsStream(on connection: any EndConnection) -> Bool {
         position = position ?? startingPosition()
         position?.isTentative = false
-        if !reading.beganAtStart {
+        if !consumerState.beganAtStart {
             connection.fail("the source is a stream, so it is read again from the shovel's start")
         }
-        return reading.beganAtStart
+        return consumerState.beganAtStart
     }
 
     private func beginPass(at offset: Int64?) {
@@ -193,14 +196,16 @@ final class StreamProgress {
         gaps.blockedOffsets = nil
     }
 
-    private func startOver(on connection: any EndConnection) {
+    private func restartFromFirstRecord(on connection: any EndConnection) {
         beginPass(at: 0)
         connection.fail("the stream no longer has the shovel's last record, so it is read from its first one")
     }
 
     func sourceFailed(_ reason: String) {
         // RabbitMQ refuses the offset argument for a queue, whose messages have offsets if they came from a stream.
-        if !source.isDeclared && reading.connection == nil && reason.firstRange(of: StreamSource.offsetKey) != nil {
+        if !source.isDeclaredAsStream && consumerState.connection == nil
+            && reason.firstRange(of: StreamSource.offsetKey) != nil
+        {
             position = nil
             refusesOffsets = true
         }
@@ -208,7 +213,7 @@ final class StreamProgress {
     }
 
     func endReading() {
-        reading = Reading()
+        consumerState = ConsumerState()
         gaps.reset()
     }
 
@@ -218,18 +223,18 @@ final class StreamProgress {
     ///
     /// - Returns: false if it has failed the connection.
     func handle(_ messages: inout [LinkMessage], from connection: any EndConnection) -> Bool {
-        guard !reading.isQueue, let head = messages.first else { return true }
-        reading.isUndecided = false
+        guard !consumerState.isQueue, let head = messages.first else { return true }
+        consumerState.isUndecided = false
         guard head.identity == nil, !refusesOffsets, let first = StreamRecord(head) else {
-            reading.isQueue = true
-            reading.landmark = nil
+            consumerState.isQueue = true
+            consumerState.landmark = nil
             position = nil
             return true
         }
-        guard isStream || adopt(on: connection) else { return false }
-        if let (landmark, _) = reading.landmark.take() {
+        guard isStream || adoptAsStream(on: connection) else { return false }
+        if let (landmark, _) = consumerState.landmark.take() {
             guard first == landmark else {
-                startOver(on: connection)
+                restartFromFirstRecord(on: connection)
                 return false
             }
             landmarkTimeouts = 0
@@ -237,25 +242,27 @@ final class StreamProgress {
             if first.offset < position?.next ?? 0 {
                 connection.acknowledge(through: messages.removeFirst().deliveryTag)
             }
-        } else if position?.landmark == nil && reading.first == nil && !reading.isBlocked {
-            reading.first = first
+        } else if position?.landmark == nil && consumerState.first == nil && !consumerState.isBlocked {
+            consumerState.first = first
         }
         dropBlocked(&messages)
-        if reading.expected == nil, position?.landmark == nil, !messages.isEmpty, let start {
+        if consumerState.expectedOffset == nil, position?.landmark == nil, !messages.isEmpty, let start {
             gaps.note(from: start, to: first.offset, on: connection)
         }
-        let pass = isIdentified ? position?.pass : nil
+        let pass = hasMessageIdentities ? position?.pass : nil
         for index in messages.indices {
             guard let record = StreamRecord(messages[index]) else { continue }
-            if let expected = reading.expected { gaps.note(from: .offset(expected), to: record.offset, on: connection) }
-            reading.expected = record.offset + 1
-            reading.unacknowledged.append((messages[index].deliveryTag, record))
+            if let expectedOffset = consumerState.expectedOffset {
+                gaps.note(from: .offset(expectedOffset), to: record.offset, on: connection)
+            }
+            consumerState.expectedOffset = record.offset + 1
+            consumerState.unacknowledged.append((messages[index].deliveryTag, record))
             guard let pass else { continue }
             messages[index].identity = pass &+ UInt64(record.offset)
-            messages[index].mayBeStored = reading.repeats > 0
-            reading.repeats -= 1
+            messages[index].mayBeStored = consumerState.possibleRepeats > 0
+            consumerState.possibleRepeats -= 1
         }
-        anchor()
+        setInitialPosition()
         return true
     }
 
@@ -264,8 +271,8 @@ final class StreamProgress {
         position?.next.map { .offset($0) } ?? position?.since.map { .time($0) } ?? source.fixedStart
     }
 
-    private func anchor() {
-        if !gaps.isChecking, let first = reading.first.take() {
+    private func setInitialPosition() {
+        if !gaps.isChecking, let first = consumerState.first.take() {
             position?.next = first.offset
             position?.landmark = first
         }
@@ -277,14 +284,14 @@ final class StreamProgress {
             let index = messages.firstIndex(where: { StreamRecord($0)?.offset ?? end >= end })
         else { return }
         messages.removeSubrange(index...)
-        reading.isBlocked = true
-        if reading.first?.offset ?? end >= end { reading.first = nil }
+        consumerState.isBlocked = true
+        if consumerState.first?.offset ?? end >= end { consumerState.first = nil }
     }
 
     /// Advances the position, because the target has confirmed the deliveries up to this tag.
     func acknowledged(through tag: UInt64) {
-        while let (own, record) = reading.unacknowledged.first, own <= tag {
-            reading.unacknowledged.popFirst()
+        while let (deliveryTag, record) = consumerState.unacknowledged.first, deliveryTag <= tag {
+            consumerState.unacknowledged.popFirst()
             position?.next = record.offset + 1
             position?.landmark = record
             checkpointer.unsavedCount += 1
@@ -305,25 +312,25 @@ final class StreamProgress {
     ///   - connection: the connection to the source, if there is one.
     ///   - takesMessages: whether a delivery could arrive now.
     func tick(_ connection: (any EndConnection)?, takesMessages: Bool) {
-        if checkpointer.isOutdated, let stored = checkpointer.load(for: source) {
-            position = stored
+        if checkpointer.isOutdated, let storedPosition = checkpointer.load(for: source) {
+            position = storedPosition
             isFirstSubscription = false
             connection?.fail("another node has moved the shovel's position in the meantime")
         }
         save()
         gaps.tick()
-        if reading.isBlocked, reading.unacknowledged.isEmpty, let reason = gaps.blockingReason {
+        if consumerState.isBlocked, consumerState.unacknowledged.isEmpty, let reason = gaps.blockingReason {
             connection?.fail(reason)
         }
-        guard let connection = reading.connection, let (_, since) = reading.landmark else { return }
+        guard let connection = consumerState.connection, let (_, since) = consumerState.landmark else { return }
         guard takesMessages, connection.partialBytes == 0 else {
-            reading.landmark?.since = context.now
+            consumerState.landmark?.since = context.now
             return
         }
         guard context.now - since > StreamProgress.landmarkTimeout * (landmarkTimeouts + 1) else { return }
         // Retry once: silence can mean that the offset is beyond the end of a new stream, or only a slow broker.
         landmarkTimeouts += 1
-        if landmarkTimeouts > 1 { return startOver(on: connection) }
+        if landmarkTimeouts > 1 { return restartFromFirstRecord(on: connection) }
         connection.fail("the stream has not delivered the shovel's last record again")
     }
 }

@@ -16,9 +16,9 @@ struct StreamSource: Hashable {
     let filter: Int64
     let hasFilter: Bool
     /// Whether the definition itself says that the source is a stream.
-    let isDeclared: Bool
+    let isDeclaredAsStream: Bool
     /// How many milliseconds before its own start the shovel begins to read; nil if the definition has a fixed start.
-    let lookBack: UInt64?
+    let startAgeMilliseconds: UInt64?
     /// The fixed start position in the definition.
     let fixedStart: StreamGaps.Start?
 
@@ -34,11 +34,11 @@ struct StreamSource: Hashable {
         digest = StreamSource.hash([.string(name), start])
         filter = StreamSource.hash([arguments["x-stream-filter"], arguments["x-stream-match-unfiltered"]])
         hasFilter = arguments["x-stream-filter"] != nil
-        isDeclared = start != nil || shovel.sourceQueueArguments["x-queue-type"] == "stream"
+        isDeclaredAsStream = start != nil || shovel.sourceQueueArguments["x-queue-type"] == "stream"
         switch start {
-        case nil, .string("next")?, .string("last")?: lookBack = 0
-        case .string(let age)?: lookBack = StreamAge.milliseconds(age)
-        default: lookBack = nil
+        case nil, .string("next")?, .string("last")?: startAgeMilliseconds = 0
+        case .string(let age)?: startAgeMilliseconds = StreamAge.milliseconds(age)
+        default: startAgeMilliseconds = nil
         }
         switch start {
         case .string("first")?: fixedStart = .offset(0)

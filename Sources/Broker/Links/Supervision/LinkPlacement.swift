@@ -17,7 +17,7 @@ package struct LinkPlacement: Equatable, Sendable {
 
     private var runners: [Int: Runner] = [:]
     /// The drained processes, which accept no clients, so that the local ends of links could not connect there.
-    private var drained: [NodeID: Incarnation] = [:]
+    private var drainedProcesses: [NodeID: Incarnation] = [:]
 
     package init() {}
 
@@ -25,7 +25,7 @@ package struct LinkPlacement: Equatable, Sendable {
         guard case .list(let entries)? = topology.parameter(LinkParameter.placementKey)?.value else { return }
         for case .list(let entry) in entries where entry.count == 2 {
             guard case (.int(let node), .int(let incarnation)) = (entry[0], entry[1]) else { continue }
-            drained[NodeID(UInt16(clamping: node))] = Incarnation(UInt32(clamping: incarnation))
+            drainedProcesses[NodeID(UInt16(clamping: node))] = Incarnation(UInt32(clamping: incarnation))
         }
         for case .list(let entry) in entries where entry.count == 4 {
             guard
@@ -47,7 +47,7 @@ package struct LinkPlacement: Equatable, Sendable {
             ]
             return TopologyValue.list(numbers.map { .int(Int64(clamping: $0)) })
         }
-        for (node, incarnation) in drained.sorted(by: { $0.key < $1.key }) {
+        for (node, incarnation) in drainedProcesses.sorted(by: { $0.key < $1.key }) {
             entries.append(.list([.int(Int64(node.rawValue)), .int(Int64(incarnation.rawValue))]))
         }
         let key = LinkParameter.placementKey
@@ -62,10 +62,10 @@ package struct LinkPlacement: Equatable, Sendable {
 
     package subscript(slot: Int) -> Runner? { runners[slot] }
 
-    package func isDrained(_ node: NodeID, _ incarnation: Incarnation) -> Bool { drained[node] == incarnation }
+    package func isDrained(_ node: NodeID, _ incarnation: Incarnation) -> Bool { drainedProcesses[node] == incarnation }
 
     package mutating func setDrained(_ isDrained: Bool, _ node: NodeID, _ incarnation: Incarnation) {
-        drained[node] = isDrained ? incarnation : nil
+        drainedProcesses[node] = isDrained ? incarnation : nil
     }
 
     /// Gives each of the slots that has no live runner to a node that is up and not drained.
@@ -80,19 +80,19 @@ package struct LinkPlacement: Equatable, Sendable {
     ) {
         let nodes = nodes.filter { !isDrained($0.id, $0.incarnation) }
         var loads = nodes.map { _ in 0 }
-        var orphans: [Int] = []
+        var unassignedSlots: [Int] = []
         for slot in slots {
             let runner = runners[slot]
             if let index = nodes.firstIndex(where: { $0.id == runner?.node && $0.incarnation == runner?.incarnation }) {
                 loads[index] += 1
             } else {
-                orphans.append(slot)
+                unassignedSlots.append(slot)
             }
         }
-        for slot in orphans {
-            let best = preferred(slot)
+        for slot in unassignedSlots {
+            let preferredNode = preferred(slot)
             guard
-                let index = nodes.firstIndex(where: { $0.id == best })
+                let index = nodes.firstIndex(where: { $0.id == preferredNode })
                     ?? loads.indices.min(by: { loads[$0] < loads[$1] })
             else { return }
             loads[index] += 1

@@ -36,8 +36,10 @@ package struct LinkPlan: Hashable, Sendable {
 
     /// Whether a changed shovel takes its messages from somewhere else.
     func hasOtherSource(than other: LinkPlan) -> Bool {
-        guard case (.shovel(let own), .shovel(let others)) = (definition, other.definition) else { return false }
-        return own.source != others.source
+        guard case (.shovel(let thisShovel), .shovel(let otherShovel)) = (definition, other.definition) else {
+            return false
+        }
+        return thisShovel.source != otherShovel.source
     }
 
     func makeRole(_ context: LinkContext) -> any LinkRole {

@@ -23,16 +23,16 @@ struct LinkState {
 
     /// Stores a value by compare-and-swap against this node's metadata. `done` gets whether it is known to be stored.
     func store(_ value: TopologyValue?, on node: any BrokerNode, done: @escaping (Bool) -> Void) {
-        let basis = TopologyPrecondition.parameter(name: key, self.value(in: node.topology))
-        node.propose(.ifUnchanged(basis, .setParameter(name: key, value))) { done((try? $0.get()) == .done) }
+        let expectedValue = TopologyPrecondition.parameter(name: key, self.value(in: node.topology))
+        node.propose(.ifUnchanged(expectedValue, .setParameter(name: key, value))) { done((try? $0.get()) == .done) }
     }
 }
 
 extension LinkState {
     /// Returns the states that belong to none of the plans any more.
     static func obsolete(in topology: Topology, plans: [LinkPlan]) -> [LinkState] {
-        let stored = topology.parameters.filter { isState($0.name) }
-        guard !stored.isEmpty else { return [] }
+        let storedStates = topology.parameters.filter { isState($0.name) }
+        guard !storedStates.isEmpty else { return [] }
         // A shovel's state must also match its source.
         var shovels: [String: ShovelDefinition] = [:]
         var exchanges: Set<String> = []
@@ -40,7 +40,7 @@ extension LinkState {
             if case .shovel(let shovel) = plan.definition { shovels[LinkState(shovel: plan.token).key] = shovel }
             if plan.id.kind == .exchange { exchanges.insert(LinkState(exchangeLink: plan.id).key) }
         }
-        return stored.filter { state in
+        return storedStates.filter { state in
             if let position = StreamPosition(state.value) {
                 return shovels[state.name].flatMap { StreamSource($0) }?.digest != position.source
             }

@@ -8,7 +8,7 @@ final class LinkStateSweeper {
     private var definitions: [GlobalParameter] = []
     private var hasParameterChanged = true
     private var needsSweep = true
-    private var removals = 0
+    private var pendingRemovals = 0
 
     func noteParameterChange() { hasParameterChanged = true }
 
@@ -25,10 +25,10 @@ final class LinkStateSweeper {
     /// - Parameter plans: the plans for the node's current metadata.
     func sweep(_ plans: @autoclosure () -> [LinkPlan], areNew: Bool, on node: any BrokerNode) {
         needsSweep = needsSweep || areNew
-        guard needsSweep, removals == 0, node.leader(of: .topology).node == node.nodeID else { return }
+        guard needsSweep, pendingRemovals == 0, node.leader(of: .topology).node == node.nodeID else { return }
         let obsolete = LinkState.obsolete(in: node.topology, plans: plans())
         needsSweep = !obsolete.isEmpty
-        removals = obsolete.count
-        for state in obsolete { state.store(nil, on: node) { [self] _ in removals -= 1 } }
+        pendingRemovals = obsolete.count
+        for state in obsolete { state.store(nil, on: node) { [self] _ in pendingRemovals -= 1 } }
     }
 }

@@ -43,7 +43,7 @@ package final class LinkSupervisor {
     private let sweeper = LinkStateSweeper()
     private var entries: [LinkID: Entry] = [:]
     /// The keys of `entries` in a fixed order, which keeps the simulator deterministic.
-    private var order: [LinkID] = []
+    private var entryOrder: [LinkID] = []
     private var confirmedAt: Instant?
     private var isConfirming = false
     private var isAssigning = false
@@ -51,7 +51,7 @@ package final class LinkSupervisor {
     private var isUpdateDue = false
     private var hasTopologyChanged = true
     private var needsReconciling = false
-    private var isResponsible = false
+    private var hasAssignedSlots = false
     private var needsPlanning = true
     private var isStopped = false
 
@@ -66,7 +66,7 @@ package final class LinkSupervisor {
 
     /// The links that this node runs, or would run if they were not paused.
     package var statuses: [LinkStatus] {
-        order.compactMap { entries[$0] }.filter { !$0.isLeaving }.map { entry in
+        entryOrder.compactMap { entries[$0] }.filter { !$0.isLeaving }.map { entry in
             if let link = entry.link { return link.status }
             var status = LinkStatus(entry.plan.id, since: entry.since)
             let options = entry.plan.makeRole(context).options
@@ -80,27 +80,27 @@ package final class LinkSupervisor {
     /// Restarts a link, and returns false if this node does not run it.
     package func restart(_ id: LinkID) -> Bool {
         guard let entry = entries[id] else { return false }
-        if entry.link != nil && !entry.isLeaving { retire(entry, cleanUp: nil) }
+        if entry.link != nil && !entry.isLeaving { stopAndRemove(entry, cleanUp: nil) }
         return true
     }
 
     /// Stops all links gracefully, because the node is stopping.
     package func stop(then done: @escaping () -> Void) {
         isStopped = true
-        let links = order.compactMap { entries[$0]?.link }
-        var running = links.count + 1
-        let stopped = {
-            running -= 1
-            if running == 0 { done() }
+        let links = entryOrder.compactMap { entries[$0]?.link }
+        var runningCount = links.count + 1
+        let onLinkStopped = {
+            runningCount -= 1
+            if runningCount == 0 { done() }
         }
-        for link in links { link.stop(then: stopped) }
-        stopped()
+        for link in links { link.stop(then: onLinkStopped) }
+        onLinkStopped()
     }
 
     /// Closes all sockets at once, as the end of the process would.
     package func abort() {
         isStopped = true
-        for entry in order.compactMap({ entries[$0] }) {
+        for entry in entryOrder.compactMap({ entries[$0] }) {
             entry.link?.abort()
             entry.cleanUp?.abort()
         }
@@ -130,7 +130,7 @@ package final class LinkSupervisor {
                 .sorted { $0.slot < $1.slot }
             placement = LinkPlacement(in: node.topology)
             context.localShovels = LocalShovels(plans.map(\.plan))
-            isResponsible = slots.contains { epoch(of: $0.slot) != nil }
+            hasAssignedSlots = slots.contains { epoch(of: $0.slot) != nil }
         }
         if !isStopped {
             announceDrain()
@@ -139,7 +139,7 @@ package final class LinkSupervisor {
             renewLease()
             if needsReconciling { reconcile() }
         }
-        for entry in order.compactMap({ entries[$0] }) {
+        for entry in entryOrder.compactMap({ entries[$0] }) {
             entry.link?.tick(topologyChanged: topologyChanged)
             entry.cleanUp?.tick()
             if entry.isFinished && !entry.isDeleting { deleteDefinition(of: entry) }
@@ -204,7 +204,7 @@ package final class LinkSupervisor {
                     "stopping this node's links, because it cannot reach the metadata leader")
             }
         }
-        guard isResponsible, !isConfirming, confirmedAt.map({ now - $0 >= .seconds(1) }) ?? true else { return }
+        guard hasAssignedSlots, !isConfirming, confirmedAt.map({ now - $0 >= .seconds(1) }) ?? true else { return }
         isConfirming = true
         node.confirmMetadata { [weak self] isCurrent in
             guard let self else { return }
@@ -222,18 +222,18 @@ package final class LinkSupervisor {
 
     private func reconcile() {
         needsReconciling = false
-        let wanted = Dictionary(plans.map { ($0.plan.id, $0) }) { first, _ in first }
-        for entry in order.compactMap({ entries[$0] }) {
-            guard let (plan, slot) = wanted[entry.plan.id], plan.token == entry.plan.token else {
-                retire(entry, cleanUp: .deleted)
+        let plansByID = Dictionary(plans.map { ($0.plan.id, $0) }) { first, _ in first }
+        for entry in entryOrder.compactMap({ entries[$0] }) {
+            guard let (plan, slot) = plansByID[entry.plan.id], plan.token == entry.plan.token else {
+                stopAndRemove(entry, cleanUp: .deleted)
                 continue
             }
             let hasLease = confirmedAt != nil || entry.isFinished
             if entry.isLeaving || plan != entry.plan || epoch(of: slot) != entry.epoch || !hasLease {
-                retire(entry, cleanUp: plan.hasOtherSource(than: entry.plan) ? .sourceChanged : nil)
+                stopAndRemove(entry, cleanUp: plan.hasOtherSource(than: entry.plan) ? .sourceChanged : nil)
             }
         }
-        order.removeAll { entries[$0] == nil }
+        entryOrder.removeAll { entries[$0] == nil }
         guard confirmedAt != nil else { return }
         for (plan, slot) in plans where entries[plan.id] == nil {
             if let epoch = epoch(of: slot) { start(plan, epoch: epoch) }
@@ -243,7 +243,7 @@ package final class LinkSupervisor {
     private func start(_ plan: LinkPlan, epoch: UInt64) {
         let entry = Entry(plan, epoch: epoch, since: node.wallTime)
         entries[plan.id] = entry
-        order.append(plan.id)
+        entryOrder.append(plan.id)
         guard !plan.isPaused else { return }
         let link = Link(plan.id, token: plan.token, epoch: epoch, role: plan.makeRole(context), context)
         link.onFinished = { [weak self, weak entry] in
@@ -257,7 +257,7 @@ package final class LinkSupervisor {
 
     /// Takes the next step in removing an entry. The definition may change while the link stops, so the need for a
     /// clean-up is decided only afterwards.
-    private func retire(_ entry: Entry, cleanUp reason: CleanUpReason?) {
+    private func stopAndRemove(_ entry: Entry, cleanUp reason: CleanUpReason?) {
         guard !entry.isBusy else { return }
         let done = { [weak self, weak entry] in
             entry?.isBusy = false

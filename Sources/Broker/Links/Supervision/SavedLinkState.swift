@@ -57,12 +57,13 @@ package struct SavedLinkState: Sendable {
             guard var position = StreamPosition(value) else {
                 return shovel?.warningWithoutPosition(isComplete: isComplete).map { .warn($0) } ?? .nothing
             }
-            let saved = position.next.map { "offset \($0)" } ?? "its start"
+            let positionText = position.next.map { "offset \($0)" } ?? "its start"
             guard let shovel, shovel.source.digest == position.source else {
-                return .warn("was at \(saved), but is not defined with the same source here, so it may skip messages")
+                return .warn(
+                    "was at \(positionText), but is not defined with the same source here, so it may skip messages")
             }
             guard shovel.parameter.isPaused, !shovel.parameter.hasStarted || shovel.position == nil else {
-                return .warn("has already run in this cluster, so it does not go back to \(saved)")
+                return .warn("has already run in this cluster, so it does not go back to \(positionText)")
             }
             position.epoch = 0
             position.pass = pass
@@ -76,8 +77,8 @@ package struct SavedLinkState: Sendable {
                 }
             }
             let state = LinkState(shovel: shovel.parameter.token)
-            let basis = TopologyPrecondition.parameter(name: state.key, state.value(in: topology))
-            return .store(.ifUnchanged(basis, .setParameter(name: state.key, position.stored)))
+            let expectedValue = TopologyPrecondition.parameter(name: state.key, state.value(in: topology))
+            return .store(.ifUnchanged(expectedValue, .setParameter(name: state.key, position.stored)))
         }
     }
 }

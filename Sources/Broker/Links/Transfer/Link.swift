@@ -36,7 +36,7 @@ package final class Link {
     private var queue: SourceQueue?
     private var consumer = Consumer.none
     private var stream: StreamProgress?
-    private let intake: LinkIntake
+    private let flowControl: LinkFlowControl
     private let keepAlive: SourceKeepAlive
     private var window = TransferWindow()
     private var limit: TransferLimit
@@ -49,11 +49,11 @@ package final class Link {
     private var recovery = SourceRecovery()
     private var loopGuard: LoopGuard?
     /// The link has asked for its source's length, and has no answer yet.
-    private var isAsking = false
+    private var isQueryingLength = false
     private var startedAt: Instant
     private var lastDelivery: Instant
     /// When the target last answered, or was sent a message while none was in flight.
-    private var lastAnswer: Instant
+    private var lastTargetActivity: Instant
     private var onStopped: [() -> Void] = []
     /// Called once, when a shovel has reached its `src-delete-after` limit and has stopped.
     var onFinished: (() -> Void)?
@@ -64,7 +64,7 @@ package final class Link {
         self.role = role
         self.context = context
         options = role.options
-        intake = LinkIntake(context.budget, maximum: options.prefetch)
+        flowControl = LinkFlowControl(context.budget, maximum: options.prefetch)
         reporter = LinkReporter(id, context)
         keepAlive = SourceKeepAlive(name: reporter.name, context)
         let random = context.gateway.randomNumber()
@@ -75,8 +75,8 @@ package final class Link {
         lastFingerprint = context.gateway.randomNumber() >> 1
         startedAt = context.now
         lastDelivery = context.now
-        lastAnswer = context.now
-        intake.onTurn = { [weak self] in self?.advance(after: .zero) }
+        lastTargetActivity = context.now
+        flowControl.onPermitGranted = { [weak self] in self?.advance(after: .zero) }
         stream = StreamProgress(id, options, token: token, epoch: epoch, context) { [weak self] in self?.advance() }
     }
 
@@ -98,13 +98,13 @@ package final class Link {
             source.connectIfDue(name: reporter.name, context, owner: self)
             target.connectIfDue(name: reporter.name, context, owner: self)
             retryRefused()
-            loopGuard?.screen(&window)
+            loopGuard?.admitLoopFreeMessages(&window)
             send()
         }
         if let connection = source.prepared {
-            if let (tag, count, fresh) = window.takeAcknowledgement() {
+            if let (tag, count, firstDeliveries) = window.takeAcknowledgement() {
                 connection.acknowledge(through: tag)
-                limit.acknowledged(count, fresh: fresh)
+                limit.acknowledged(count, firstDeliveries: firstDeliveries)
                 stream?.acknowledged(through: tag)
             }
         }
@@ -114,10 +114,11 @@ package final class Link {
         if case .draining = phase { drain() }
         guard phase == .running else { return }
         let state = state
-        let held = state == .refused ? target.connection?.refusalReason : blockedReason ?? memoryShortage
-        let kept = window.hasKeptMessages ? "the source has taken its messages back while the target was stalled" : nil
-        let cause = source.failure ?? target.failure ?? loopGuard?.problem ?? held
-        let reasons = [cause, keepAlive.problem, kept].compactMap { $0 }
+        let waitReason = state == .refused ? target.connection?.refusalReason : blockedReason ?? memoryShortage
+        let keptMessagesReason =
+            window.hasKeptMessages ? "the source has taken its messages back while the target was stalled" : nil
+        let cause = source.failure ?? target.failure ?? loopGuard?.problem ?? waitReason
+        let reasons = [cause, keepAlive.problem, keptMessagesReason].compactMap { $0 }
         reporter.report(state, reason: reasons.isEmpty ? nil : reasons.joined(separator: "; "))
     }
 
@@ -129,25 +130,27 @@ package final class Link {
     private var alarm: String? { target.uri.host == nil ? context.gateway.alarms.reason : nil }
     private var blockedReason: String? { target.connection?.blockedReason ?? alarm }
     private var memoryShortage: String? {
-        intake.isStarved(at: context.now) ? "the large messages of other links fill the node's memory for links" : nil
+        flowControl.isStarved(at: context.now)
+            ? "the large messages of other links fill the node's memory for links" : nil
     }
     private var isTargetReady: Bool { target.prepared != nil && blockedReason == nil }
 
     private func adjustIntake() {
         let connection = source.prepared
-        let load = LinkIntake.Load(count: window.count, bytes: window.bytes, partial: connection?.partialBytes ?? 0)
+        let load = LinkFlowControl.Load(
+            count: window.count, bytes: window.bytes, partial: connection?.partialBytes ?? 0)
         let isOpen =
             connection != nil && !window.hasKeptMessages && (options.amqp10Source == nil ? alarm == nil : isTargetReady)
-        intake.update(load, isOpen: isOpen, mayBorrow: !context.gateway.isShortOfMemory, at: context.now)
-        if phase == .running { connection?.setPrefetch(recovery.limit(prefetch: intake.prefetch)) }
+        flowControl.update(load, isOpen: isOpen, mayBorrow: !context.gateway.isShortOfMemory, at: context.now)
+        if phase == .running { connection?.setPrefetch(recovery.limit(prefetch: flowControl.prefetch)) }
         connection?.setReading(isReading)
     }
 
     /// Always true without a consumer, when only replies arrive, and while stopping, when deliveries are dropped.
-    private var isReading: Bool { intake.isReading || consumer == .none || phase != .running }
+    private var isReading: Bool { flowControl.isReading || consumer == .none || phase != .running }
 
     /// Keeps the source queue alive while the link has no consumer, or does not read and could miss a cancellation.
-    private func keepSource() {
+    private func keepSourceAlive() {
         guard phase == .running, role.needsSource, consumer != .active || !isReading, let connection = source.amqp091,
             let queue
         else { return keepAlive.stop() }
@@ -168,9 +171,9 @@ package final class Link {
     }
 
     private func send() {
-        guard stream?.holdsBack != true else { return }
+        guard stream?.blocksPublishing != true else { return }
         guard let connection = target.prepared, connection.blockedReason == nil, window.findNext() else { return }
-        if window.inFlight == 0 { lastAnswer = context.now }
+        if window.inFlight == 0 { lastTargetActivity = context.now }
         if needsRound {
             let round = LinkRound(
                 link: token, epoch: epoch, number: context.nextNumber(),
@@ -187,8 +190,8 @@ package final class Link {
     private func retryRefused() {
         guard window.isRefused, window.inFlight == 0, let connection = target.prepared else { return }
         guard let due = retries.due else {
-            let mayCopy = window.firstUnconfirmed.map(connection.mayHaveStored) ?? false
-            return advance(after: retries.plan(mayCopy: mayCopy, at: context.now))
+            let mayDuplicate = window.firstUnconfirmed.map(connection.mayHaveStored) ?? false
+            return advance(after: retries.plan(mayDuplicate: mayDuplicate, at: context.now))
         }
         guard context.now >= due else { return }
         retries.cancel()
@@ -210,7 +213,9 @@ package final class Link {
         guard consumer == .none else { return }
         // Attach to an AMQP 1.0 source at once, without credit, to keep its queue from expiring. Otherwise wait for an
         // empty window, because a Warren source would requeue the messages of the previous consumer.
-        guard options.amqp10Source != nil || (window.isEmpty && isTargetReady && intake.prefetch > 0) else { return }
+        guard options.amqp10Source != nil || (window.isEmpty && isTargetReady && flowControl.prefetch > 0) else {
+            return
+        }
         consume(queue, on: connection)
     }
 
@@ -224,7 +229,7 @@ package final class Link {
         connection.consume(from: queue) { [self] in
             consumer = .active
             lastDelivery = context.now
-            stream?.began(on: connection)
+            stream?.consumerStarted(on: connection)
             stream?.detect(queue.name, on: connection) { [weak self] in self?.advance() }
             updateGuarantee()
             advance()
@@ -233,7 +238,7 @@ package final class Link {
 
     private func handle(_ messages: inout [LinkMessage], from connection: any EndConnection) {
         lastDelivery = context.now
-        intake.received(count: messages.count, bytes: messages.reduce(0) { $0 + $1.size }, at: lastDelivery)
+        flowControl.received(count: messages.count, bytes: messages.reduce(0) { $0 + $1.size }, at: lastDelivery)
         guard stream?.handle(&messages, from: connection) != false else { return }
         if limit.remaining != nil { messages = messages.filter { limit.admit(isRedelivered: $0.isRedelivered) } }
         guard window.count + messages.count <= 2 * Int(options.prefetch) else {
@@ -273,13 +278,13 @@ package final class Link {
         case .running: role.update(self, topologyChanged: topologyChanged)
         }
         if let connection = target.prepared {
-            if connection.blockedReason != nil { lastAnswer = now }
-            if window.inFlight > 0 && now - lastAnswer > Link.confirmTimeout {
+            if connection.blockedReason != nil { lastTargetActivity = now }
+            if window.inFlight > 0 && now - lastTargetActivity > Link.confirmTimeout {
                 connection.fail("the broker has confirmed nothing for a minute")
             }
         }
-        keepSource()
-        stream?.tick(source.connection, takesMessages: intake.isReading && intake.prefetch > 0)
+        keepSourceAlive()
+        stream?.tick(source.connection, takesMessages: flowControl.isReading && flowControl.prefetch > 0)
         checkLimit(now: now)
         advance()
     }
@@ -288,15 +293,15 @@ package final class Link {
         if let duration = options.deleteAfterDuration, now - startedAt >= duration { return finish() }
         guard window.isEmpty, source.prepared != nil, let queue else { return }
         guard !limit.isReached else { return finish() }
-        guard limit.isByLength, consumer == .active, now - lastDelivery >= Link.idleTime, !isAsking,
-            let connection = source.amqp091, intake.isReading, connection.partialBytes == 0
+        guard limit.isQueueLengthLimit, consumer == .active, now - lastDelivery >= Link.idleTime, !isQueryingLength,
+            let connection = source.amqp091, flowControl.isReading, connection.partialBytes == 0
         else { return }
         // Ask for the length again, because other consumers or expiry may have removed some of the messages.
-        isAsking = true
-        let asked = lastDelivery
+        isQueryingLength = true
+        let deliveryTimeAtQuery = lastDelivery
         connection.ensureQueue(queue.name, declaring: nil) { [self] length in
-            isAsking = false
-            guard lastDelivery == asked else { return }
+            isQueryingLength = false
+            guard lastDelivery == deliveryTimeAtQuery else { return }
             if length == 0 { finish() } else { lastDelivery = context.now }
         }
     }
@@ -324,13 +329,13 @@ package final class Link {
 
     private func close() {
         phase = .closing(until: context.now + Link.stopTimeout)
-        var open = 2
-        let closed = { [self] in
-            open -= 1
-            if open == 0 { abort() }
+        var openCount = 2
+        let onClosed = { [self] in
+            openCount -= 1
+            if openCount == 0 { abort() }
         }
-        if let connection = target.connection { connection.close(then: closed) } else { closed() }
-        if let connection = source.prepared { connection.closeSource(then: closed) } else { closed() }
+        if let connection = target.connection { connection.close(then: onClosed) } else { onClosed() }
+        if let connection = source.prepared { connection.closeSource(then: onClosed) } else { onClosed() }
     }
 
     /// Closes both sockets at once.
@@ -339,12 +344,12 @@ package final class Link {
         phase = .stopped
         for connection in [source.connection, target.connection] { connection?.abort() }
         window.resetSource()
-        intake.close()
+        flowControl.close()
         stream?.endReading()
         keepAlive.stop()
-        let waiting = onStopped
+        let stopCallbacks = onStopped
         onStopped = []
-        for done in waiting { done() }
+        for done in stopCallbacks { done() }
     }
 }
 
@@ -361,7 +366,7 @@ extension Link: LinkConnectionOwner {
             self.queue = queue
             source.notePrepared(at: context.now)
             limit.sourceOpened(length: queue.length)
-            intake.sourceOpened(connection.control, isEmpty: queue.length == 0)
+            flowControl.sourceOpened(connection.control, isEmpty: queue.length == 0)
             endsChanged()
         }
     }
@@ -376,8 +381,9 @@ extension Link: LinkConnectionOwner {
 
     private func updateGuarantee() {
         guard let source = source.prepared, let target = target.prepared else { return }
-        let isIdentified = stream?.isStream == true ? stream?.isIdentified == true : source.supportsLinks
-        reporter.status.guarantee = isIdentified && target.supportsLinks ? .exactlyOnce : .atLeastOnce
+        let hasMessageIdentities =
+            stream?.isStream == true ? stream?.hasMessageIdentities == true : source.supportsLinks
+        reporter.status.guarantee = hasMessageIdentities && target.supportsLinks ? .exactlyOnce : .atLeastOnce
     }
 
     func received(from connection: any EndConnection) {
@@ -391,7 +397,7 @@ extension Link: LinkConnectionOwner {
             for (tags, isAck) in connection.confirms {
                 window.answer(tags: tags, isAck: isAck || context.planted(.ignoresRefusals))
             }
-            lastAnswer = context.now
+            lastTargetActivity = context.now
             if window.forwarded > before {
                 retries.noteProgress()
                 source.noteProgress()
@@ -405,9 +411,10 @@ extension Link: LinkConnectionOwner {
 
     private func resetWindow(afterFailureOf source: any EndConnection) {
         // Neither a stream nor a Warren queue that knows the link counts failed deliveries.
-        let mayCount = stream?.isStream != true && !source.supportsLinks
-        guard mayCount || window.hasKeptMessages else { return window.resetSource() }
-        let unread = intake.isReading ? 0 : max(0, Int(recovery.limit(prefetch: intake.prefetch)) - window.count)
+        let mayCountFailures = stream?.isStream != true && !source.supportsLinks
+        guard mayCountFailures || window.hasKeptMessages else { return window.resetSource() }
+        let unread =
+            flowControl.isReading ? 0 : max(0, Int(recovery.limit(prefetch: flowControl.prefetch)) - window.count)
         let isStalled = !isTargetReady || window.isRefused || retries.isBackingOff || loopGuard?.problem != nil
         recovery.sourceFailed(
             &window, isTargetStalled: isStalled, unread: unread, prefetch: options.prefetch, at: context.now)
@@ -417,7 +424,7 @@ extension Link: LinkConnectionOwner {
         let delay: Interval?
         if connection === source.connection {
             delay = source.noteFailure(reason, at: context.now)
-            intake.sourceFailed(whileConsuming: consumer != .none, at: context.now)
+            flowControl.sourceFailed(whileConsuming: consumer != .none, at: context.now)
             stream?.sourceFailed(reason)
             resetWindow(afterFailureOf: connection)
             consumer = .none
@@ -427,7 +434,7 @@ extension Link: LinkConnectionOwner {
             retries.cancel()
         }
         needsRound = true
-        isAsking = false
+        isQueryingLength = false
         if case .closing = phase { return abort() }
         guard let delay else {
             reporter.report(.failed, reason: source.failure ?? target.failure)

@@ -8,7 +8,7 @@ final class LinkCleanUp: LinkConnectionOwner {
     private let role: any LinkRole
     private let reason: CleanUpReason
     private let context: LinkContext
-    private var untried: ArraySlice<LinkURI>
+    private var untriedURIs: ArraySlice<LinkURI>
     private var connection: LinkConnection?
     private var done: (() -> Void)?
     private var closeDeadline: Instant?
@@ -20,12 +20,12 @@ final class LinkCleanUp: LinkConnectionOwner {
         self.reason = reason
         self.context = context
         self.done = done
-        untried = role.options.sourceURIs[...]
+        untriedURIs = role.options.sourceURIs[...]
         connect()
     }
 
     private func connect() {
-        connection = untried.popFirst().map { LinkConnection(to: $0, name: "Link clean-up", context, owner: self) }
+        connection = untriedURIs.popFirst().map { LinkConnection(to: $0, name: "Link clean-up", context, owner: self) }
     }
 
     func tick() {
@@ -47,7 +47,7 @@ final class LinkCleanUp: LinkConnectionOwner {
     }
 
     func failed(_ connection: any EndConnection, _ reason: String) {
-        guard untried.isEmpty else { return connect() }
+        guard untriedURIs.isEmpty else { return connect() }
         context.gateway.logger.warning(
             "the queue of a deleted link may remain at \(connection.uri): \(reason)", metadata: id.metadata)
         abort()

@@ -3,7 +3,7 @@ import Primitives
 /// The connection to one end of a link, and when and where to connect next.
 struct LinkEnd {
     /// A connection that lasts this long counts as successful, even if it moved no message.
-    private static let provenAfter = Interval.seconds(10)
+    private static let stableConnectionTime = Interval.seconds(10)
 
     private let uris: [LinkURI]
     /// The address of an AMQP 1.0 end; nil for AMQP 0-9-1.
@@ -58,7 +58,7 @@ struct LinkEnd {
     /// - Returns: the delay until the next attempt; nil if there is none.
     mutating func noteFailure(_ reason: String, at now: Instant) -> Interval? {
         let wasPrepared = preparedAt != nil
-        if let preparedAt, now - preparedAt > LinkEnd.provenAfter { failures = 0 }
+        if let preparedAt, now - preparedAt > LinkEnd.stableConnectionTime { failures = 0 }
         connection = nil
         preparedAt = nil
         failure = "\(uri): \(reason)"

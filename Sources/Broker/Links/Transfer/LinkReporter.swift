@@ -11,7 +11,7 @@ struct LinkReporter {
     /// The name of the link's connections.
     let name: String
     private let context: LinkContext
-    private var logged: [String: Instant] = [:]
+    private var lastLoggedAt: [String: Instant] = [:]
     /// Whether the last line said that the link moves messages.
     private var isLoggedAsRunning = false
 
@@ -41,9 +41,9 @@ struct LinkReporter {
 
     private mutating func warn(_ text: String) {
         let now = context.now
-        logged = logged.filter { now - $0.value < LinkReporter.repeatAfter }
-        guard logged[text] == nil, logged.count < 16 else { return }
-        logged[text] = now
+        lastLoggedAt = lastLoggedAt.filter { now - $0.value < LinkReporter.repeatAfter }
+        guard lastLoggedAt[text] == nil, lastLoggedAt.count < 16 else { return }
+        lastLoggedAt[text] = now
         isLoggedAsRunning = false
         context.gateway.logger.warning("\(text)", metadata: status.id.metadata)
     }

@@ -19,7 +19,9 @@ final class LocalShovels {
         /// Whether the target queue stores the message with the route that it had before.
         var keepsRouting = false
 
-        func route(ofMessageWith own: Route) -> Route { Route(exchange: exchange ?? own.exchange, key: key ?? own.key) }
+        func route(ofMessageWith originalRoute: Route) -> Route {
+            Route(exchange: exchange ?? originalRoute.exchange, key: key ?? originalRoute.key)
+        }
     }
 
     /// `hop` is nil for a shovel that takes messages out of the cluster, or that ends by itself.
@@ -46,8 +48,8 @@ final class LocalShovels {
                 if let group = topology.queue(name, vhost: vhost)?.group { hops[group, default: []].insert(hop) }
             }
         }
-        guard let found = hops[queue], found.count == 1 else { return nil }
-        return found.first ?? nil
+        guard let queueHops = hops[queue], queueHops.count == 1 else { return nil }
+        return queueHops.first ?? nil
     }
 }
 

@@ -11,7 +11,7 @@ import Topology
 /// Each message is routed before it is sent, because the route depends on the message and on the present bindings.
 struct LoopGuard {
     /// The number of routing attempts. A random exchange that only sometimes returns a message is no endless loop.
-    private static let trials = 64
+    private static let routingAttempts = 64
     /// The maximum number of cached routes that are known not to loop.
     private static let cacheLimit = 256
 
@@ -37,7 +37,7 @@ struct LoopGuard {
     private let context: LinkContext
     private var loopFreeRoutes: Set<Route> = []
     /// The version of the metadata for which `loopFreeRoutes` and `problem` hold.
-    private var screenedAt: LogIndex?
+    private var checkedAtIndex: LogIndex?
     private var shovels: LocalShovels
 
     /// Why the shovel holds a message back; nil if it does not.
@@ -56,28 +56,28 @@ struct LoopGuard {
     }
 
     /// Lets the window send its messages up to the first one that would loop.
-    mutating func screen(_ window: inout TransferWindow) {
+    mutating func admitLoopFreeMessages(_ window: inout TransferWindow) {
         let version = context.gateway.node.topology.lastApplied
-        let hasChanged = version != screenedAt || shovels !== context.localShovels
+        let hasChanged = version != checkedAtIndex || shovels !== context.localShovels
         if hasChanged {
             loopFreeRoutes = []
-            screenedAt = version
+            checkedAtIndex = version
             shovels = context.localShovels
         }
         guard hasChanged || problem == nil || !window.isHoldingBack else { return }
         problem = nil
-        window.admit(again: hasChanged) { !loops($0) }
+        window.admit(again: hasChanged) { !wouldLoop($0) }
     }
 
-    private mutating func loops(_ message: LinkMessage) -> Bool {
+    private mutating func wouldLoop(_ message: LinkMessage) -> Bool {
         let route = route(of: message)
         // The target removes `BCC`, so that header can return a message only once.
         let otherKeys = message.routingKeys(inHeader: "CC")
         guard !otherKeys.isEmpty || !loopFreeRoutes.contains(route) || message.origin != nil else { return false }
         let exchange = String(decoding: route.exchange)
-        for _ in 0..<LoopGuard.trials {
+        for _ in 0..<LoopGuard.routingAttempts {
             var isCacheable = true
-            let doesReturn = returns(message, sentWith: route) { route, vhost in
+            let doesReturn = returnsToSource(message, sentWith: route) { route, vhost in
                 let routing = context.gateway.routeInternally(
                     to: String(decoding: route.exchange), in: vhost, key: route.key,
                     otherKeys: route.exchange.isEmpty ? [] : otherKeys
@@ -99,15 +99,15 @@ struct LoopGuard {
     }
 
     /// Whether the message reaches the source at once, or is copied in a ring of shovels that leads back there.
-    private func returns(
+    private func returnsToSource(
         _ message: LinkMessage, sentWith first: Route, routing: (Route, _ vhost: String) -> [GroupID]
     ) -> Bool {
         let sources = sourceQueues
         let queues = routing(first, targetVhost)
         guard !sources.isEmpty else { return false }
         if sources.allSatisfy(queues.contains) { return true }
-        let stored = message.origin.map { Route(exchange: $0.exchange, key: $0.key) } ?? first
-        var steps = queues.map { Step(queue: $0, route: stored, isCopied: queues.count > 1) }
+        let storedRoute = message.origin.map { Route(exchange: $0.exchange, key: $0.key) } ?? first
+        var steps = queues.map { Step(queue: $0, route: storedRoute, isCopied: queues.count > 1) }
         var visited = Set<Step>()
         while visited.count < LoopGuard.stepLimit, let step = steps.popLast() {
             guard let hop = shovels.hop(from: step.queue, in: context.gateway.node.topology),
@@ -161,8 +161,8 @@ extension LinkMessage {
     func routingKeys(inHeader name: String) -> [Bytes] {
         var isPresent = false
         properties.withUnsafeBytes { raw in
-            try? PropertyScan(raw).forEachHeader(in: raw) { found, _ in
-                if found.elementsEqual(name.utf8) { isPresent = true }
+            try? PropertyScan(raw).forEachHeader(in: raw) { headerName, _ in
+                if headerName.elementsEqual(name.utf8) { isPresent = true }
             }
         }
         guard isPresent, case .array(let values)? = routingProperties.headers?[name] else { return [] }

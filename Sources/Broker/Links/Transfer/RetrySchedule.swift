@@ -13,9 +13,9 @@ package struct RetrySchedule {
     /// Plans the next attempt, and returns the time until then.
     ///
     /// - Parameter mayCopy: whether other queues may have stored the refused message, and will store it again.
-    package mutating func plan(mayCopy: Bool, at now: Instant) -> Interval {
+    package mutating func plan(mayDuplicate: Bool, at now: Instant) -> Interval {
         backoff =
-            mayCopy
+            mayDuplicate
             ? min(max(backoff * 3, .milliseconds(500)), .seconds(300))
             : min(max(backoff * 2, .milliseconds(10)), .seconds(2))
         due = now + backoff

@@ -20,7 +20,7 @@ package struct SectionChanges: Hashable, Sendable {
     package func apply(to messages: inout [LinkMessage]) {
         let sections = sections
         var batch = MessageBatch()
-        var changed: [Int] = []
+        var changedIndices: [Int] = []
         var parts: [(section: MessageSection, start: Int, value: Range<Int>)] = []
         for index in messages.indices {
             messages[index].body.withUnsafeBytes { message in
@@ -43,38 +43,38 @@ package struct SectionChanges: Hashable, Sendable {
                         replacements.append((section, try merged(section, with: range.map { message[$0] })))
                     }
                     batch.append { writer in
-                        var due = replacements[...]
+                        var pendingSections = replacements[...]
                         for part in parts where part.section != .deliveryAnnotations {
-                            writer.write(&due, before: part.section)
+                            writer.write(&pendingSections, before: part.section)
                             guard !sections.contains(part.section) else { continue }
                             writer.write(UnsafeRawBufferPointer(rebasing: message[part.start..<part.value.upperBound]))
                         }
-                        writer.write(&due, before: .footer)
+                        writer.write(&pendingSections, before: .footer)
                     }
-                    changed.append(index)
+                    changedIndices.append(index)
                 } catch {
                     return
                 }
             }
         }
-        for (index, payload) in zip(changed, batch.take()) { messages[index].body = payload }
+        for (index, payload) in zip(changedIndices, batch.take()) { messages[index].body = payload }
     }
 
     /// Returns the new value of a section, given the encoding of its current value.
     private func merged(
         _ section: MessageSection, with encoded: Slice<UnsafeRawBufferPointer>?
     ) throws(DecodingFailure) -> AMQP10Value {
-        var present = AMQP10Value.null
+        var currentValue = AMQP10Value.null
         if let encoded {
             var reader = ByteReader(UnsafeRawBufferPointer(rebasing: encoded))
-            present = try reader.readAMQP10Value()
+            currentValue = try reader.readAMQP10Value()
         }
         guard section == .properties else {
-            let added = section == .messageAnnotations ? annotations : applicationProperties
-            let pairs: [AMQP10Value.Pair] = if case .map(let pairs) = present { pairs } else { [] }
-            return .map(pairs.filter { pair in !added.contains { $0.key.text == pair.key.text } } + added)
+            let addedPairs = section == .messageAnnotations ? annotations : applicationProperties
+            let pairs: [AMQP10Value.Pair] = if case .map(let pairs) = currentValue { pairs } else { [] }
+            return .map(pairs.filter { pair in !addedPairs.contains { $0.key.text == pair.key.text } } + addedPairs)
         }
-        var fields: [AMQP10Value] = if case .list(let fields) = present { fields } else { [] }
+        var fields: [AMQP10Value] = if case .list(let fields) = currentValue { fields } else { [] }
         for (field, value) in properties {
             while fields.count <= field.rawValue { fields.append(.null) }
             fields[field.rawValue] = value
@@ -86,12 +86,12 @@ package struct SectionChanges: Hashable, Sendable {
 extension ByteWriter {
     /// Writes and removes the sections that must precede `next`.
     fileprivate mutating func write(
-        _ due: inout ArraySlice<(section: MessageSection, value: AMQP10Value)>, before next: MessageSection
+        _ pendingSections: inout ArraySlice<(section: MessageSection, value: AMQP10Value)>, before next: MessageSection
     ) {
-        while let (section, value) = due.first, section.rawValue < next.rawValue {
+        while let (section, value) = pendingSections.first, section.rawValue < next.rawValue {
             writeAMQP10Descriptor(section)
             writeAMQP10(value)
-            due.removeFirst()
+            pendingSections.removeFirst()
         }
     }
 }

@@ -87,7 +87,7 @@ final class ShovelRole: LinkRole {
     /// Declares a durable buffer queue, which loses nothing while the shovel is down. If that is refused, falls back to
     /// an exclusive queue with a generated name, which is all that a user set up for RabbitMQ's shovels may be allowed.
     private func declareBuffer(at source: LinkConnection, then next: @escaping (String) -> Void) {
-        let take = { (reply: Method) in
+        let useDeclaredQueue = { (reply: Method) in
             guard case .queueDeclareOk(let declared) = reply else { return source.fail("unexpected \(reply.name)") }
             next(declared.queue)
         }
@@ -95,10 +95,10 @@ final class ShovelRole: LinkRole {
         source.ask(.queueDeclare(QueueDeclare(queue: bufferName ?? "", durable: true, arguments: arguments))) {
             result in
             switch result {
-            case .success(let reply): take(reply)
-            case .failure(let refused) where refused.code == ReplyCode.accessRefused.rawValue:
-                source.require(.queueDeclare(QueueDeclare(exclusive: true)), then: take)
-            case .failure(let refused): source.fail(refused.text)
+            case .success(let reply): useDeclaredQueue(reply)
+            case .failure(let channelError) where channelError.code == ReplyCode.accessRefused.rawValue:
+                source.require(.queueDeclare(QueueDeclare(exclusive: true)), then: useDeclaredQueue)
+            case .failure(let channelError): source.fail(channelError.text)
             }
         }
     }
@@ -115,10 +115,10 @@ final class ShovelRole: LinkRole {
         case .exchange(let name?, _) where !name.isEmpty:
             // A user who may not look at the exchange may still be allowed to publish to it.
             target.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, passive: true))) { result in
-                guard case .failure(let refused) = result, refused.code == ReplyCode.notFound.rawValue else {
+                guard case .failure(let channelError) = result, channelError.code == ReplyCode.notFound.rawValue else {
                     return done()
                 }
-                target.fail(refused.text)
+                target.fail(channelError.text)
             }
         case .exchange, .address: done()
         }
@@ -161,8 +161,10 @@ final class ShovelRole: LinkRole {
             if let exchange { messages[index].exchange = exchange }
             if let key { messages[index].routingKey = key }
         }
-        let replaced = definition.publishProperties
-        guard definition.addsForwardHeaders || definition.addsTimestampHeader || !replaced.flags.isEmpty else { return }
+        let overrides = definition.publishProperties
+        guard definition.addsForwardHeaders || definition.addsTimestampHeader || !overrides.flags.isEmpty else {
+            return
+        }
         let record = definition.addsForwardHeaders ? forwardRecord(from: source, to: target) : nil
         let seconds = Int64(clamping: context.gateway.node.wallTime.milliseconds / 1_000)
         for index in messages.indices {
@@ -170,11 +172,12 @@ final class ShovelRole: LinkRole {
             guard
                 var properties = try? messages[index].properties.withUnsafeBytes({ try BasicProperties(decoding: $0) })
             else { continue }
-            properties.replace(by: replaced)
+            properties.replace(by: overrides)
             var headers = properties.headers ?? FieldTable()
             if let record {
-                let earlier: [FieldValue] = if case .array(let list)? = headers["x-shovelled"] { list } else { [] }
-                headers["x-shovelled"] = .array([record] + earlier)
+                let earlierRecords: [FieldValue] =
+                    if case .array(let list)? = headers["x-shovelled"] { list } else { [] }
+                headers["x-shovelled"] = .array([record] + earlierRecords)
             }
             if definition.addsTimestampHeader { headers["x-shovelled-timestamp"] = .int64(seconds) }
             if !headers.isEmpty { properties.headers = headers }
@@ -223,12 +226,12 @@ final class ShovelRole: LinkRole {
 extension BasicProperties {
     /// Copies every property that `other` has, except for the headers.
     fileprivate mutating func replace(by other: BasicProperties) {
-        let texts: [WritableKeyPath<BasicProperties, String?>] = [
+        let textProperties: [WritableKeyPath<BasicProperties, String?>] = [
             \.contentType, \.contentEncoding, \.correlationID, \.replyTo, \.expiration, \.messageID, \.type, \.userID,
             \.appID, \.clusterID,
         ]
         guard !other.flags.isEmpty else { return }
-        for text in texts where other[keyPath: text] != nil { self[keyPath: text] = other[keyPath: text] }
+        for text in textProperties where other[keyPath: text] != nil { self[keyPath: text] = other[keyPath: text] }
         deliveryMode = other.deliveryMode ?? deliveryMode
         priority = other.priority ?? priority
         timestamp = other.timestamp ?? timestamp

@@ -22,18 +22,18 @@ final class SourceKeepAlive {
     private let name: String
     private let context: LinkContext
     /// The link's connection and its queue; nil while there is nothing to keep.
-    private var kept: (source: LinkConnection, queue: String)?
+    private var keptSource: (source: LinkConnection, queue: String)?
     private var nextProbe = Instant.zero
     /// The connection with an unanswered request.
-    private var asked: LinkConnection?
+    private var awaitedConnection: LinkConnection?
     /// A second connection for the probes, while the source connection is not being read.
-    private var prober: (connection: LinkConnection, isOpen: Bool)?
+    private var probeConnection: (connection: LinkConnection, isOpen: Bool)?
     /// The connection of the consumer without credit.
-    private var holder: (connection: any EndConnection, isConsuming: Bool)?
+    private var idleConsumer: (connection: any EndConnection, isConsuming: Bool)?
     private var nextAttempt = Instant.zero
     private var nextReplacement = Instant.zero
     /// Whether the queue may get the consumer without credit; nil until the broker has been asked.
-    private var mayHold: Bool?
+    private var mayAddIdleConsumer: Bool?
 
     /// Why the queue is not protected.
     private(set) var problem: String?
@@ -46,63 +46,66 @@ final class SourceKeepAlive {
 
     /// Called several times a second while the link waits.
     func keep(_ queue: String, at source: LinkConnection, isReading: Bool) {
-        if kept?.source !== source {
+        if keptSource?.source !== source {
             stop()
-            kept = (source, queue)
+            keptSource = (source, queue)
             nextProbe = context.now + SourceKeepAlive.delay
         }
-        prober?.connection.tick()
-        holder?.connection.tick()
-        if !isReading && asked === source { asked = nil }
-        guard asked == nil, context.now >= nextProbe else { return }
-        if !isReading && prober == nil && context.now >= nextAttempt {
-            prober = (LinkConnection(to: source.uri, name: name, context, owner: self), false)
+        probeConnection?.connection.tick()
+        idleConsumer?.connection.tick()
+        if !isReading && awaitedConnection === source { awaitedConnection = nil }
+        guard awaitedConnection == nil, context.now >= nextProbe else { return }
+        if !isReading && probeConnection == nil && context.now >= nextAttempt {
+            probeConnection = (LinkConnection(to: source.uri, name: name, context, owner: self), false)
         }
-        guard let connection = isReading ? source : prober.flatMap({ $0.isOpen ? $0.connection : nil }) else {
+        guard let connection = isReading ? source : probeConnection.flatMap({ $0.isOpen ? $0.connection : nil }) else {
             return
         }
-        asked = connection
+        awaitedConnection = connection
         nextProbe = context.now + SourceKeepAlive.interval
         connection.ask(.queueDeclare(QueueDeclare(queue: queue, passive: true))) { [self] in
-            guard asked === connection else { return }
-            asked = nil
+            guard awaitedConnection === connection else { return }
+            awaitedConnection = nil
             handle($0, from: connection)
         }
     }
 
     func stop() {
-        guard kept != nil else { return }
-        prober.take()?.connection.leave(context)
-        holder.take()?.connection.leave(context)
-        kept = nil
-        asked = nil
+        guard keptSource != nil else { return }
+        probeConnection.take()?.connection.closeWithTimeout(context)
+        idleConsumer.take()?.connection.closeWithTimeout(context)
+        keptSource = nil
+        awaitedConnection = nil
         problem = nil
         nextAttempt = .zero
-        mayHold = nil
+        mayAddIdleConsumer = nil
     }
 
     private func handle(_ answer: Result<Method, LinkConnection.Refused>, from connection: LinkConnection) {
-        guard let (source, queue) = kept else { return }
+        guard let (source, queue) = keptSource else { return }
         switch answer {
-        case .failure(let refused) where refused.code == ReplyCode.notFound.rawValue: source.fail(refused.text)
+        case .failure(let channelError) where channelError.code == ReplyCode.notFound.rawValue:
+            source.fail(channelError.text)
         // An exclusive queue refuses the second connection, but has no consumer timeout that could go unnoticed.
-        case .failure(let refused) where refused.code == ReplyCode.resourceLocked.rawValue: break
-        case .failure(let refused): note(refused.text)
+        case .failure(let channelError) where channelError.code == ReplyCode.resourceLocked.rawValue: break
+        case .failure(let channelError): reportProblem(channelError.text)
         case .success(let reply):
             // Only a classic queue can have a generated name.
-            guard case .queueDeclareOk(let found) = reply, let version = source.serverProperties.rabbitMQVersion,
-                !queue.hasPrefix("amq.gen-"), mayHold != false,
-                found.consumerCount <= (holder?.isConsuming == true ? 1 : 0)
+            guard case .queueDeclareOk(let declareOk) = reply, let version = source.serverProperties.rabbitMQVersion,
+                !queue.hasPrefix("amq.gen-"), mayAddIdleConsumer != false,
+                declareOk.consumerCount <= (idleConsumer?.isConsuming == true ? 1 : 0)
             else {
-                if holder?.isConsuming == true { holder.take()?.connection.leave(context) }
+                if idleConsumer?.isConsuming == true { idleConsumer.take()?.connection.closeWithTimeout(context) }
                 problem = nil
                 return
             }
-            guard mayHold != nil else { return probe(queue, on: connection) }
-            if holder == nil && context.now >= nextAttempt { hold(queue, at: source.uri, version: version) }
+            guard mayAddIdleConsumer != nil else { return probe(queue, on: connection) }
+            if idleConsumer == nil && context.now >= nextAttempt {
+                openIdleConsumer(queue, at: source.uri, version: version)
+            }
             let ignoresPriority = version < 4
-            if ignoresPriority, let holder, holder.isConsuming, context.now >= nextReplacement {
-                consume(queue, on: holder.connection)
+            if ignoresPriority, let idleConsumer, idleConsumer.isConsuming, context.now >= nextReplacement {
+                consume(queue, on: idleConsumer.connection)
             }
         }
     }
@@ -113,15 +116,15 @@ final class SourceKeepAlive {
     /// difference, in the order `durable`, `auto_delete`, arguments. Any difference other than `auto_delete` indicates
     /// a classic queue.
     private func probe(_ queue: String, on connection: LinkConnection) {
-        asked = connection
-        let impossible = QueueDeclare(
+        awaitedConnection = connection
+        let invalidRequest = QueueDeclare(
             queue: queue, durable: true, autoDelete: true, arguments: ["x-queue-type": "quorum"])
-        connection.ask(.queueDeclare(impossible)) { [self] answer in
-            guard asked === connection else { return }
-            guard case .failure(let refused) = answer else { return decide(mayHold: false) }
-            let words = refused.text.split(separator: " ")
+        connection.ask(.queueDeclare(invalidRequest)) { [self] answer in
+            guard awaitedConnection === connection else { return }
+            guard case .failure(let channelError) = answer else { return finishProbe(mayAddIdleConsumer: false) }
+            let words = channelError.text.split(separator: " ")
             guard words.contains("inequivalent") else { return probeByConsuming(queue, on: connection) }
-            decide(mayHold: words.contains("'auto_delete'"))
+            finishProbe(mayAddIdleConsumer: words.contains("'auto_delete'"))
         }
     }
 
@@ -130,32 +133,36 @@ final class SourceKeepAlive {
     private func probeByConsuming(_ queue: String, on connection: LinkConnection) {
         // A version without streams would accept the consumer.
         guard connection.serverProperties.isRabbitMQ(atLeast: [3, 9]) else { return reportUnknownType() }
-        let impossible = BasicConsume(queue: queue, consumerTag: "", arguments: [StreamSource.offsetKey: true])
-        connection.ask(.basicConsume(impossible)) { [self] answer in
-            guard case .failure(let refused) = answer else { return connection.fail("the broker accepts any offset") }
-            guard asked === connection else { return }
-            guard refused.text.hasSuffix("...") else { return decide(mayHold: refused.text.hasSuffix("quorum_queue")) }
+        let invalidRequest = BasicConsume(queue: queue, consumerTag: "", arguments: [StreamSource.offsetKey: true])
+        connection.ask(.basicConsume(invalidRequest)) { [self] answer in
+            guard case .failure(let channelError) = answer else {
+                return connection.fail("the broker accepts any offset")
+            }
+            guard awaitedConnection === connection else { return }
+            guard channelError.text.hasSuffix("...") else {
+                return finishProbe(mayAddIdleConsumer: channelError.text.hasSuffix("quorum_queue"))
+            }
             reportUnknownType()
         }
     }
 
     private func reportUnknownType() {
-        note("the user needs the configure permission to find out its type")
-        asked = nil
+        reportProblem("the user needs the configure permission to find out its type")
+        awaitedConnection = nil
         nextProbe = nextAttempt
     }
 
-    private func decide(mayHold: Bool) {
-        self.mayHold = mayHold
-        asked = nil
+    private func finishProbe(mayAddIdleConsumer: Bool) {
+        self.mayAddIdleConsumer = mayAddIdleConsumer
+        awaitedConnection = nil
         nextProbe = context.now
     }
 
     /// RabbitMQ 4 gives credit only to AMQP 1.0 clients, which it always accepts.
-    private func hold(_ queue: String, at uri: LinkURI, version: Int) {
+    private func openIdleConsumer(_ queue: String, at uri: LinkURI, version: Int) {
         let needsAMQP10 = version >= 4
         guard needsAMQP10 else {
-            holder = (LinkConnection(to: uri, name: name, context, owner: self), false)
+            idleConsumer = (LinkConnection(to: uri, name: name, context, owner: self), false)
             return
         }
         var uri = uri
@@ -163,7 +170,7 @@ final class SourceKeepAlive {
         uri.user = uri.user ?? "guest"
         uri.vhost = uri.vhost ?? "/"
         let address = AMQP10Address.text(ofQueue: queue)
-        holder = (AMQP10EndConnection(to: uri, address: address, name: name, context, owner: self), false)
+        idleConsumer = (AMQP10EndConnection(to: uri, address: address, name: name, context, owner: self), false)
     }
 
     private func consume(_ queue: String, on connection: any EndConnection) {
@@ -171,15 +178,15 @@ final class SourceKeepAlive {
         let arguments: FieldTable =
             connection is LinkConnection
             ? ["x-credit": .table(["credit": .int64(0), "drain": false])] : ["x-priority": .int64(Int64(Int32.min))]
-        holder?.isConsuming = false
+        idleConsumer?.isConsuming = false
         connection.consume(from: SourceQueue(queue, consumerArguments: arguments)) { [self] in
-            holder?.isConsuming = true
+            idleConsumer?.isConsuming = true
             problem = nil
             nextReplacement = context.now + SourceKeepAlive.replacementInterval
         }
     }
 
-    private func note(_ reason: String) {
+    private func reportProblem(_ reason: String) {
         problem = "the source queue may expire while the link waits: \(reason)"
         nextAttempt = context.now + SourceKeepAlive.retryDelay
     }
@@ -187,8 +194,8 @@ final class SourceKeepAlive {
 
 extension SourceKeepAlive: LinkConnectionOwner {
     func opened(_ connection: any EndConnection) {
-        guard connection === holder?.connection, let queue = kept?.queue else {
-            prober?.isOpen = true
+        guard connection === idleConsumer?.connection, let queue = keptSource?.queue else {
+            probeConnection?.isOpen = true
             return
         }
         connection.setPrefetch(0)
@@ -196,9 +203,9 @@ extension SourceKeepAlive: LinkConnectionOwner {
     }
 
     func failed(_ connection: any EndConnection, _ reason: String) {
-        if connection === holder?.connection { holder = nil } else { prober = nil }
-        if connection === asked { asked = nil }
-        note(reason)
+        if connection === idleConsumer?.connection { idleConsumer = nil } else { probeConnection = nil }
+        if connection === awaitedConnection { awaitedConnection = nil }
+        reportProblem(reason)
     }
 
     func received(from connection: any EndConnection) {
@@ -227,7 +234,7 @@ extension FieldTable {
 
 extension EndConnection {
     /// Closes the connection gracefully, and gives up on a broker that does not answer.
-    fileprivate func leave(_ context: LinkContext) {
+    fileprivate func closeWithTimeout(_ context: LinkContext) {
         close {}
         context.gateway.node.schedule(after: .seconds(2)) { [weak self] in self?.abort() }
     }

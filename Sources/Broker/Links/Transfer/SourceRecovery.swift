@@ -13,14 +13,14 @@ struct SourceRecovery {
     private static let stallTime = Interval.seconds(1)
 
     /// How many more deliveries are taken one at a time.
-    private var remaining = 0
-    /// Like `remaining`, after a failure in the middle of redeliveries. A first delivery resets it.
+    private var remainingSingleDeliveries = 0
+    /// Like `remainingSingleDeliveries`, after a failure in the middle of redeliveries. A first delivery resets it.
     private var remainingRedeliveries = 0
     private var isRedelivering = false
-    /// Whether the current consumer has a fixed prefetch count of 1 because of `isLimited`.
+    /// Whether the current consumer has a fixed prefetch count of 1 because of `takesOneAtATime`.
     private var isConsumerLimited = false
 
-    private var isLimited: Bool { remaining > 0 || remainingRedeliveries > 0 }
+    private var takesOneAtATime: Bool { remainingSingleDeliveries > 0 || remainingRedeliveries > 0 }
 
     /// Empties the window after the source has failed, except for the messages that the link must still forward.
     ///
@@ -32,28 +32,29 @@ struct SourceRecovery {
         _ window: inout TransferWindow, isTargetStalled: Bool, unread: Int, prefetch: UInt16, at now: Instant
     ) {
         guard let oldest = window.firstUnconfirmed,
-            isTargetStalled || remaining > 0 || oldest.isKept || now - oldest.receivedAt >= SourceRecovery.stallTime
+            isTargetStalled || remainingSingleDeliveries > 0 || oldest.isKept
+                || now - oldest.receivedAt >= SourceRecovery.stallTime
         else {
-            if isRedelivering && !isLimited { remainingRedeliveries = Int(prefetch) }
+            if isRedelivering && !takesOneAtATime { remainingRedeliveries = Int(prefetch) }
             return window.resetSource()
         }
-        if !oldest.isKept { remaining += window.count + unread }
+        if !oldest.isKept { remainingSingleDeliveries += window.count + unread }
         window.resetSourceKeepingAtRisk()
     }
 
     mutating func received(_ messages: [LinkMessage]) {
         isRedelivering = messages.last?.isRedelivered ?? isRedelivering
-        remaining = max(0, remaining - messages.count)
+        remainingSingleDeliveries = max(0, remainingSingleDeliveries - messages.count)
         remainingRedeliveries = isRedelivering ? max(0, remainingRedeliveries - messages.count) : 0
     }
 
     /// Returns whether the new consumer must be replaced later, because its prefetch count of 1 cannot be changed.
-    mutating func beginConsumer(_ control: LinkIntake.Control) -> Bool {
-        isConsumerLimited = isLimited && control == .fixedPrefetch
+    mutating func beginConsumer(_ control: LinkFlowControl.Control) -> Bool {
+        isConsumerLimited = takesOneAtATime && control == .fixedPrefetch
         return isConsumerLimited
     }
 
-    func limit(prefetch: UInt16) -> UInt16 { isLimited ? min(prefetch, 1) : prefetch }
+    func limit(prefetch: UInt16) -> UInt16 { takesOneAtATime ? min(prefetch, 1) : prefetch }
 
-    var isConsumerOutdated: Bool { isConsumerLimited && !isLimited }
+    var isConsumerOutdated: Bool { isConsumerLimited && !takesOneAtATime }
 }

@@ -4,7 +4,7 @@ package struct TransferLimit {
     /// The messages that are still to be acknowledged; nil without a limit, and until the queue's length is known.
     package private(set) var remaining: UInt64?
     /// The messages that count towards the limit and are not acknowledged yet.
-    private var taken: UInt64 = 0
+    private var unacknowledgedCount: UInt64 = 0
     /// A delivery was left at the source, so all later ones must be left too.
     package private(set) var isExceeded = false
 
@@ -13,14 +13,14 @@ package struct TransferLimit {
         if case .count(let count) = rule { remaining = count }
     }
 
-    package var isByLength: Bool { rule == .queueLength }
+    package var isQueueLengthLimit: Bool { rule == .queueLength }
     /// Whether the shovel needs no more deliveries. With `queue-length`, redeliveries may still come.
-    package var isReached: Bool { isExceeded || (!isByLength && remaining == taken) }
+    package var isReached: Bool { isExceeded || (!isQueueLengthLimit && remaining == unacknowledgedCount) }
 
     /// Call this with the ready count when the source reconnects. Unacknowledged messages are then redelivered.
     package mutating func sourceOpened(length: UInt32) {
-        if isByLength && remaining == nil { remaining = UInt64(length) }
-        taken = 0
+        if isQueueLengthLimit && remaining == nil { remaining = UInt64(length) }
+        unacknowledgedCount = 0
         isExceeded = false
     }
 
@@ -28,17 +28,17 @@ package struct TransferLimit {
     /// shovel may have held them when it was measured, and stopping early would leave messages behind.
     package mutating func admit(isRedelivered: Bool) -> Bool {
         guard let remaining else { return true }
-        if isByLength && isRedelivered && !isExceeded { return true }
-        if taken == remaining { isExceeded = true }
-        if !isExceeded { taken += 1 }
+        if isQueueLengthLimit && isRedelivered && !isExceeded { return true }
+        if unacknowledgedCount == remaining { isExceeded = true }
+        if !isExceeded { unacknowledgedCount += 1 }
         return !isExceeded
     }
 
     /// - Parameter fresh: how many of the acknowledged messages were first deliveries.
-    package mutating func acknowledged(_ count: Int, fresh: Int) {
+    package mutating func acknowledged(_ count: Int, firstDeliveries: Int) {
         guard let before = remaining else { return }
-        let counted = UInt64(isByLength ? fresh : count)
-        remaining = before - counted
-        taken -= counted
+        let countedMessages = UInt64(isQueueLengthLimit ? firstDeliveries : count)
+        remaining = before - countedMessages
+        unacknowledgedCount -= countedMessages
     }
 }

@@ -15,7 +15,7 @@ package struct TransferWindow {
     private var messages = Ring<LinkMessage>()
     private var slots = Ring<Slot>()
     /// The sequence number of the first message. The numbers count all messages of the link.
-    private var base = 0
+    private var firstSequence = 0
     /// No message before this number is waiting.
     private var cursor = 0
     /// The sequence numbers of the publishes from `firstTag` on; -1 for one that is answered.
@@ -23,7 +23,7 @@ package struct TransferWindow {
     private var firstTag: UInt64 = 1
     private var sendLimit = Int.max
     /// No message from this number on may be sent.
-    private var admitted = Int.max
+    private var admittedEnd = Int.max
 
     /// The publishes that the target has not answered.
     package private(set) var inFlight = 0
@@ -39,7 +39,7 @@ package struct TransferWindow {
     package var count: Int { messages.count }
     package var isEmpty: Bool { messages.isEmpty }
     /// The sequence number that the next message gets.
-    private var end: Int { base + messages.count }
+    private var end: Int { firstSequence + messages.count }
 
     package mutating func append(_ message: LinkMessage) {
         messages.append(message)
@@ -51,24 +51,28 @@ package struct TransferWindow {
     /// Moves to the next message to publish, and returns whether there is one that may be sent now.
     mutating func findNext() -> Bool {
         guard !isRefused, inFlight < sendLimit else { return false }
-        while cursor < end && slots[cursor - base].state != .waiting { cursor += 1 }
-        return cursor < min(end, admitted)
+        while cursor < end && slots[cursor - firstSequence].state != .waiting { cursor += 1 }
+        return cursor < min(end, admittedEnd)
     }
 
     /// Allows sending only the messages before the first unconfirmed one that fails a test. Each is tested once.
     ///
     /// - Parameter again: whether to test those too that have passed already.
     package mutating func admit(again: Bool, while passes: (LinkMessage) -> Bool) {
-        admitted = again || admitted == .max ? base : max(admitted, base)
-        while admitted < end && (slots[admitted - base].state == .confirmed || passes(messages[admitted - base])) {
-            admitted += 1
+        admittedEnd = again || admittedEnd == .max ? firstSequence : max(admittedEnd, firstSequence)
+        while admittedEnd < end
+            && (slots[admittedEnd - firstSequence].state == .confirmed || passes(messages[admittedEnd - firstSequence]))
+        {
+            admittedEnd += 1
         }
     }
 
     /// Whether the first message that is not admitted is still to be confirmed.
-    var isHoldingBack: Bool { (base..<end).contains(admitted) && slots[admitted - base].state != .confirmed }
+    var isHoldingBack: Bool {
+        (firstSequence..<end).contains(admittedEnd) && slots[admittedEnd - firstSequence].state != .confirmed
+    }
 
-    package mutating func admitAll() { admitted = .max }
+    package mutating func admitAll() { admittedEnd = .max }
 
     /// The message with which a round after a refusal begins.
     var firstUnconfirmed: LinkMessage? {
@@ -76,12 +80,12 @@ package struct TransferWindow {
     }
 
     /// The size of the message that `findNext` has found.
-    var nextSize: Int { messages[cursor - base].size }
+    var nextSize: Int { messages[cursor - firstSequence].size }
 
     /// Returns the next message to publish, and whether the target may have it already.
     package mutating func takeNext() -> (message: LinkMessage, mayRepeat: Bool)? {
         guard findNext() else { return nil }
-        let index = cursor - base
+        let index = cursor - firstSequence
         let message = messages[index]
         let wasSent = slots[index].wasSent
         slots[index].state = .sent
@@ -97,8 +101,8 @@ package struct TransferWindow {
         guard tags.upperBound >= firstTag, tags.upperBound - firstTag < UInt64(publishes.count) else { return }
         let (first, last) = (Int(max(tags.lowerBound, firstTag) - firstTag), Int(tags.upperBound - firstTag))
         for index in first...last where publishes[index] >= 0 {
-            // A message before `base` came from a source connection that is gone.
-            if publishes[index] >= base { settle(publishes[index] - base, isAck: isAck) }
+            // A message before `firstSequence` came from a source connection that is gone.
+            if publishes[index] >= firstSequence { recordAnswer(publishes[index] - firstSequence, isAck: isAck) }
             publishes[index] = -1
             inFlight -= 1
             if !isAck { isRefused = true } else if sendLimit < .max { sendLimit += 1 }
@@ -109,7 +113,7 @@ package struct TransferWindow {
         }
     }
 
-    private mutating func settle(_ index: Int, isAck: Bool) {
+    private mutating func recordAnswer(_ index: Int, isAck: Bool) {
         slots[index].state = isAck ? .confirmed : .waiting
         guard isAck else { return }
         pending -= 1
@@ -118,21 +122,21 @@ package struct TransferWindow {
 
     /// Removes the messages that can be acknowledged, and returns the last one's delivery tag and how many of them
     /// were first deliveries. Kept messages are removed without a result.
-    package mutating func takeAcknowledgement() -> (tag: UInt64, count: Int, fresh: Int)? {
+    package mutating func takeAcknowledgement() -> (tag: UInt64, count: Int, firstDeliveries: Int)? {
         var count = 0
         while count < slots.count && slots[count].state == .confirmed { count += 1 }
         var tag: UInt64 = 0
-        var fresh: Int = 0
+        var firstDeliveries: Int = 0
         for _ in 0..<count {
             guard let message = messages.popFirst() else { break }
             slots.popFirst()
             tag = message.deliveryTag
             bytes -= message.size
-            if !message.isRedelivered { fresh += 1 }
+            if !message.isRedelivered { firstDeliveries += 1 }
         }
-        base += count
-        cursor = max(cursor, base)
-        return tag == 0 ? nil : (tag, count, fresh)
+        firstSequence += count
+        cursor = max(cursor, firstSequence)
+        return tag == 0 ? nil : (tag, count, firstDeliveries)
     }
 
     /// Starts a round after a refusal. No publish may be in flight.
@@ -153,14 +157,14 @@ package struct TransferWindow {
 
     private mutating func rewind() {
         isRefused = false
-        cursor = base
+        cursor = firstSequence
         for index in 0..<slots.count where slots[index].state == .sent { slots[index].state = .waiting }
     }
 
     /// Drops all messages, because the source has lost the link's connection and will deliver them again.
     package mutating func resetSource() {
-        base = end
-        cursor = base
+        firstSequence = end
+        cursor = firstSequence
         messages = Ring()
         slots = Ring()
         bytes = 0
@@ -170,12 +174,12 @@ package struct TransferWindow {
     /// As `resetSource`, but keeps the oldest unconfirmed message, and those that were redeliveries, because this
     /// failure may have taken them over the source's delivery limit.
     package mutating func resetSourceKeepingAtRisk() {
-        var kept: [LinkMessage] = []
+        var keptMessages: [LinkMessage] = []
         for index in 0..<slots.count where slots[index].state != .confirmed {
-            if kept.isEmpty || messages[index].isRedelivered { kept.append(messages[index]) }
+            if keptMessages.isEmpty || messages[index].isRedelivered { keptMessages.append(messages[index]) }
         }
         resetSource()
-        for var message in kept {
+        for var message in keptMessages {
             message.deliveryTag = 0
             message.isRedelivered = true
             append(message)

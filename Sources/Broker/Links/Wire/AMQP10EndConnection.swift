@@ -21,7 +21,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
     private let client: AMQP10Client
     private var link: AMQP10ClientLink?
     /// When the connection or the AMQP 1.0 link was requested.
-    private var askedAt: Instant
+    private var requestedAt: Instant
     private var onAttached: (() -> Void)?
 
     /// Zero while the link wants no messages.
@@ -42,7 +42,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
     init(to uri: LinkURI, address: String, name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
         self.address = address
         linkName = "\(name) \(String(context.gateway.randomNumber(), radix: 16))"
-        askedAt = context.now
+        requestedAt = context.now
         lastProgress = context.now
         var configuration = uri.amqp10Configuration(containerID: linkName)
         configuration.maximumMessageSize = AMQP10EndConnection.messageLimit
@@ -65,7 +65,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
     private func attach(_ request: Performative.Attach, then done: @escaping () -> Void) {
         link = client.session.attach(request)
         onAttached = done
-        askedAt = context.now
+        requestedAt = context.now
         flush()
     }
 
@@ -77,14 +77,14 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
     }
 
     /// Completes a request that needs no reply. Like all others, it completes in a later turn of the event loop.
-    private func complete(_ done: @escaping () -> Void) {
+    private func completeLater(_ done: @escaping () -> Void) {
         context.gateway.node.schedule(after: .zero) { [self] in if phase == .open { done() } }
     }
 
     // MARK: As a source
 
     var partialBytes: Int { client.partialByteCount + (link?.partialByteCount ?? 0) }
-    var control: LinkIntake.Control { uri.host == nil ? .localCredit : .credit }
+    var control: LinkFlowControl.Control { uri.host == nil ? .localCredit : .credit }
 
     /// An AMQP 1.0 source has nothing to declare.
     func prepareSource(for role: any LinkRole, done: @escaping (SourceQueue) -> Void) {
@@ -133,7 +133,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
     func cancelConsumer(done: @escaping () -> Void) {
         setPrefetch(0)
         isCancelled = true
-        complete(done)
+        completeLater(done)
     }
 
     func acknowledge(through tag: UInt64) {
@@ -191,7 +191,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
         switch disposition.state {
         case .accepted?: break
         case .rejected(let error)?:
-            refusalReason = "the target rejected a message" + (error.map { ": \($0.line)" } ?? "")
+            refusalReason = "the target rejected a message" + (error.map { ": \($0.logLine)" } ?? "")
         case .released?: refusalReason = "the target released a message, for example because it has no route"
         case .modified?: refusalReason = "the target returned a message as modified"
         default:
@@ -214,7 +214,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
 
     func tick() {
         let now = context.now
-        if phase == .opening && now - askedAt > uri.connectionTimeout { return fail(uri.timeoutReason) }
+        if phase == .opening && now - requestedAt > uri.connectionTimeout { return fail(uri.timeoutReason) }
         guard phase == .open else { return }
         if let interval = client.heartbeatInterval, now - lastSent >= interval {
             client.sendHeartbeat()
@@ -225,7 +225,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
         let idleTimeout = Interval.milliseconds(UInt64(client.configuration.idleTimeout))
         if idleTimeout > .zero && now - lastReceived > idleTimeout * 2 {
             fail("the broker missed its heartbeats")
-        } else if onAttached != nil && now - askedAt > AMQP10EndConnection.attachTimeout {
+        } else if onAttached != nil && now - requestedAt > AMQP10EndConnection.attachTimeout {
             fail("the broker did not answer attach")
         }
     }
@@ -307,11 +307,11 @@ extension AMQP10EndConnection: LinkSocketDelegate {
         case .message, .flow, .drained: break
         case .detached(_, let error):
             client.close()
-            if phase != .closing { return error?.line ?? "the broker detached the link" }
+            if phase != .closing { return error?.logLine ?? "the broker detached the link" }
         case .ended(let error):
             client.close()
-            return error?.line ?? "the broker ended the session"
-        case .closed(let error): return error?.line ?? "the broker closed the connection"
+            return error?.logLine ?? "the broker ended the session"
+        case .closed(let error): return error?.logLine ?? "the broker closed the connection"
         }
         return nil
     }
@@ -332,7 +332,7 @@ extension Bytes {
 }
 
 extension AMQP10Error {
-    fileprivate var line: String { summary.asOneLine }
+    fileprivate var logLine: String { summary.asOneLine }
 }
 
 extension String {
@@ -348,8 +348,9 @@ extension Performative.Attach {
         if let priority = arguments["x-priority"]?.integer {
             extensions.properties = [AMQP10Value.Pair(.symbol("rabbitmq:priority"), .int(Int32(clamping: priority)))]
         }
-        if let known = arguments[LinkFrame.streamArgument]?.integer {
-            extensions.properties.append(.init(.symbol(StreamStart.streamProperty), .ulong(UInt64(bitPattern: known))))
+        if let knownStream = arguments[LinkFrame.streamArgument]?.integer {
+            extensions.properties.append(
+                .init(.symbol(StreamStart.streamProperty), .ulong(UInt64(bitPattern: knownStream))))
         }
         for (argument, filter) in [
             (StreamSource.offsetKey, "rabbitmq:stream-offset-spec"), ("x-stream-filter", "rabbitmq:stream-filter"),

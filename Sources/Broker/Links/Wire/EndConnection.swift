@@ -30,7 +30,7 @@ protocol EndConnection: AnyObject {
     /// The bytes that have arrived of the next message.
     var partialBytes: Int { get }
     /// The flow control that `setPrefetch` has while the link consumes.
-    var control: LinkIntake.Control { get }
+    var control: LinkFlowControl.Control { get }
     func prepareSource(for role: any LinkRole, done: @escaping (SourceQueue) -> Void)
     /// Sets the most messages that the source may deliver without an acknowledgement. It must precede `consume`.
     func setPrefetch(_ count: UInt16)

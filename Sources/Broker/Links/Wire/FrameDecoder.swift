@@ -19,7 +19,7 @@ package struct FrameDecoder: ~Copyable {
     /// The bytes of an incomplete frame, followed by what has arrived since.
     private var input = ByteWriter()
     /// The size at which `input` holds a whole frame.
-    private var wanted = 0
+    private var neededBytes = 0
     private var progress = ContentProgress()
     /// The delivery whose frames are arriving.
     private var message = LinkMessage()
@@ -34,7 +34,7 @@ package struct FrameDecoder: ~Copyable {
     /// Appends the events that the bytes complete. After an error, the decoder must not be used again.
     mutating func decode(_ bytes: UnsafeRawBufferPointer, into events: inout [Event]) throws(AMQPError) {
         input.write(bytes)
-        guard input.count >= wanted else { return }
+        guard input.count >= neededBytes else { return }
         let chunk = input.take()
         try chunk.withUnsafeBytes { buffer throws(AMQPError) in
             var offset = 0
@@ -43,10 +43,10 @@ package struct FrameDecoder: ~Copyable {
                 if let event = try handle(frame, payload, of: chunk) { events.append(event) }
             }
             input.write(UnsafeRawBufferPointer(rebasing: buffer[offset...]))
-            wanted = 0
+            neededBytes = 0
             guard buffer.count - offset >= FrameFormat.headerLength else { return }
             let size = UInt32(bigEndian: buffer.loadUnaligned(fromByteOffset: offset + 3, as: UInt32.self))
-            wanted = Int(size) + FrameFormat.overhead
+            neededBytes = Int(size) + FrameFormat.overhead
         }
     }
 

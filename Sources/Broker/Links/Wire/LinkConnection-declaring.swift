@@ -16,8 +16,10 @@ extension LinkConnection {
         ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { [self] result in
             switch result {
             case .success(let reply): next(reply.readyMessages)
-            case .failure(let refused):
-                guard refused.code == ReplyCode.notFound.rawValue, let arguments else { return fail(refused.text) }
+            case .failure(let channelError):
+                guard channelError.code == ReplyCode.notFound.rawValue, let arguments else {
+                    return fail(channelError.text)
+                }
                 require(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) {
                     next($0.readyMessages)
                 }

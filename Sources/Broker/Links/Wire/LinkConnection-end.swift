@@ -4,7 +4,7 @@ import Primitives
 /// The prefetch count of an AMQP 0-9-1 consumer. In the protocol 0 means unlimited, so a link that wants no more
 /// messages withholds its acknowledgements instead.
 struct PrefetchCount {
-    var wanted: UInt16 = 1
+    var desired: UInt16 = 1
     var sent: UInt16?
     /// A `basic.qos` is unanswered.
     var isChanging = false
@@ -14,7 +14,9 @@ struct PrefetchCount {
 
 extension LinkConnection: EndConnection {
     /// Only Warren applies a new prefetch count to an existing consumer of any queue.
-    var control: LinkIntake.Control { !supportsLinks ? .fixedPrefetch : uri.host == nil ? .localCredit : .prefetch }
+    var control: LinkFlowControl.Control {
+        !supportsLinks ? .fixedPrefetch : uri.host == nil ? .localCredit : .prefetch
+    }
 
     var rabbitMQCluster: String? {
         guard serverProperties.rabbitMQVersion != nil, case .string(let name)? = serverProperties["cluster_name"] else {
@@ -28,12 +30,12 @@ extension LinkConnection: EndConnection {
     }
 
     func setPrefetch(_ count: UInt16) {
-        prefetch.wanted = max(count, 1)
+        prefetch.desired = max(count, 1)
         prefetch.withholdsAcknowledgements = count == 0
         if count > 0 { sendWithheldAcknowledgement() }
-        guard prefetch.wanted != prefetch.sent, !prefetch.isChanging else { return }
+        guard prefetch.desired != prefetch.sent, !prefetch.isChanging else { return }
         prefetch.isChanging = true
-        synchronize { [self] in prefetch.isChanging = false }
+        sendQos { [self] in prefetch.isChanging = false }
     }
 
     private func sendWithheldAcknowledgement() {
@@ -42,21 +44,21 @@ extension LinkConnection: EndConnection {
     }
 
     /// Sets the prefetch count. The reply also shows that the broker has processed all earlier acknowledgements.
-    private func synchronize(then next: @escaping () -> Void) {
-        prefetch.sent = prefetch.wanted
-        call(.basicQos(BasicQos(prefetchCount: prefetch.wanted, global: supportsLinks))) { _ in next() }
+    private func sendQos(then next: @escaping () -> Void) {
+        prefetch.sent = prefetch.desired
+        call(.basicQos(BasicQos(prefetchCount: prefetch.desired, global: supportsLinks))) { _ in next() }
     }
 
     func consume(from queue: SourceQueue, done: @escaping () -> Void) {
         var consume = BasicConsume(
             queue: queue.name, consumerTag: queue.consumerTag, arguments: queue.consumerArguments)
-        for own in [LinkFrame.streamArgument, LinkFrame.consumerArgument] where !supportsLinks {
-            consume.arguments[own] = nil
+        for warrenArgument in [LinkFrame.streamArgument, LinkFrame.consumerArgument] where !supportsLinks {
+            consume.arguments[warrenArgument] = nil
         }
         call(.basicConsume(consume)) { [self] reply in
-            guard case .basicConsumeOk(let accepted) = reply else { return fail("unexpected \(reply.name)") }
+            guard case .basicConsumeOk(let consumeOk) = reply else { return fail("unexpected \(reply.name)") }
             let previous = consumerTag
-            consumerTag = accepted.consumerTag
+            consumerTag = consumeOk.consumerTag
             if previous.isEmpty {
                 done()
             } else {
@@ -70,7 +72,7 @@ extension LinkConnection: EndConnection {
     func detectStream(_ queue: String, done: @escaping (Bool?) -> Void) {
         guard !supportsLinks, serverProperties.rabbitMQVersion != nil else { return done(nil) }
         call(.queueDeclare(QueueDeclare(queue: queue, passive: true))) { reply in
-            if case .queueDeclareOk(let found) = reply { done(found.consumerCount == 0) } else { done(nil) }
+            if case .queueDeclareOk(let declareOk) = reply { done(declareOk.consumerCount == 0) } else { done(nil) }
         }
     }
 
@@ -81,11 +83,11 @@ extension LinkConnection: EndConnection {
 
     func closeSource(then done: @escaping () -> Void) {
         sendWithheldAcknowledgement()
-        synchronize { [self] in
+        sendQos { [self] in
             // Requeue explicitly: from RabbitMQ 4.3 on, only a closed connection counts as a failed delivery.
             guard serverProperties.rabbitMQVersion ?? 0 >= 4, consumerTag.isEmpty else { return close(then: done) }
             requeueAll()
-            synchronize { [self] in close(then: done) }
+            sendQos { [self] in close(then: done) }
         }
         setReading(true)
     }

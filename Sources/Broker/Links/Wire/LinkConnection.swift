@@ -17,7 +17,7 @@ package final class LinkConnection: BaseEndConnection {
         var isOpen = false
         /// The first request has been sent. The others wait for its reply.
         var requests = Ring<(method: Method, answer: Answer)>()
-        var askedAt = Instant.zero
+        var requestSentAt = Instant.zero
     }
 
     static let dataChannel: UInt16 = 1
@@ -67,7 +67,7 @@ package final class LinkConnection: BaseEndConnection {
         ask(method) { [self] result in
             switch result {
             case .success(let reply): next(reply)
-            case .failure(let refused): fail(refused.text)
+            case .failure(let channelError): fail(channelError.text)
             }
         }
     }
@@ -85,7 +85,7 @@ package final class LinkConnection: BaseEndConnection {
 
     private func sendRequest(on number: UInt16) {
         guard let request = channels[Int(number)].requests.first else { return }
-        channels[Int(number)].askedAt = context.now
+        channels[Int(number)].requestSentAt = context.now
         send(channels[Int(number)].isOpen ? request.method : .channelOpen(ChannelOpen()), on: number)
     }
 
@@ -152,7 +152,7 @@ package final class LinkConnection: BaseEndConnection {
     }
 
     override func setReading(_ isOn: Bool) {
-        if isOn != isReading { for number in channels.indices { channels[number].askedAt = context.now } }
+        if isOn != isReading { for number in channels.indices { channels[number].requestSentAt = context.now } }
         super.setReading(isOn)
     }
 
@@ -170,7 +170,8 @@ package final class LinkConnection: BaseEndConnection {
         if now - lastSent > .seconds(2) { output = ByteWriter() }
         guard isReading else { return }
         if heartbeat > .zero && now - lastReceived > heartbeat * 2 { return fail("the broker missed its heartbeats") }
-        for channel in channels where blockedReason == nil && now - channel.askedAt > LinkConnection.replyTimeout {
+        for channel in channels where blockedReason == nil && now - channel.requestSentAt > LinkConnection.replyTimeout
+        {
             if let request = channel.requests.first { return fail("the broker did not answer \(request.method.name)") }
         }
     }
@@ -238,7 +239,7 @@ extension LinkConnection: LinkSocketDelegate {
         case .connectionBlocked(let blocked): blockedReason = blocked.reason
         case .connectionUnblocked:
             blockedReason = nil
-            for number in channels.indices { channels[number].askedAt = context.now }
+            for number in channels.indices { channels[number].requestSentAt = context.now }
         case _ where phase == .opening: negotiate(method)
         default: break
         }
@@ -250,8 +251,8 @@ extension LinkConnection: LinkSocketDelegate {
             if handshake.frameMax < 4_096 { return fail("the broker's frame_max is below the protocol's minimum") }
             for answer in answers { send(answer, on: 0) }
         } catch .noCommonMechanism {
-            let wanted = handshake.options.mechanisms.joined(separator: " or ")
-            return fail("the broker does not offer the login mechanism \(wanted)")
+            let mechanismNames = handshake.options.mechanisms.joined(separator: " or ")
+            return fail("the broker does not offer the login mechanism \(mechanismNames)")
         } catch {
             return fail("the broker sent \(method.name) during the handshake")
         }

@@ -33,17 +33,17 @@ final class LocalSocket: LinkSocket {
 
         func write(_ bytes: UnsafeRawBufferPointer) {
             socket.toLink.write(bytes)
-            socket.wake()
+            socket.scheduleTransfer()
         }
 
         func setReading(_ isOn: Bool) {
             socket.isBrokerReading = isOn
-            socket.wake()
+            socket.scheduleTransfer()
         }
 
         func close() {
             socket.isClosedByBroker = true
-            socket.wake()
+            socket.scheduleTransfer()
         }
     }
 
@@ -59,7 +59,7 @@ final class LocalSocket: LinkSocket {
     private var isBrokerReading = true
     private var isLinkReading = true
     private var isClosedByBroker = false
-    private var isAwake = false
+    private var isTransferScheduled = false
 
     init(
         _ uri: LinkURI, number: Int, adapters: LocalAdapters, on gateway: GatewayLoop,
@@ -83,40 +83,40 @@ final class LocalSocket: LinkSocket {
         guard uri.password == nil else { return nil }
         if let user = uri.user { return Principal(name: user, tags: topology.user(user)?.tags ?? []) }
         let name = "warren-link"
-        let all = Permissions(user: name, vhost: uri.vhost ?? "/", configure: ".*", write: ".*", read: ".*")
+        let fullPermissions = Permissions(user: name, vhost: uri.vhost ?? "/", configure: ".*", write: ".*", read: ".*")
         // The messages that a link moves keep their `user_id`.
-        return Principal(name: name, tags: ["impersonator"], grants: .issued([all], topics: []))
+        return Principal(name: name, tags: ["impersonator"], grants: .issued([fullPermissions], topics: []))
     }
 
     func write(_ bytes: UnsafeRawBufferPointer) {
         toBroker.append(Bytes(copying: bytes))
-        wake()
+        scheduleTransfer()
     }
 
     func setReading(_ isOn: Bool) {
         isLinkReading = isOn
-        wake()
+        scheduleTransfer()
     }
 
     func close() {
         delegate = nil
-        wake()
+        scheduleTransfer()
     }
 
-    private func wake() {
-        guard !isAwake, adapter != nil else { return }
-        isAwake = true
-        gateway.node.schedule(after: .zero) { [self] in exchange() }
+    private func scheduleTransfer() {
+        guard !isTransferScheduled, adapter != nil else { return }
+        isTransferScheduled = true
+        gateway.node.schedule(after: .zero) { [self] in transferBytes() }
     }
 
-    private func exchange() {
+    private func transferBytes() {
         guard let adapter else { return }
         if (isLinkReading || isClosedByBroker) && !toLink.isEmpty {
             let bytes = toLink.take()
             bytes.withUnsafeBytes { delegate?.socketReceived($0) }
             adapter.becameWritable()
         }
-        isAwake = false
+        isTransferScheduled = false
         var budget = LocalSocket.window
         while isBrokerReading, !isClosedByBroker, budget > 0, let bytes = toBroker.popFirst() {
             _ = bytes.withUnsafeBytes { adapter.receive($0) }
@@ -129,7 +129,7 @@ final class LocalSocket: LinkSocket {
             adapter.disconnected()
             delegate.take()?.socketFailed("this node closed the link's connection")
         } else if budget <= 0 || isClosedByBroker || (isLinkReading && !toLink.isEmpty) {
-            wake()
+            scheduleTransfer()
         }
     }
 }

@@ -17,8 +17,8 @@ struct MessageBatch: ~Copyable {
 
     /// Returns the encodings in the order in which they were appended, and empties the batch.
     mutating func take() -> [Bytes] {
-        let all = writer.take()
+        let buffer = writer.take()
         defer { ranges = [] }
-        return ranges.map { all[$0] }
+        return ranges.map { buffer[$0] }
     }
 }

@@ -8,7 +8,7 @@ final class AMQP10LoadConsumer: LoadConsumer, @unchecked Sendable {
     /// The credit that stands for no prefetch limit.
     private static let unlimitedCredit: UInt32 = 1 << 24
 
-    private let side: ConsumerSide
+    private let counters: ConsumerCounters
     private let number: Int
     private let client: AMQP10LoadClient
     private let acknowledgeEvery: Int
@@ -17,12 +17,12 @@ final class AMQP10LoadConsumer: LoadConsumer, @unchecked Sendable {
     /// The number of the first link among the subscriptions of all consumers.
     private var firstSubscription = 0
     /// The links that have used credit since it was last granted.
-    private var usedLinks: [Int] = []
+    private var linksNeedingCredit: [Int] = []
     /// The messages that are not accepted yet. Delivery IDs are consecutive over all links of a session.
     private var unaccepted: (first: UInt32, last: UInt32)?
 
-    init(side: ConsumerSide, number: Int, client: AMQP10LoadClient, options: LoadOptions) {
-        self.side = side
+    init(counters: ConsumerCounters, number: Int, client: AMQP10LoadClient, options: LoadOptions) {
+        self.counters = counters
         self.number = number
         self.client = client
         acknowledgeEvery = options.acknowledgeEvery
@@ -33,23 +33,23 @@ final class AMQP10LoadConsumer: LoadConsumer, @unchecked Sendable {
     func consume(_ queues: [String]) async throws {
         for queue in queues { try await client.attach(as: .receiver, queue: queue, isSettled: noAck) }
         try await client.eventLoop.submit { [self] in
-            client.onClose = { self.side.fail(consumer: self.number, $0) }
-            client.onMessage = { self.delivered($0) }
+            client.onClose = { self.counters.fail(consumer: self.number, $0) }
+            client.onMessage = { self.handleDelivery($0) }
             client.onReadComplete = { self.renewCredit() }
-            firstSubscription = side.subscriptionCount
-            side.subscriptionCount += queues.count
-            usedLinks = Array(queues.indices)
+            firstSubscription = counters.subscriptionCount
+            counters.subscriptionCount += queues.count
+            linksNeedingCredit = Array(queues.indices)
             renewCredit()
         }.get()
     }
 
-    private func delivered(_ delivery: AMQP10ClientEvent.Delivery) {
+    private func handleDelivery(_ delivery: AMQP10ClientEvent.Delivery) {
         guard let message = try? AMQP10Message(delivery.payload), case .data(let body) = message.body else {
-            return side.fail(consumer: number, "the body of a message is not one data section")
+            return counters.fail(consumer: number, "the body of a message is not one data section")
         }
         let link = Int(delivery.link.handle)
-        if delivery.link.credit == credit - 1 { usedLinks.append(link) }
-        side.receive(
+        if delivery.link.credit == credit - 1 { linksNeedingCredit.append(link) }
+        counters.receive(
             body, redelivered: message[.firstAcquirer] != .boolean(true), subscription: firstSubscription + link)
         guard !delivery.isSettled else { return }
         let first = unaccepted?.first ?? delivery.id
@@ -58,8 +58,8 @@ final class AMQP10LoadConsumer: LoadConsumer, @unchecked Sendable {
     }
 
     private func renewCredit() {
-        for link in usedLinks { client.grant(credit, toLink: link) }
-        usedLinks.removeAll(keepingCapacity: true)
+        for link in linksNeedingCredit { client.grant(credit, toLink: link) }
+        linksNeedingCredit.removeAll(keepingCapacity: true)
     }
 
     func acknowledge() {

@@ -30,12 +30,12 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
     private var isOpen = false
     private var receiveMaximum = 0
     /// Called when the awaited CONNACK or SUBACK packet arrives.
-    private var onAnswer: (() -> Void)?
+    private var onAwaitedReply: (() -> Void)?
     private var awaitedSubscriptions = 0
     private var outgoing = Ring<Outgoing>()
     private var firstOutgoing: UInt64 = 1
     /// The QoS 2 deliveries that wait for their PUBREL packets.
-    private var unreleased: Set<UInt16> = []
+    private var awaitingPubrel: Set<UInt16> = []
 
     /// - Parameter prefetch: the Receive Maximum; 0 for the protocol's limit.
     package init(clientID: String, qos: QoS, isPersistent: Bool, prefetch: UInt16, on eventLoop: any EventLoop) {
@@ -52,7 +52,7 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
     package func continueSession() { request.cleanStart = false }
 
     package func open(_ settings: ClientSettings, then opened: @escaping () -> Void) {
-        onAnswer = opened
+        onAwaitedReply = opened
         request.user = "\(settings.virtualHost):\(settings.user)"
         request.password = Array(settings.password.utf8)
         // The connect timeout of the settings covers the login too, so it needs a timer of its own.
@@ -70,7 +70,7 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
     }
 
     package func subscribe(_ filters: [String], then subscribed: @escaping () -> Void) {
-        onAnswer = subscribed
+        onAwaitedReply = subscribed
         let subscriptions = filters.enumerated().map {
             MQTTSubscription(Bytes($1), SubscriptionOptions(qos: qos), identifier: UInt32($0 + 1))
         }
@@ -108,7 +108,7 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
 
     override func didEnd(_ reason: String) {
         isOpen = false
-        onAnswer = nil
+        onAwaitedReply = nil
     }
 
     // MARK: Publishing
@@ -152,24 +152,24 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
 
     private func handle(_ packet: Packet) throws(MQTTError) {
         switch packet.type {
-        case .connack: try accepted(try Connack(packet, .v5))
+        case .connack: try handleConnack(try Connack(packet, .v5))
         case .suback:
             if let code = try Suback(packet, .v5).codes.first(where: \.isError) {
                 return end("the server refused a subscription with \(code.text)")
             }
             awaitedSubscriptions -= 1
-            if awaitedSubscriptions == 0 { onAnswer.take()?() }
+            if awaitedSubscriptions == 0 { onAwaitedReply.take()?() }
         case .publish:
             let message = try Publish(packet, .v5, isFromServer: true)
-            if message.qos != .exactlyOnce || unreleased.insert(message.packetID).inserted { onMessage?(message) }
+            if message.qos != .exactlyOnce || awaitingPubrel.insert(message.packetID).inserted { onMessage?(message) }
             guard message.qos != .atMostOnce else { return }
             output.writeAcknowledgement(
                 message.qos == .atLeastOnce ? .puback : .pubrec, message.packetID, .success, .v5)
         case .pubrel:
             let packetID = try Acknowledgement(packet, .v5).packetID
-            unreleased.remove(packetID)
+            awaitingPubrel.remove(packetID)
             output.writeAcknowledgement(.pubcomp, packetID, .success, .v5)
-        case .puback, .pubrec, .pubcomp: try answered(try Acknowledgement(packet, .v5))
+        case .puback, .pubrec, .pubcomp: try handleAcknowledgement(try Acknowledgement(packet, .v5))
         case .disconnect:
             let packet = try Disconnect(packet, .v5)
             end("the server disconnected with \(packet.reason.text)" + (packet.reasonString.map { ": \($0)" } ?? ""))
@@ -177,7 +177,7 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
         }
     }
 
-    private func accepted(_ answer: Connack) throws(MQTTError) {
+    private func handleConnack(_ answer: Connack) throws(MQTTError) {
         guard answer.code == 0 else { return end("the server refused the login with \(ReasonCode(answer.code).text)") }
         guard request.cleanStart || answer.isSessionPresent else { throw .violation("the server has lost a session") }
         guard answer.properties[.maximumQoS]?.integer ?? 2 >= qos.rawValue else {
@@ -193,10 +193,10 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
             case .finished: break
             }
         }
-        onAnswer.take()?()
+        onAwaitedReply.take()?()
     }
 
-    private func answered(_ answer: Acknowledgement) throws(MQTTError) {
+    private func handleAcknowledgement(_ answer: Acknowledgement) throws(MQTTError) {
         let index = (Int(answer.packetID) + 65_535 - Int(MQTTClient.packetID(firstOutgoing))) % 65_535
         guard index < outgoing.count, outgoing[index].state == (answer.type == .pubcomp ? .released : .published) else {
             throw .violation("the server sent an unexpected \(answer.type.name) packet")

@@ -3,7 +3,7 @@ import NIOCore
 
 /// One MQTT subscriber. The names of a load's queues are its topics.
 struct MQTTLoadConsumer: LoadConsumer {
-    let side: ConsumerSide
+    let counters: ConsumerCounters
     let number: Int
     let client: MQTTClient
     /// Whether other consumers have the same topic, so that each message must reach only one of them.
@@ -12,12 +12,12 @@ struct MQTTLoadConsumer: LoadConsumer {
     func consume(_ topics: [String]) async throws {
         let filters = topics.map { isShared ? "$share/bench/\($0)" : $0 }
         try await client.eventLoop.submit {
-            let first = side.subscriptionCount
-            side.subscriptionCount += topics.count
-            client.onClose = { side.fail(consumer: number, $0) }
+            let first = counters.subscriptionCount
+            counters.subscriptionCount += topics.count
+            client.onClose = { counters.fail(consumer: number, $0) }
             client.onMessage = { message in
                 let position = Int(message.properties[.subscriptionID]?.integer ?? 1) - 1
-                side.receive(
+                counters.receive(
                     message.payload, redelivered: message.isDuplicate,
                     subscription: first + min(position, topics.count - 1))
             }

@@ -1,7 +1,7 @@
 /// A time axis in milliseconds that shortens long waits, so that the quick steps between them remain distinct.
 package struct BrokenAxis {
     /// The segments that are drawn to scale, in order. A shortened wait lies between adjacent segments.
-    private let parts: [Axis]
+    private let segments: [Axis]
 
     private static let breakLimit = 4
     private static let shortestBreak = 10.0
@@ -25,7 +25,7 @@ package struct BrokenAxis {
         let breakWidth = (end - start) * 0.4 / (breaks + 1)
         let scale = (end - start - breaks * breakWidth) / (span + 2 * margin * (breaks + 1))
         var left = start
-        parts = ranges.map { low, high in
+        segments = ranges.map { low, high in
             let width = (high - low + 2 * margin) * scale
             defer { left += width + breakWidth }
             return Axis(
@@ -34,12 +34,12 @@ package struct BrokenAxis {
         }
     }
 
-    package func position(_ time: Double) -> Double { (parts.last { $0.low <= time } ?? parts[0]).position(time) }
+    package func position(_ time: Double) -> Double { (segments.last { $0.low <= time } ?? segments[0]).position(time) }
 
-    var ticks: [(position: Double, label: String)] { parts.flatMap(\.ticks) }
+    var ticks: [(position: Double, label: String)] { segments.flatMap(\.ticks) }
 
     /// The coordinate of the middle of each shortened wait.
     package var breaks: [Double] {
-        zip(parts, parts.dropFirst()).map { ($0.position($0.high) + $1.position($1.low)) / 2 }
+        zip(segments, segments.dropFirst()).map { ($0.position($0.high) + $1.position($1.low)) / 2 }
     }
 }

@@ -37,8 +37,8 @@ extension Chart {
     ) -> Chart {
         Chart(caption, width: width) { chart in
             let step = bars.count > 10 ? 16.0 : 24.0
-            let keys = bars.flatMap(\.segments).filter { !$0.name.isEmpty }
-            let top = chart.legend(keys.map { ($0.name, $0.colour, $0.opacity) }) + 6
+            let legendEntries = bars.flatMap(\.segments).filter { !$0.name.isEmpty }
+            let top = chart.legend(legendEntries.map { ($0.name, $0.colour, $0.opacity) }) + 6
             let labelWidth = bars.map { Self.width(of: $0.label) }.max() ?? 0
             // On a phone, long labels go above their bars.
             let isStacked = chart.isForPhone && labelWidth > 90
@@ -84,21 +84,21 @@ extension Chart {
         Chart(caption, width: width) { chart in
             chart.height = 170
             let bottom = 130.0
-            let slot = min(60, (Double(chart.width) - 60) / Double(max(1, counts.count)))
-            let left = (Double(chart.width) - slot * Double(counts.count)) / 2
-            let most = Double(max(1, counts.max() ?? 1))
-            let labelEvery = Int(48 / slot) + 1
+            let barWidth = min(60, (Double(chart.width) - 60) / Double(max(1, counts.count)))
+            let left = (Double(chart.width) - barWidth * Double(counts.count)) / 2
+            let highestCount = Double(max(1, counts.max() ?? 1))
+            let labelEvery = Int(48 / barWidth) + 1
             for bin in 0...counts.count {
-                let x = left + slot * Double(bin)
+                let x = left + barWidth * Double(bin)
                 let edge = first + UInt64(bin) * binWidth
                 chart.rule(x1: x, y1: bottom, x2: x, y2: bottom + 4, colour: .grey)
-                if bin % labelEvery == 0 { chart.text(edge.grouped, x: x, y: bottom + 17, anchor: "middle") }
+                if bin % labelEvery == 0 { chart.text(edge.withCommas, x: x, y: bottom + 17, anchor: "middle") }
                 guard bin < counts.count, counts[bin] > 0 else { continue }
-                let height = Double(counts[bin]) / most * 108
+                let height = Double(counts[bin]) / highestCount * 108
                 chart.box(
-                    x: x + 1, y: bottom - height, width: slot - 2, height: height, .blue,
+                    x: x + 1, y: bottom - height, width: barWidth - 2, height: height, .blue,
                     title: "\(edge)–\(edge + binWidth) ms: \(counts[bin])")
-                chart.text("\(counts[bin])", x: x + slot / 2, y: bottom - height - 5, anchor: "middle")
+                chart.text("\(counts[bin])", x: x + barWidth / 2, y: bottom - height - 5, anchor: "middle")
             }
             chart.rule(x1: 20, y1: bottom, x2: Double(chart.width) - 20, y2: bottom, colour: .grey)
             chart.text(xLabel, x: Double(chart.width) / 2, y: bottom + 35, anchor: "middle")

@@ -18,10 +18,10 @@ extension Chart {
             let x = BrokenAxis(times, from: 12, to: right - 12)
             let top = chart.legend(bands.map { ($0.name, $0.colour, 0.4) }) + 6
             // Draw the lanes into a copy first: they determine the height of the bands, but go on top of them.
-            var front = chart
-            front.shapes = ""
+            var foreground = chart
+            foreground.shapes = ""
             var bottom = top
-            for lane in lanes { bottom = front.draw(lane, x: x, top: bottom) }
+            for lane in lanes { bottom = foreground.draw(lane, x: x, top: bottom) }
             for band in bands where band.to > band.from {
                 chart.box(
                     x: x.position(band.from), y: top, width: max(1, x.position(band.to) - x.position(band.from)),
@@ -34,7 +34,7 @@ extension Chart {
                     chart.rule(x1: edge - 3, y1: bottom + 6, x2: edge + 3, y2: bottom - 6, colour: .ink)
                 }
             }
-            chart.shapes.add(front.shapes)
+            chart.shapes.add(foreground.shapes)
             chart.draw(ticks: x.ticks, below: bottom)
             let note = x.breaks.isEmpty ? "" : "; // marks a shortened wait"
             chart.text(label + note, x: right / 2, y: bottom + 35, anchor: "middle")

@@ -25,10 +25,10 @@ extension Chart {
         let spacing = (last.x - first.x) / Double(latencies.count)
         var points: [(x: Double, y: Double)] = []
         for (sent, latency) in latencies {
-            let answered = points.last?.x ?? sent
-            guard sent + latency > answered else { continue }
+            let previousAnswerTime = points.last?.x ?? sent
+            guard sent + latency > previousAnswerTime else { continue }
             if max(latency, points.last?.y ?? 0) > 3 * spacing {
-                points.append((max(sent, answered), max(0, answered - sent)))
+                points.append((max(sent, previousAnswerTime), max(0, previousAnswerTime - sent)))
             }
             points.append((sent + latency, latency))
         }
@@ -84,14 +84,14 @@ extension Chart {
                     x: x.position(band.from), y: top, width: max(1, x.position(band.to) - x.position(band.from)),
                     height: bottom - top, band.colour, opacity: 0.4, title: band.detail)
             }
-            var free = 0.0
+            var nextLabelStart = 0.0
             for mark in marks {
-                let (at, half) = (x.position(mark.x), Self.width(of: mark.label) / 2)
+                let (at, halfLabelWidth) = (x.position(mark.x), Self.width(of: mark.label) / 2)
                 chart.dashes(x: at, from: top - 4, to: bottom)
                 // Labels move aside rather than overlap.
-                let middle = min(max(at, free + half), Double(chart.width) - half)
+                let middle = min(max(at, nextLabelStart + halfLabelWidth), Double(chart.width) - halfLabelWidth)
                 chart.text(mark.label, x: middle, y: top - 8, anchor: "middle")
-                free = middle + half + 6
+                nextLabelStart = middle + halfLabelWidth + 6
             }
             for line in lines { chart.draw(line, x: x.position, y: y.position) }
             chart.rule(x1: left, y1: bottom, x2: right, y2: bottom, colour: .grey)

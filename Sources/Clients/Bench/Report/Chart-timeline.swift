@@ -32,7 +32,7 @@ private struct LabelRows {
 
     init(count: Int) { rows = Array(repeating: [], count: count) }
 
-    var used: Int { rows.count { !$0.isEmpty } }
+    var usedRowCount: Int { rows.count { !$0.isEmpty } }
 
     /// - Returns: the first row that has room, or nil.
     mutating func place(from: Double, width: Double) -> Int? {
@@ -51,11 +51,11 @@ extension Chart {
     package static func timeline(_ caption: String, _ timeline: Timeline) -> Chart {
         let outages = timeline.outages.sorted { $0.length > $1.length }.prefix(markLimit)
         // If not all names fit, prefer the faults that precede the longest outages.
-        let ranked = timeline.events.map { event in
-            let effect = outages.first { (event.from - 0.1...event.to + 1).contains($0.from) }?.length
-            return (event: event, rank: effect ?? (event.isRepair ? -1 : 0))
+        let rankedEvents = timeline.events.map { event in
+            let outageLength = outages.first { (event.from - 0.1...event.to + 1).contains($0.from) }?.length
+            return (event: event, rank: outageLength ?? (event.isRepair ? -1 : 0))
         }
-        let events = ranked.sorted { $0.rank > $1.rank }.prefix(markLimit).map(\.event)
+        let events = rankedEvents.sorted { $0.rank > $1.rank }.prefix(markLimit).map(\.event)
         let (unit, unitName) = timeline.duration > 600 ? (60.0, "minutes") : (1, "seconds")
         return Chart(caption, width: wide) { chart in
             let (left, right) = (chart.isForPhone ? 44.0 : 56, Double(chart.width) - 14)
@@ -66,17 +66,17 @@ extension Chart {
                 events, x: x,
                 below: chart.legend([("service", .blue, 0.45), ("outage", .red, 1), ("fault in force", .ink, 0.6)]))
             chart.box(x: left, y: top, width: right - left, height: 30, .blue, opacity: 0.45, title: "service")
-            var lengths = LabelRows(count: 2)
+            var outageLabelRows = LabelRows(count: 2)
             for outage in outages {
                 let (from, label) = (x(outage.from), Interval(inSeconds: outage.length).phrase)
                 let width = max(3, x(outage.from + outage.length) - from)
                 chart.box(x: from, y: top, width: width, height: 30, .red, title: "outage of \(label)")
                 let room = Self.width(of: label)
                 let start = min(max(0, from + width / 2 - room / 2), Double(chart.width) - room - 4)
-                guard let row = lengths.place(from: start, width: room) else { continue }
+                guard let row = outageLabelRows.place(from: start, width: room) else { continue }
                 chart.label(label, x: start, y: top + 44 + 14 * Double(row), .red)
             }
-            var bottom = top + 34 + 14 * Double(lengths.used)
+            var bottom = top + 34 + 14 * Double(outageLabelRows.usedRowCount)
             if !timeline.waits.isEmpty {
                 bottom = chart.draw(timeline.waits, x: x, in: left...right, below: bottom)
             }
@@ -89,30 +89,32 @@ extension Chart {
     /// Draws each event as a flag, a vertical pole with the name at its top, and returns the lower edge.
     private mutating func draw(_ events: [Timeline.Event], x: (Double) -> Double, below top: Double) -> Double {
         var flags: [(pole: Double, text: ClosedRange<Double>, row: Int)] = []
-        let places = events.map { event -> (x: Double, row: Double)? in
+        let labelPositions = events.map { event -> (x: Double, row: Double)? in
             let (pole, room) = (x(event.from), Self.boldWidth(of: event.name))
             let sides = [pole + 4, pole - room - 2].filter { $0 >= 0 && $0 + room <= Double(width) }
             let starts = sides.isEmpty ? [max(0, Double(width) - room - 4)] : sides
             let options = (0..<(isForPhone ? 6 : 4)).flatMap { row in starts.map { (text: $0...$0 + room, row: row) } }
                 .filter { new in !flags.contains { $0.row == new.row && $0.text.overlaps(new.text) } }
             // Prefer a place where no pole crosses a name in a lower row.
-            let clear = options.first { new in
+            let unobstructedOption = options.first { new in
                 !flags.contains { $0.row < new.row ? $0.text.contains(pole) : new.text.contains($0.pole) }
             }
-            guard let chosen = clear ?? options.last(where: { $0.row <= flags.map(\.row).max() ?? 0 }) ?? options.first
+            guard
+                let chosen = unobstructedOption ?? options.last(where: { $0.row <= flags.map(\.row).max() ?? 0 })
+                    ?? options.first
             else { return nil }
             flags.append((pole, chosen.text, chosen.row))
             return (chosen.text.lowerBound, Double(chosen.row))
         }
         let bottom = top + 16 * Double(flags.map { $0.row + 1 }.max() ?? 0) + 14
-        for (event, place) in zip(events, places) {
+        for (event, place) in zip(events, labelPositions) {
             let (from, colour) = (x(event.from), event.isRepair ? Palette.grey : .ink)
             let height = place.map { 16 * $0.row + 22 } ?? 8
             box(x: from - 0.5, y: bottom - height, width: 1, height: height, colour, title: event.name)
             guard event.to > event.from else { continue }
             box(x: from, y: bottom - 6, width: x(event.to) - from, height: 4, colour, opacity: 0.6, title: event.name)
         }
-        for case let (event, place?) in zip(events, places) {
+        for case let (event, place?) in zip(events, labelPositions) {
             box(
                 x: place.x, y: bottom - 16 * place.row - 23, width: Self.boldWidth(of: event.name) - 4, height: 14,
                 .panel,

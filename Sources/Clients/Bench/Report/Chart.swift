@@ -19,9 +19,9 @@ package struct Chart: Sendable {
     /// - Parameter draw: adds the shapes and sets the height. It is called once for each width.
     init(_ caption: String, width: Int, draw: (inout Chart) -> Void) {
         self.caption = caption
-        var small = self
-        draw(&small)
-        phoneElement = small.element
+        var phoneChart = self
+        draw(&phoneChart)
+        phoneElement = phoneChart.element
         self.width = width
         draw(&self)
     }
@@ -68,8 +68,9 @@ package struct Chart: Sendable {
     static func width(of text: String) -> Double { Double(text.count) * 6.8 }
     static func boldWidth(of text: String) -> Double { width(of: text) * 1.15 }
 
-    func wrap(_ text: String, within room: Double) -> [String] {
-        text.wrapped(to: Int(room / Self.width(of: "x")), splitsLongWords: true).split(separator: "\n").map(String.init)
+    func wrap(_ text: String, within availableWidth: Double) -> [String] {
+        text.wrapped(to: Int(availableWidth / Self.width(of: "x")), splitsLongWords: true).split(separator: "\n").map(
+            String.init)
     }
 
     mutating func text(_ text: String, x: Double, y: Double, anchor: String = "start") {
@@ -146,7 +147,7 @@ struct Axis {
     var ticks: [(position: Double, label: String)] {
         let digits = step > 0.9 ? 0 : step > 0.09 ? 1 : step > 0.009 ? 2 : 3
         return stride(from: (low / step).rounded(.up) * step, through: high + step / 1_000, by: step).map {
-            (position($0), digits == 0 ? $0.grouped : $0.fixed(digits))
+            (position($0), digits == 0 ? $0.withCommas : $0.fixed(digits))
         }
     }
 }

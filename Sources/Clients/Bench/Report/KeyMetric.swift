@@ -33,7 +33,7 @@ package struct KeyMetric: Sendable {
 
     /// - Parameter count: nil if the messages could not be checked.
     package static func messagesLost(_ count: UInt64?, note: String) -> KeyMetric {
-        KeyMetric("Messages lost", count?.grouped ?? "unknown", note: note, isBad: count != 0)
+        KeyMetric("Messages lost", count?.withCommas ?? "unknown", note: note, isBad: count != 0)
     }
 }
 

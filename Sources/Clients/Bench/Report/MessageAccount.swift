@@ -57,9 +57,9 @@ package struct MessageAccount: Sendable {
     package mutating func addDeliveries(_ counts: Integrity, hasResends: Bool = true) {
         let resends = counts.duplicatesUnflagged - min(counts.duplicatesUnflagged, counts.duplicatesUnexplained)
         // A message that nobody published is both a first delivery and an unexplained duplicate.
-        let invented = counts.duplicatesUnexplained - (counts.duplicatesUnflagged - resends)
+        let neverPublished = counts.duplicatesUnexplained - (counts.duplicatesUnflagged - resends)
         var parts = [
-            Line("first deliveries", counts.firstDeliveries - min(counts.firstDeliveries, invented)),
+            Line("first deliveries", counts.firstDeliveries - min(counts.firstDeliveries, neverPublished)),
             Line("flagged redeliveries", counts.duplicatesFlagged),
         ]
         if hasResends { parts.append(Line("copies of resent messages", resends)) }
@@ -84,9 +84,9 @@ package struct MessageAccount: Sendable {
         for (number, line) in lines.enumerated() where line.role != .part {
             let parts = lines[(number + 1)...].prefix { $0.role == .part }.filter { $0.count > 0 }
             guard line.role == .total || line.count > 0 else { continue }
-            let sum = parts.map { "\($0.count.grouped) \($0.label)" }.joined(separator: " + ")
+            let sum = parts.map { "\($0.count.withCommas) \($0.label)" }.joined(separator: " + ")
             let detail = parts.count > 1 ? " = " + sum : parts.first.map { ", all " + $0.label } ?? ""
-            sentences.append("\(line.label): \(line.count.grouped)" + detail)
+            sentences.append("\(line.label): \(line.count.withCommas)" + detail)
         }
         return sentences.map { TerminalText.wrap($0, indent: 2) }.joined(separator: "\n")
     }

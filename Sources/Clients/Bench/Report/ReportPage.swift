@@ -48,7 +48,7 @@ package struct ReportPage: Sendable {
         guard !items.isEmpty else { return }
         body.add("<ul class=\"\(isWarning ? "bad" : "")\">")
         for item in items.prefix(Self.listLimit) { body.add("<li>\(item)</li>") }
-        if items.count > Self.listLimit { body.add("<li>\((items.count - Self.listLimit).grouped) more</li>") }
+        if items.count > Self.listLimit { body.add("<li>\((items.count - Self.listLimit).withCommas) more</li>") }
         body.add("</ul>\n")
     }
 
@@ -98,7 +98,7 @@ package struct ReportPage: Sendable {
             for column in columns {
                 let count = column.account.lines[number].count
                 let style = !line.isViolation ? "" : count > 0 ? "bad" : "good"
-                body.add("<td class=\"\(style)\">\(count.grouped)</td>")
+                body.add("<td class=\"\(style)\">\(count.withCommas)</td>")
             }
             body.add("</tr>\n")
         }

@@ -39,7 +39,7 @@ package enum TerminalText {
 
 extension BinaryInteger {
     /// The number with commas between thousands.
-    package var grouped: String {
+    package var withCommas: String {
         var text = ""
         for (position, digit) in String(magnitude).reversed().enumerated() {
             text = String(digit) + (position > 0 && position % 3 == 0 ? "," : "") + text
@@ -49,13 +49,13 @@ extension BinaryInteger {
 
     /// The number with a noun in the singular or plural: `1 trial`, `2 trials`.
     package func counted(_ noun: String, plural: String? = nil) -> String {
-        "\(grouped) \(self == 1 ? noun : plural ?? noun + "s")"
+        "\(withCommas) \(self == 1 ? noun : plural ?? noun + "s")"
     }
 }
 
 extension Double {
     /// Rounded to a whole number, with commas between thousands.
-    package var grouped: String { Int64(exactly: rounded())?.grouped ?? fixed(0) }
+    package var withCommas: String { Int64(exactly: rounded())?.withCommas ?? fixed(0) }
 }
 
 extension Interval {

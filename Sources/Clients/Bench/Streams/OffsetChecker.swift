@@ -58,7 +58,7 @@ package struct OffsetChecker: Sendable {
         let expected = nextOffsets[reader]
         guard offset >= expected else {
             counts.repeats += 1
-            note("reader \(reader) received offset \(offset) after offset \(expected - 1)")
+            recordViolation("reader \(reader) received offset \(offset) after offset \(expected - 1)")
             return false
         }
         if offset > expected {
@@ -70,7 +70,7 @@ package struct OffsetChecker: Sendable {
                 extend(to: offset, isExpired: true)
             } else {
                 counts.gaps += 1
-                note("reader \(reader) received offset \(offset) instead of offset \(expected)")
+                recordViolation("reader \(reader) received offset \(offset) instead of offset \(expected)")
                 guard isPlausible else { return false }
                 extend(to: offset, isExpired: false)
             }
@@ -98,14 +98,14 @@ package struct OffsetChecker: Sendable {
 
     private mutating func compare(_ message: UInt64, at offset: UInt64, reader: Int) -> Bool {
         let index = Int(offset - firstEntry)
-        guard let known = entries[index].message else {
+        guard let knownMessage = entries[index].message else {
             if entries[index].isExpired { expiredUnread -= 1 }
             entries[index].message = message
             return true
         }
-        if known != message {
+        if knownMessage != message {
             counts.mismatches += 1
-            note("reader \(reader) received a different message than another reader at offset \(offset)")
+            recordViolation("reader \(reader) received a different message than another reader at offset \(offset)")
         }
         return false
     }
@@ -129,7 +129,7 @@ package struct OffsetChecker: Sendable {
         while firstEntry < slowest { entries.popFirst() }
     }
 
-    private mutating func note(_ violation: @autoclosure () -> String) {
+    private mutating func recordViolation(_ violation: @autoclosure () -> String) {
         if counts.firstViolation == nil { counts.firstViolation = violation() }
     }
 }

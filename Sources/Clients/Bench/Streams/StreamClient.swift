@@ -180,8 +180,8 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
             while endReason == nil, let frame = try StreamFrame(in: bytes, at: offset) {
                 offset += frame.size
                 switch frame.key {
-                case .deliver: try delivered(StreamDeliverFrame(frame))
-                case .publishConfirm: confirmed(try StreamConfirmFrame(frame))
+                case .deliver: try handleChunk(StreamDeliverFrame(frame))
+                case .publishConfirm: handleConfirms(try StreamConfirmFrame(frame))
                 default: handle(try StreamServerFrame(frame))
                 }
             }
@@ -217,7 +217,7 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
         for reply in login.replies(to: frame) { reply.encode(into: &output) }
     }
 
-    private func confirmed(_ frame: StreamConfirmFrame) {
+    private func handleConfirms(_ frame: StreamConfirmFrame) {
         var start = 0
         while start < frame.count {
             var last = start
@@ -227,7 +227,7 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
         }
     }
 
-    private func delivered(_ chunk: StreamDeliverFrame) throws(DecodingFailure) {
+    private func handleChunk(_ chunk: StreamDeliverFrame) throws(DecodingFailure) {
         guard CRC32.checksum(chunk.data) == chunk.header.checksum else { throw .invalid("chunk checksum") }
         var position = 0
         var offset = chunk.header.firstOffset

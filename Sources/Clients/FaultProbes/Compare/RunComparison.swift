@@ -16,16 +16,16 @@ package struct RunComparison: Sendable {
         var seen: Set<String> = []
         return runs.flatMap(\.conditions).map(\.name).filter { seen.insert($0).inserted }.compactMap { name in
             let values = runs.map { $0.conditions.first { $0.name == name }?.value }
-            let known = Set(values.compactMap(\.self))
-            return known.isEmpty ? nil : (name, values.map { $0 ?? "–" }, known.count > 1)
+            let distinctValues = Set(values.compactMap(\.self))
+            return distinctValues.isEmpty ? nil : (name, values.map { $0 ?? "–" }, distinctValues.count > 1)
         }
     }
 
     /// The effects of each fault, the worst faults first.
     private var effects: [(fault: String, run: String, time: Double?)] {
         let all = runs.flatMap { run in run.effects.map { (fault: $0.fault, run: run.name, time: $0.time) } }
-        let worst = Dictionary(all.map { ($0.fault, $0.time ?? .infinity) }, uniquingKeysWith: max)
-        let faults = worst.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.prefix(Self.faultLimit)
+        let longestByFault = Dictionary(all.map { ($0.fault, $0.time ?? .infinity) }, uniquingKeysWith: max)
+        let faults = longestByFault.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.prefix(Self.faultLimit)
         return faults.flatMap { fault in all.filter { $0.fault == fault.key } }
     }
 
@@ -47,8 +47,8 @@ package struct RunComparison: Sendable {
         [
             [""] + runs.map(\.name), ["Failover time"] + runs.map(\.failoverTime),
             ["Longest wait"] + runs.map { $0.longestWait.map(SavedRun.phrase) ?? "–" },
-            ["Messages lost"] + runs.map { $0.lost?.grouped ?? "unknown" },
-            ["Messages confirmed"] + runs.map(\.confirmed.grouped),
+            ["Messages lost"] + runs.map { $0.lost?.withCommas ?? "unknown" },
+            ["Messages confirmed"] + runs.map(\.confirmed.withCommas),
             ["Own verdict"] + runs.map { $0.lost == nil ? "unknown" : $0.hasFailed ? "FAILED" : "ok" },
         ]
     }

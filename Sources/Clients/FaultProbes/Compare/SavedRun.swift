@@ -71,7 +71,7 @@ package struct SavedRun: Sendable {
         confirmed = UInt64(run["confirmed"]?.quantity ?? 0)
         conditions =
             Self.conditions(of: run, command: "measure", rate: run["rate"]?.quantity) + [
-                ("addresses", run["addresses"]?.array?.count.grouped),
+                ("addresses", run["addresses"]?.array?.count.withCommas),
                 ("first address", run["addresses"]?.array?.first?.string),
                 ("TLS", run["tls"]?.bool.map { $0 ? "yes" : "no" }),
                 ("--patience", run["patience_ms"]?.quantity.map(Self.phrase)),
@@ -107,14 +107,14 @@ package struct SavedRun: Sendable {
         (lost, confirmed) = (total("lost"), total("confirmed"))
         let first = series[0]
         let rate = first["interval_ms"]?.quantity.flatMap { $0 > 0 ? 1_000 / $0 : nil }
-        let disturbed = summaries.contains { $0["disturbed_trials"]?.quantity ?? 0 > 0 }
+        let wasDisturbed = summaries.contains { $0["disturbed_trials"]?.quantity ?? 0 > 0 }
         conditions =
             Self.conditions(of: first, command: "failover", rate: rate) + [
-                ("--trials", first["trials"]?.array?.count.grouped), ("--clients", first["clients"]?.string),
-                ("--queues", first["idle_queues"]?.quantity.map { ($0 + 1).grouped }),
+                ("--trials", first["trials"]?.array?.count.withCommas), ("--clients", first["clients"]?.string),
+                ("--queues", first["idle_queues"]?.quantity.map { ($0 + 1).withCommas }),
                 ("--sync-time", first["sync_time_ms"]?.quantity.map(Self.phrase)),
                 ("interrupted", document["interrupted"]?.bool == true ? "yes" : "no"),
-                ("disturbed", disturbed ? "yes" : "no"),
+                ("disturbed", wasDisturbed ? "yes" : "no"),
             ]
         timeline = nil
     }
@@ -122,11 +122,12 @@ package struct SavedRun: Sendable {
     private static func conditions(of run: JSON, command: String, rate: Double?) -> [(name: String, value: String?)] {
         [
             ("measured by", command), ("broker", run["server"]?.string), ("build", run["server_build"]?.string),
-            ("cluster.failure_timeout", run["failure_timeout_ms"]?.quantity.map { "\($0.grouped) ms" }),
-            ("--rate", rate.map { $0 < 10 ? $0.fixed(2) : $0.grouped }), ("--size", run["size"]?.quantity?.grouped),
-            ("--backlog", run["backlog"]?.quantity?.grouped),
+            ("cluster.failure_timeout", run["failure_timeout_ms"]?.quantity.map { "\($0.withCommas) ms" }),
+            ("--rate", rate.map { $0 < 10 ? $0.fixed(2) : $0.withCommas }),
+            ("--size", run["size"]?.quantity?.withCommas),
+            ("--backlog", run["backlog"]?.quantity?.withCommas),
             ("relay", run["network"]?["method"]?.string.map { $0 == "relay" ? "yes" : "no" }),
-            ("--latency", run["network"]?["latency_ms"]?.quantity.map { "\($0.grouped) ms" }),
+            ("--latency", run["network"]?["latency_ms"]?.quantity.map { "\($0.withCommas) ms" }),
         ]
     }
 }

@@ -18,7 +18,7 @@ package final class ArmedCommand: @unchecked Sendable {
     private var isAtEOF = false
 
     private static let armTimeout = Interval.seconds(60)
-    private static let strikeTimeout = Interval.seconds(10)
+    private static let injectionTimeout = Interval.seconds(10)
     private static let exitTimeout = Interval.seconds(60)
 
     private init(_ process: PipedProcess) {
@@ -57,7 +57,7 @@ package final class ArmedCommand: @unchecked Sendable {
     /// Triggers the fault by writing a line to an empty pipe, which takes microseconds.
     ///
     /// - Throws: `faultFailed`.
-    package func strike() throws(BenchError) {
+    package func inject() throws(BenchError) {
         guard input >= 0 && write(input, "strike\n", 7) == 7 else {
             throw .faultFailed("the fault command has exited: \(lastLine)")
         }
@@ -66,7 +66,7 @@ package final class ArmedCommand: @unchecked Sendable {
     /// Waits until the command reports that it has injected the fault.
     ///
     /// - Throws: `faultFailed`.
-    package func confirm() async throws { try await wait(for: "struck", limit: Self.strikeTimeout) }
+    package func confirm() async throws { try await wait(for: "struck", limit: Self.injectionTimeout) }
 
     /// Undoes the fault and waits for the command to exit. Idempotent.
     ///

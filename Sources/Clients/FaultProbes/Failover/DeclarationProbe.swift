@@ -20,16 +20,16 @@ struct DeclarationProbe: Sendable {
     private static let exchange = "amq.direct"
 
     private let request: Request
-    private let board: TrialState
+    private let state: TrialState
     private let addresses: [ClientSettings]
     private let eventLoop: any EventLoop
     private var channel: AMQPChannel?
     /// For each step that has not succeeded yet, the time of its first attempt.
     private var waitingSince: [ClientWaits.Kind: Instant] = [:]
 
-    init(_ request: Request, board: TrialState, addresses: [ClientSettings], eventLoop: any EventLoop) {
+    init(_ request: Request, state: TrialState, addresses: [ClientSettings], eventLoop: any EventLoop) {
         self.request = request
-        self.board = board
+        self.state = state
         self.addresses = addresses
         self.eventLoop = eventLoop
     }
@@ -100,6 +100,6 @@ struct DeclarationProbe: Sendable {
     private mutating func end(_ kind: ClientWaits.Kind) {
         guard let since = waitingSince.removeValue(forKey: kind) else { return }
         let wait = Instant.now() - since
-        eventLoop.execute { [board] in board.ledger.note(wait, for: kind) }
+        eventLoop.execute { [state] in state.ledger.note(wait, for: kind) }
     }
 }

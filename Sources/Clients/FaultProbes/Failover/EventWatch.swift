@@ -42,9 +42,9 @@ actor EventWatch {
 
     /// Returns the stages of the queue's failover, from the events since `begin`.
     func stages(of queue: String, fault: UInt64) async throws -> FailoverStages {
-        var answers: [NodeEvents] = []
-        for node in survivors { answers.append(try await fetchEvents(node, after: lastSequences[node] ?? 0)) }
-        return FailoverStages(survivors: answers, leader: leaderName, queue: queue, fault: fault)
+        var responses: [NodeEvents] = []
+        for node in survivors { responses.append(try await fetchEvents(node, after: lastSequences[node] ?? 0)) }
+        return FailoverStages(survivors: responses, leader: leaderName, queue: queue, fault: fault)
     }
 
     /// Waits until the old leader reaches the survivors' current commit indexes.
@@ -53,15 +53,15 @@ actor EventWatch {
     func awaitCatchUp(of queues: [String], in vhost: String, seconds: Double) async throws -> Bool {
         let deadline = Instant.now() + Interval(inSeconds: seconds)
         for queue in queues {
-            var goal: UInt64?
-            for node in survivors where goal == nil {
-                goal = await observer.commitIndex(of: queue, in: vhost, at: node)
+            var targetIndex: UInt64?
+            for node in survivors where targetIndex == nil {
+                targetIndex = await observer.commitIndex(of: queue, in: vhost, at: node)
             }
-            guard let goal else { return false }
+            guard let targetIndex else { return false }
             while true {
                 guard let index = await observer.commitIndex(of: queue, in: vhost, at: leader), Instant.now() < deadline
                 else { return false }
-                if index >= goal { break }
+                if index >= targetIndex { break }
                 try await pause(seconds: 0.05)
             }
         }

@@ -34,19 +34,17 @@ package struct FailoverBaseline: Decodable, Sendable {
         private enum Key: String, CodingKey { case runs }
 
         package init(from decoder: any Decoder) throws {
-            let several = try decoder.container(keyedBy: Key.self).decodeIfPresent(
+            let nestedRuns = try decoder.container(keyedBy: Key.self).decodeIfPresent(
                 [FailoverBaseline].self, forKey: .runs)
-            runs = try (several ?? [FailoverBaseline(from: decoder)]).filter { $0.compared != true }
+            runs = try (nestedRuns ?? [FailoverBaseline(from: decoder)]).filter { $0.compared != true }
         }
     }
 
     /// The run measured the cluster given by `--compare`. Older files lack this field.
     package var compared: Bool?
-    /// The value of `--fault`.
     package var fault: String
     /// The value of `--target`. Older files lack this field, and measured a queue.
     package var target: String?
-    /// The value of `--clients`.
     package var clients: String
     package var interval_ms: Double
     /// The body size in bytes.
@@ -183,7 +181,7 @@ package struct FailoverComparison: Sendable {
     }
 
     private static func lines(
-        _ name: String, _ before: FailoverBaseline.Percentiles, _ now: Spread, _ tolerance: Tolerance
+        _ name: String, _ before: FailoverBaseline.Percentiles, _ now: DurationSample, _ tolerance: Tolerance
     ) -> [Line] {
         func limit(_ value: Double, _ times: Double) -> Double {
             value * (1 + tolerance.percent * times / 100) + tolerance.floor * times * times
@@ -200,7 +198,7 @@ package struct FailoverComparison: Sendable {
         ]
     }
 
-    package var isFine: Bool { !lines.contains(where: \.isWorse) }
+    package var isWithinTolerance: Bool { !lines.contains(where: \.isWorse) }
 
     /// Describes the first metric that exceeds its limit, as a clause.
     var regression: String? {

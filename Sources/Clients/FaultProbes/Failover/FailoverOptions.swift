@@ -140,14 +140,14 @@ package struct FailoverOptions: Sendable {
     var backlogCount: Int { backlog ?? min(1_000, max(2, (4 << 20) / bodySize)) }
 
     /// The nodes that the fault hits if this node leads the queue.
-    func victims(leader: Int) -> [Int] {
+    func faultedNodes(leader: Int) -> [Int] {
         fault == .zone ? zones.indices.filter { zones[$0] == zones[leader - 1] }.map { $0 + 1 } : [leader]
     }
 
     /// The nodes that the fault does not hit, starting with the one after the leader.
     func survivors(leader: Int) -> [Int] {
-        let victims = victims(leader: leader)
-        return addresses.indices.map { (leader + $0) % addresses.count + 1 }.filter { !victims.contains($0) }
+        let faultedNodes = faultedNodes(leader: leader)
+        return addresses.indices.map { (leader + $0) % addresses.count + 1 }.filter { !faultedNodes.contains($0) }
     }
 
     /// The name of a command-line option for this cluster.
@@ -166,8 +166,8 @@ package struct FailoverOptions: Sendable {
         let rate = 1 / interval.inSeconds
         let syncs = syncTime > .zero ? ["syncs that take \(syncTime.phrase) longer"] : []
         let parts = [
-            "\(rate < 10 ? rate.fixed(2) : rate.grouped) messages of \(bodySize.grouped) bytes per second",
-            "a backlog of \(backlogCount.grouped)",
+            "\(rate < 10 ? rate.fixed(2) : rate.withCommas) messages of \(bodySize.withCommas) bytes per second",
+            "a backlog of \(backlogCount.withCommas)",
         ]
         return "Measured with \((parts + syncs).listed())."
     }
@@ -177,14 +177,15 @@ package struct FailoverOptions: Sendable {
         let placement = clients == .leader ? "the leader" : "surviving nodes"
         guard target != .mqtt else {
             return """
-                One QoS 2 message of \(bodySize.grouped) bytes every \(interval.phrase)\(idle). One publisher and one \
-                subscriber with persistent MQTT sessions, connected to \(placement).
+                One QoS 2 message of \(bodySize.withCommas) bytes every \(interval.phrase)\(idle). One publisher and \
+                one subscriber with persistent MQTT sessions, connected to \(placement).
                 """
         }
         let destination = target == .queue ? "quorum queue" : "stream"
         let consumer = target == .streamProtocol ? "over the stream protocol" : "with manual acknowledgements"
         return """
-            One persistent message of \(bodySize.grouped) bytes every \(interval.phrase) to one \(destination)\(idle). \
+            One persistent message of \(bodySize.withCommas) bytes every \(interval.phrase) to one \
+            \(destination)\(idle). \
             One publisher with confirms and one consumer \(consumer), connected to \(placement).
             """
     }

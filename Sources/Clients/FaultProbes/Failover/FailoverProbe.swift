@@ -26,17 +26,17 @@ package struct FailoverProbe: Sendable {
 
     private func run(on eventLoop: any EventLoop) async throws -> FailoverReport {
         let run = UInt32.random(in: 0...UInt32.max)
-        let idle = QueueSet(
+        let idleQueueSet = QueueSet(
             names: (0..<options.idleQueues).map { "failover-\(String(run, radix: 16))-idle-\($0)" },
             addresses: options.addresses)
         var report = FailoverReport(options: options)
         do {
             progress(.step("\(options.fault.rawValue): declaring queues"))
-            _ = try await idle.declare(on: eventLoop)
+            _ = try await idleQueueSet.declare(on: eventLoop)
             report.failureTimeouts = await options.observer?.failureTimeouts() ?? []
             for number in 1...options.trials {
-                let (trial, measured) = try await self.trial(number, run: run, on: eventLoop)
-                var result = measured
+                let (trial, trialReport) = try await self.trial(number, run: run, on: eventLoop)
+                var result = trialReport
                 result.disturbances = options.disturbances()
                 report.trials.append(result)
                 if number == 1 { progress(.line(result.heading)) }
@@ -48,12 +48,12 @@ package struct FailoverProbe: Sendable {
                 if number < options.trials { try await pause(seconds: FailoverOptions.settle) }
             }
         } catch {
-            await Task { await idle.delete(on: eventLoop) }.value
+            await Task { await idleQueueSet.delete(on: eventLoop) }.value
             guard Task.isCancelled, !report.trials.isEmpty else { throw error }
             report.isInterrupted = true
             return report
         }
-        await idle.delete(on: eventLoop)
+        await idleQueueSet.delete(on: eventLoop)
         return report
     }
 

@@ -38,11 +38,11 @@ final class FailoverPublisher: @unchecked Sendable {
     static let retryMilliseconds: Int64 = 5
 
     private let eventLoop: any EventLoop
-    private let board: TrialState
+    private let state: TrialState
     private let route: PublishRoute
     private let interval: Interval
     /// The number of messages that are sent at once at the start.
-    private let headStart: UInt64
+    private let initialBurst: UInt64
     private let maximumUnconfirmed: UInt64
     private let timeout: Interval?
     private let buffer: UnsafeMutableRawBufferPointer
@@ -64,66 +64,66 @@ final class FailoverPublisher: @unchecked Sendable {
     private(set) var connections = 0
 
     init(
-        board: TrialState, addresses: [ClientSettings], options: FailoverOptions, headStart: UInt64 = 0,
+        state: TrialState, addresses: [ClientSettings], options: FailoverOptions, initialBurst: UInt64 = 0,
         eventLoop: any EventLoop
     ) throws(ClientError) {
-        self.headStart = headStart
-        self.board = board
+        self.initialBurst = initialBurst
+        self.state = state
         self.eventLoop = eventLoop
         var properties = BasicProperties()
         properties.deliveryMode = 2
-        route = try PublishRoute(routingKey: board.queue, properties: properties)
+        route = try PublishRoute(routingKey: state.queue, properties: properties)
         interval = options.interval
         maximumUnconfirmed = UInt64(options.maximumUnconfirmed)
         timeout = options.clients == .leader ? Interval(inSeconds: options.silenceTimeout) : nil
-        buffer = board.body.makeBuffer()
+        buffer = state.body.makeBuffer()
         if options.target == .streamProtocol {
-            let native = StreamProbeClient(
+            let streamClient = StreamProbeClient(
                 addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
-            probeClient = native
-            native.onOpen = { client in
-                client.declarePublisher(0, reference: "failover", stream: board.queue) { self.opened(client) }
+            probeClient = streamClient
+            streamClient.onOpen = { client in
+                client.declarePublisher(0, reference: "failover", stream: state.queue) { self.handleOpen(client) }
             }
         } else if options.target == .mqtt {
             let mqtt = MQTTProbeClient(
-                clientID: "\(board.queue)-publisher", addresses: addresses, prefetch: 0,
+                clientID: "\(state.queue)-publisher", addresses: addresses, prefetch: 0,
                 retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
             probeClient = mqtt
-            mqtt.onOpen = { [client = mqtt.client] in self.opened(client) }
+            mqtt.onOpen = { [client = mqtt.client] in self.handleOpen(client) }
         } else {
             let amqp = AMQPProbeClient(
                 addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
             probeClient = amqp
-            amqp.onOpen = { channel in channel.confirmSelect(amqp.then { self.opened(channel, of: amqp) }) }
+            amqp.onOpen = { channel in channel.confirmSelect(amqp.then { self.handleOpen(channel, of: amqp) }) }
         }
-        probeClient.onLoss = { self.sender = nil }
+        probeClient.onConnectionLoss = { self.sender = nil }
     }
 
     deinit { buffer.deallocate() }
 
     var isReady: Bool { sender != nil }
 
-    private func opened(_ channel: AMQPChannel, of probeClient: AMQPProbeClient) {
+    private func handleOpen(_ channel: AMQPChannel, of probeClient: AMQPProbeClient) {
         channel.connection.onWritabilityChanged = { if $0 { self.send() } }
         channel.onConfirm = { if channel === probeClient.channel { self.confirmed($0, positive: $1) } }
-        let unconfirmed = (board.ledger.oldestUnconfirmed..<board.ledger.count).filter { !board.ledger.isConfirmed($0) }
+        let unconfirmed = (state.ledger.oldestUnconfirmed..<state.ledger.count).filter { !state.ledger.isConfirmed($0) }
         resume(with: .amqp(channel), firstConfirm: 1, resending: unconfirmed)
     }
 
     /// Resumes on a stream connection. The publishing ID is always the sequence number plus one, so that the broker can
     /// deduplicate resent messages.
-    private func opened(_ client: StreamClient) {
+    private func handleOpen(_ client: StreamClient) {
         client.onWritable = { self.send() }
         client.onConfirms = { self.confirmed($0, positive: $1) }
-        let oldest = board.ledger.oldestUnconfirmed
-        resume(with: .stream(client), firstConfirm: oldest + 1, resending: Array(oldest..<board.ledger.count))
+        let oldest = state.ledger.oldestUnconfirmed
+        resume(with: .stream(client), firstConfirm: oldest + 1, resending: Array(oldest..<state.ledger.count))
     }
 
     /// Resumes on an MQTT connection. The session itself resends unfinished messages, with their original numbers.
-    private func opened(_ client: MQTTClient) {
+    private func handleOpen(_ client: MQTTClient) {
         client.onWritable = { self.send() }
         client.onConfirms = { self.confirmed($0, positive: $1) }
-        sender = .mqtt(client, topic: Bytes(board.queue))
+        sender = .mqtt(client, topic: Bytes(state.queue))
         lastActivity = .now()
         connections += 1
         send()
@@ -137,7 +137,7 @@ final class FailoverPublisher: @unchecked Sendable {
         firstPending = firstConfirm
         retries.removeAll()
         for sequence in sequences {
-            board.ledger.resend(sequence, behind: false)
+            state.ledger.resend(sequence, behind: false)
             write(sequence, to: sender)
         }
         send()
@@ -147,7 +147,7 @@ final class FailoverPublisher: @unchecked Sendable {
     func startTraffic() {
         precondition(!isStarted)
         isStarted = true
-        board.isFlowing = true
+        state.isPublishing = true
         start = .now()
         lastActivity = start
         tick()
@@ -157,36 +157,36 @@ final class FailoverPublisher: @unchecked Sendable {
         guard !probeClient.isClosed else { return }
         send()
         let now = Instant.now()
-        if let timeout, sender != nil, board.ledger.unconfirmedCount > 0, now - lastActivity > timeout {
+        if let timeout, sender != nil, state.ledger.unconfirmedCount > 0, now - lastActivity > timeout {
             probeClient.drop("no confirm for \(timeout.text) ms")
         }
-        let due = dueTime(board.ledger.count)
+        let due = dueTime(state.ledger.count)
         let next = due > now ? due : now + interval
         eventLoop.scheduleTask(deadline: .uptimeNanoseconds(next.nanoseconds)) { self.tick() }
     }
 
-    private func dueTime(_ sequence: UInt64) -> Instant { start + interval * (sequence - min(sequence, headStart)) }
+    private func dueTime(_ sequence: UInt64) -> Instant { start + interval * (sequence - min(sequence, initialBurst)) }
 
     private func send() {
         guard isStarted, !probeClient.isClosed, let sender, sender.isWritable else { return }
         let now = Instant.now()
         while let retry = retries.first, retry.at <= now, sender.isWritable {
             retries.popFirst()
-            guard !board.ledger.isConfirmed(retry.sequence) else { continue }
-            board.ledger.resend(retry.sequence, behind: retry.sequence + 1 < board.ledger.count)
+            guard !state.ledger.isConfirmed(retry.sequence) else { continue }
+            state.ledger.resend(retry.sequence, behind: retry.sequence + 1 < state.ledger.count)
             write(retry.sequence, to: sender)
         }
-        while !isStopped && board.ledger.unconfirmedCount < maximumUnconfirmed {
-            let due = dueTime(board.ledger.count)
+        while !isStopped && state.ledger.unconfirmedCount < maximumUnconfirmed {
+            let due = dueTime(state.ledger.count)
             let now = Instant.now()
             guard due <= now, sender.isWritable else { break }
-            write(board.ledger.publish(due: due, at: now), to: sender)
+            write(state.ledger.publish(due: due, at: now), to: sender)
         }
         sender.flush()
     }
 
     private func write(_ sequence: UInt64, to sender: Sender) {
-        board.body.stamp(board.ledger.stamp(of: sequence), into: buffer)
+        state.body.stamp(state.ledger.stamp(of: sequence), into: buffer)
         switch sender {
         case .amqp(let channel):
             let number = channel.publish(route, body: UnsafeRawBufferPointer(buffer))
@@ -206,9 +206,9 @@ final class FailoverPublisher: @unchecked Sendable {
             let message = pending[index]
             pending[index].isSettled = true
             if positive {
-                board.ledger.confirm(message.sequence, sentAt: message.sentAt, at: now)
+                state.ledger.confirm(message.sequence, sentAt: message.sentAt, at: now)
             } else {
-                board.ledger.nack(message.sequence)
+                state.ledger.nack(message.sequence)
                 retries.append((message.sequence, now + .milliseconds(5)))
             }
         }
@@ -216,12 +216,12 @@ final class FailoverPublisher: @unchecked Sendable {
             pending.popFirst()
             firstPending += 1
         }
-        if board.ledger.count < headStart { send() }
+        if state.ledger.count < initialBurst { send() }
     }
 
     /// Stops publishing new messages. Unconfirmed ones are still resent.
     func stop() {
         isStopped = true
-        board.isFlowing = false
+        state.isPublishing = false
     }
 }

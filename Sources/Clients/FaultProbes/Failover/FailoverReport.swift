@@ -21,20 +21,20 @@ package struct FailoverReport: Sendable {
     package var integrity: Integrity { trials.reduce(Integrity()) { $0 + $1.integrity } }
 
     var server: ServerIdentity { trials.first?.server ?? ServerIdentity() }
-    var unavailability: Spread? { Spread(trials.compactMap(\.unavailability)) }
+    var unavailability: DurationSample? { DurationSample(trials.compactMap(\.unavailability)) }
     var atRisk: UInt64 { trials.reduce(0) { $0 + $1.atRisk } }
     var waitsBefore: ClientWaits { .longest(of: trials.map(\.waits.before)) }
     var waits: ClientWaits { .longest(of: trials.map(\.waits.after)) }
-    var allLed: Spread? { Spread(trials.compactMap { $0.stages?.allLed }) }
+    var allLed: DurationSample? { DurationSample(trials.compactMap { $0.stages?.allLed }) }
 
     /// The trials that recovered, the fastest first.
-    var rankedTrials: [FailoverTrialReport] {
+    var trialsByOutage: [FailoverTrialReport] {
         trials.filter { $0.unavailability != nil }.sorted { $0.unavailability ?? .zero < $1.unavailability ?? .zero }
     }
 
     /// The median trial (the faster one for an even count), and its name in reports.
-    var typicalTrial: (trial: FailoverTrialReport, name: String)? {
-        let ranked = rankedTrials
+    var medianTrial: (trial: FailoverTrialReport, name: String)? {
+        let ranked = trialsByOutage
         guard ranked.count > 1 else { return ranked.first.map { ($0, "trial \($0.number)") } }
         let kind = ranked.count == 2 ? "faster" : ranked.count % 2 == 0 ? "middle" : "median"
         return (ranked[(ranked.count - 1) / 2], "the \(kind) trial")
@@ -42,7 +42,7 @@ package struct FailoverReport: Sendable {
 
     /// The stages of the median trial. Unlike the medians of the stages, they add up to the median unavailability.
     package var medianStages: OutageStages? {
-        let ranked = rankedTrials
+        let ranked = trialsByOutage
         guard !ranked.isEmpty, let lower = ranked[(ranked.count - 1) / 2].outageStages,
             let upper = ranked[ranked.count / 2].outageStages
         else { return nil }
@@ -51,34 +51,34 @@ package struct FailoverReport: Sendable {
 
     /// Everything that made the run fail, as noun phrases.
     var violations: [String] {
-        var found = integrity.violations
-        if integrity.unconfirmed > 0 { found.append(integrity.unconfirmed.counted("missing confirm")) }
-        let stuck = trials.count { $0.unavailability == nil }
-        if stuck > 0 { found.append("\(stuck.counted("trial")) without recovery") }
-        if let problem = trials.flatMap(\.problems).first { found.append("an error (\(problem))") }
+        var phrases = integrity.violations
+        if integrity.unconfirmed > 0 { phrases.append(integrity.unconfirmed.counted("missing confirm")) }
+        let unrecoveredCount = trials.count { $0.unavailability == nil }
+        if unrecoveredCount > 0 { phrases.append("\(unrecoveredCount.counted("trial")) without recovery") }
+        if let problem = trials.flatMap(\.problems).first { phrases.append("an error (\(problem))") }
         if trials.count < options.trials && !isInterrupted {
-            found.append("\((options.trials - trials.count).counted("trial")) not run")
+            phrases.append("\((options.trials - trials.count).counted("trial")) not run")
         }
-        return found
+        return phrases
     }
 
     /// Sentences that reports print below the table of times.
     var remarks: [String] {
         var remarks = [options.network?.remark(hasCuts: options.fault == .partition)].compactMap(\.self)
         let median = trials.count > 1 ? "a median of " : ""
-        if let served = Spread(rankedTrials.map(\.outageBegan))?.median, served >= .milliseconds(10) {
-            remarks.append("Clients were served for \(median)\(served.phrase) after the fault before the outage began.")
+        if let delay = DurationSample(trialsByOutage.map(\.outageBegan))?.median, delay >= .milliseconds(10) {
+            remarks.append("Clients were served for \(median)\(delay.phrase) after the fault before the outage began.")
         }
         if options.idleQueues > 0, let allLed {
             remarks.append(
-                "All \((options.idleQueues + 1).grouped) queues had a leader \(median)\(allLed.median.phrase) "
+                "All \((options.idleQueues + 1).withCommas) queues had a leader \(median)\(allLed.median.phrase) "
                     + "after the fault.")
         }
         let reconnects = trials.reduce(0) {
             $0 + $1.connections.publisherReconnects + $1.connections.consumerReconnects
         }
         if reconnects > 0 { remarks.append("Clients reconnected \(reconnects.counted("time")).") }
-        if trials.contains(where: \.heldUntilReturn) {
+        if trials.contains(where: \.wereRedeliveredAfterHealing) {
             remarks.append(
                 "Held messages came back only with their node; a longer --hold shows how long they can wait.")
         }
@@ -102,7 +102,7 @@ package struct FailoverReport: Sendable {
             "longest_outage_ms": trials.compactMap(\.longestOutage.length),
             "all_led_ms": stages.compactMap(\.allLed),
         ]
-        var summary = metrics.mapValues { Spread($0)?.json ?? .null }
+        var summary = metrics.mapValues { DurationSample($0)?.json ?? .null }
         summary["ok"] = .bool(isClean)
         summary["disturbed_trials"] = .count(disturbedTrials)
         summary["at_risk"] = .count(atRisk)

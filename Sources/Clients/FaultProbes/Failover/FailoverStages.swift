@@ -33,10 +33,10 @@ package struct FailoverStages: Hashable, Sendable {
         ) -> BrokerEvent? { node.events.first { $0.microseconds >= start && isWanted($0.kind) } }
 
         // Use the first leader that committed an entry.
-        let winner = survivors.compactMap { node in
+        let newLeader = survivors.compactMap { node in
             first(node, from: fault) { $0 == .committed(queue: queue) }.map { (node: node, event: $0) }
         }.min { $0.event.microseconds < $1.event.microseconds }
-        if let (node, commit) = winner {
+        if let (node, commit) = newLeader {
             committed = since(commit)
             let election = node.events.last {
                 $0.microseconds >= fault && $0.microseconds <= commit.microseconds && $0.kind == .elected(queue: queue)

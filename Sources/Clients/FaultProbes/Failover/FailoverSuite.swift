@@ -110,12 +110,12 @@ package struct FailoverSuite: Sendable {
         if isSkippedForLackOfCommand(options) { return "it needs \(options.flag("fault-command"))" }
         guard !options.isCompared, !prepareCommand.isEmpty else { return nil }
         progress(.step("\(options.fault.rawValue): preparing the cluster"))
-        let answer = try await ChildCommand.run(prepareCommand + [options.fault.rawValue], seconds: 600)
-        guard answer.status == 0 else {
-            guard skipsUnavailable else { throw BenchError.faultFailed(answer.lastLine) }
-            return answer.lastLine
+        let commandResult = try await ChildCommand.run(prepareCommand + [options.fault.rawValue], seconds: 600)
+        guard commandResult.status == 0 else {
+            guard skipsUnavailable else { throw BenchError.faultFailed(commandResult.lastLine) }
+            return commandResult.lastLine
         }
-        for line in answer.output.split(separator: "\n") { progress(.line(TerminalText.wrap(String(line)))) }
+        for line in commandResult.output.split(separator: "\n") { progress(.line(TerminalText.wrap(String(line)))) }
         return nil
     }
 }

@@ -81,9 +81,9 @@ extension FailoverSuiteReport {
             let series = run.options.title + (clusters.count > 1 ? " on " + broker(run) : "")
             var shown = run.trials.map { (trial: $0, name: "trial \($0.number)") }
             if trialCount > Self.laneLimit {
-                let worst = run.trials.first { $0.unavailability == nil } ?? run.rankedTrials.last
+                let worst = run.trials.first { $0.unavailability == nil } ?? run.trialsByOutage.last
                 let hasRoom = 2 * runs.count <= Self.laneLimit && run.trials.count > 1 || worst?.unavailability == nil
-                shown = [run.typicalTrial, hasRoom ? worst.map { ($0, "the worst trial") } : nil].compactMap(\.self)
+                shown = [run.medianTrial, hasRoom ? worst.map { ($0, "the worst trial") } : nil].compactMap(\.self)
             }
             for (trial, name) in shown {
                 let label =
@@ -160,10 +160,11 @@ extension FailoverSuiteReport {
     // MARK: One run
 
     private func add(_ run: FailoverReport, to page: inout ReportPage) {
-        let ranked = run.rankedTrials
-        let latency = Spread(run.trials.filter { $0.latenciesBefore.count > 0 }.map(\.latenciesBefore.p50))
-        let normal = latency.map { ["Before the fault, the median confirm latency was \($0.median.phrase)."] } ?? []
-        page.paragraph((normal + remarks(on: run)).joined(separator: " "))
+        let ranked = run.trialsByOutage
+        let latency = DurationSample(run.trials.filter { $0.latenciesBefore.count > 0 }.map(\.latenciesBefore.p50))
+        let latencyRemarks =
+            latency.map { ["Before the fault, the median confirm latency was \($0.median.phrase)."] } ?? []
+        page.paragraph((latencyRemarks + remarks(on: run)).joined(separator: " "))
         page.list(
             run.trials.filter { !$0.isClean }.map { "Trial \($0.number) ended with \($0.violations.listed())." },
             isWarning: true)
@@ -171,14 +172,14 @@ extension FailoverSuiteReport {
             run.trials.filter { !$0.disturbances.isEmpty }.map {
                 "Another command disturbed trial \($0.number): \($0.disturbances.listed())."
             }, isWarning: true)
-        var shown = [run.typicalTrial].compactMap(\.self)
+        var shown = [run.medianTrial].compactMap(\.self)
         if ranked.count > 1 { shown.append((ranked[ranked.count - 1], "the worst trial")) }
         let width = shown.count > 1 ? Chart.narrow : Chart.wide
         page.charts(shown.map { latencyChart(of: $0.trial, $0.name, width: width) })
         if let slowest = run.trials.max(by: { $0.waits.after.forMessage < $1.waits.after.forMessage }),
             !slowest.curves.wholeTrial.isEmpty
         {
-            page.charts([wholeChart(of: slowest, isOneOfSeveral: run.trials.count > 1)])
+            page.charts([wholeTrialChart(of: slowest, isOneOfSeveral: run.trials.count > 1)])
         }
         for (number, (trial, name)) in shown.enumerated() {
             guard let timeline = trial.timeline else { continue }
@@ -194,10 +195,11 @@ extension FailoverSuiteReport {
                 $0.waits.after.forMessage.phrase
             ]
         }
-        let isCut = run.trials.count > rows.count
+        let isTruncated = run.trials.count > rows.count
         page.table(
             [header] + rows, labels: 0,
-            collapsedUnder: isCut ? "The first \(rows.count) of \(run.trials.count.grouped) trials" : "Every trial")
+            collapsedUnder: isTruncated
+                ? "The first \(rows.count) of \(run.trials.count.withCommas) trials" : "Every trial")
     }
 
     private func bands(of trial: FailoverTrialReport) -> [Chart.Band] {
@@ -220,7 +222,7 @@ extension FailoverSuiteReport {
             marks: [(0, "fault")], x: "ms after the fault", y: "wait for a confirm (ms)", width: width)
     }
 
-    private func wholeChart(of trial: FailoverTrialReport, isOneOfSeveral: Bool) -> Chart {
+    private func wholeTrialChart(of trial: FailoverTrialReport, isOneOfSeveral: Bool) -> Chart {
         let points = Chart.ages(of: trial.curves.wholeTrial).map { (x: $0.x / 1_000, y: $0.y) }
         var marks = [(x: 0.0, label: "fault"), (x: trial.restart.began.inSeconds, label: "return")]
         if let caughtUp = trial.restart.caughtUp { marks.append((caughtUp.inSeconds, "caught up")) }
@@ -232,13 +234,13 @@ extension FailoverSuiteReport {
 
     private func distribution(of run: FailoverReport, prefix: String, width: Int) -> [Chart] {
         guard let spread = run.unavailability else { return [] }
-        let ranked = run.rankedTrials
+        let ranked = run.trialsByOutage
         let shown = min(Self.chartLimit, ranked.count)
         let bars = (0..<shown).map { index -> Chart.Bar in
             let trial = ranked[index * (ranked.count - 1) / max(1, shown - 1)]
             return Self.bar("trial \(trial.number)", trial.unavailability ?? .zero, trial.outageStages)
         }
-        let caption = shown < ranked.count ? "\(shown) of \(ranked.count.grouped) trials, evenly" : "Every trial,"
+        let caption = shown < ranked.count ? "\(shown) of \(ranked.count.withCommas) trials, evenly" : "Every trial,"
         let trials = Chart.bars(
             prefix + caption + " from fastest to slowest", bars, unit: "ms",
             width: spread.supports(90) ? width : Chart.wide)

@@ -22,7 +22,7 @@ extension FailoverSuiteReport {
             lines.append(TerminalText.table(summaryRows, labels: 2))
         }
         for run in runs where runs.count == 1 || hasDetails {
-            guard let (trial, name) = run.typicalTrial, let timeline = trial.timeline else { continue }
+            guard let (trial, name) = run.medianTrial, let timeline = trial.timeline else { continue }
             let heading = "Timeline of \(name) (\(run.options.title)) in ms after the fault; \(timeline.uncertainty):"
             lines += ["", TerminalText.wrap(heading), timeline.text]
         }

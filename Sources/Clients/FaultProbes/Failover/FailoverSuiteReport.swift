@@ -39,7 +39,7 @@ package struct FailoverSuiteReport: Sendable {
     package var isClean: Bool { failure == nil && !isInterrupted && runs.allSatisfy(\.isClean) && slowStreams.isEmpty }
 
     /// Whether the run is clean and no slower than its baseline.
-    package var hasPassed: Bool { isClean && comparisons.allSatisfy(\.isFine) }
+    package var hasPassed: Bool { isClean && comparisons.allSatisfy(\.isWithinTolerance) }
 
     /// Returns a stream's median unavailability divided by the queue's, for the same fault on the same cluster.
     func ratioToQueue(_ run: FailoverReport) -> Double? {
@@ -47,10 +47,10 @@ package struct FailoverSuiteReport: Sendable {
             $0.options.target == .queue && $0.options.fault == run.options.fault
                 && $0.options.isCompared == run.options.isCompared
         }
-        guard run.options.target != .queue, let own = run.unavailability?.median,
-            let base = queue?.unavailability?.median, base > .zero
+        guard run.options.target != .queue, let streamMedian = run.unavailability?.median,
+            let queueMedian = queue?.unavailability?.median, queueMedian > .zero
         else { return nil }
-        return own.inMilliseconds / base.inMilliseconds
+        return streamMedian.inMilliseconds / queueMedian.inMilliseconds
     }
 
     /// A clause for each series that exceeds `maximumRatio`.
@@ -81,7 +81,7 @@ package struct FailoverSuiteReport: Sendable {
     }
 
     /// The report for text and charts. A comparison uses the longest outage, which both brokers can be measured by.
-    package var presented: FailoverSuiteReport {
+    package var forPresentation: FailoverSuiteReport {
         var report = self
         for (index, run) in runs.enumerated() where run.options.isInComparison {
             report.runs[index].trials = run.trials.map(\.withoutTakeover)
@@ -102,12 +102,12 @@ package struct FailoverSuiteReport: Sendable {
         let median = runs.contains { $0.trials.count > 1 } ? "a median of " : ""
         let outages = FailoverTarget.allCases.compactMap { target -> String? in
             let times = clusters.map { $0.filter { $0.options.target == target } }.filter { !$0.isEmpty }
-                .map { "\(range(of: $0, namesFaults: faults.count > 1)) on \(broker($0[0]))" }
+                .map { "\(range(of: $0, includesFaultNames: faults.count > 1)) on \(broker($0[0]))" }
             guard !times.isEmpty else { return nil }
             return "\(target.phrase) failed over in \(median)\(times.joined(separator: " against "))"
         }
-        let disturbed = runs.reduce(0) { $0 + $1.disturbedTrials }
-        let caveat = disturbed > 0 ? ", but another command disturbed \(disturbed.grouped) of them" : ""
+        let disturbedCount = runs.reduce(0) { $0 + $1.disturbedTrials }
+        let caveat = disturbedCount > 0 ? ", but another command disturbed \(disturbedCount.withCommas) of them" : ""
         return """
             \(isInterrupted ? "INTERRUPTED: when" : "When") \(cause), \(outages.joined(separator: ", ")), and no \
             confirmed message was lost in \(trialCount.counted("trial"))\(caveat).
@@ -118,7 +118,7 @@ package struct FailoverSuiteReport: Sendable {
 
     /// The headline metrics of the cluster under test. A compared cluster's values appear in their notes.
     var keyMetrics: [KeyMetric] {
-        let (own, other) = (clusters[0], clusters.dropFirst().first)
+        let (tested, other) = (clusters[0], clusters.dropFirst().first)
         func times(_ runs: [FailoverReport]) -> String {
             let medians = Set(runs.compactMap(\.unavailability?.median))
             guard let low = medians.min(), let high = medians.max() else { return "no recovery" }
@@ -126,33 +126,35 @@ package struct FailoverSuiteReport: Sendable {
         }
         func wait(_ runs: [FailoverReport]) -> String { ClientWaits.longest(of: runs.map(\.waits)).forMessage.phrase }
         func lost(_ runs: [FailoverReport]) -> UInt64 { runs.reduce(0) { $0 + $1.integrity.lost } }
-        func note(_ plain: String, _ figure: ([FailoverReport]) -> String) -> String {
-            other.map { "\(figure($0)) on \(broker($0[0]))" } ?? plain
+        func note(_ plain: String, _ format: ([FailoverReport]) -> String) -> String {
+            other.map { "\(format($0)) on \(broker($0[0]))" } ?? plain
         }
         let basis =
-            own.count > 1
-            ? "the median of each fault" : trialCount > 1 ? "median of \(trialCount.grouped) trials" : "one trial"
-        let baseline = own.count == 1 ? comparisons.first.map { "; baseline \($0.lines[0].before.fixed(1)) ms" } : nil
-        let placement = own[0].options.clients == .leader ? "the failed node" : "a surviving node"
-        let (confirmed, atRisk) = own.reduce((UInt64(0), UInt64(0))) {
+            tested.count > 1
+            ? "the median of each fault" : trialCount > 1 ? "median of \(trialCount.withCommas) trials" : "one trial"
+        let baseline =
+            tested.count == 1 ? comparisons.first.map { "; baseline \($0.lines[0].before.fixed(1)) ms" } : nil
+        let placement = tested[0].options.clients == .leader ? "the failed node" : "a surviving node"
+        let (confirmed, atRisk) = tested.reduce((UInt64(0), UInt64(0))) {
             ($0.0 + $1.integrity.confirmed, $0.1 + $1.atRisk)
         }
-        let counts = "\(confirmed.grouped) confirmed; \(atRisk.grouped) at risk"
+        let counts = "\(confirmed.withCommas) confirmed; \(atRisk.withCommas) at risk"
         return [
             .failoverTime(
-                times(own), note: note(basis + (baseline ?? ""), times),
-                isBad: !slowStreams.isEmpty || !comparisons.allSatisfy(\.isFine)
-                    || own.contains { $0.unavailability == nil }),
-            .longestWait(wait(own), note: note("of a client on \(placement)", wait)),
-            .messagesLost(lost(own), note: note(counts) { lost($0).grouped }),
+                times(tested), note: note(basis + (baseline ?? ""), times),
+                isBad: !slowStreams.isEmpty || !comparisons.allSatisfy(\.isWithinTolerance)
+                    || tested.contains { $0.unavailability == nil }),
+            .longestWait(wait(tested), note: note("of a client on \(placement)", wait)),
+            .messagesLost(lost(tested), note: note(counts) { lost($0).withCommas }),
         ]
     }
 
-    private func range(of runs: [FailoverReport], namesFaults: Bool) -> String {
+    private func range(of runs: [FailoverReport], includesFaultNames: Bool) -> String {
         let medians = runs.compactMap { run in run.unavailability.map { (time: $0.median, fault: run.options.fault) } }
             .sorted { $0.time < $1.time }
-        let ends = medians.count > 1 ? [medians[0], medians[medians.count - 1]] : medians
-        return ends.map { $0.time.phrase + (namesFaults ? " (\($0.fault.rawValue))" : "") }.joined(separator: " to ")
+        let extremes = medians.count > 1 ? [medians[0], medians[medians.count - 1]] : medians
+        return extremes.map { $0.time.phrase + (includesFaultNames ? " (\($0.fault.rawValue))" : "") }.joined(
+            separator: " to ")
     }
 
     /// A warning if other work kept every processor busy before a trial.
@@ -161,7 +163,7 @@ package struct FailoverSuiteReport: Sendable {
         let loads = trials.compactMap(\.load).filter(\.isOverloaded)
         guard let worst = loads.max(by: { $0.runnable < $1.runnable }) else { return nil }
         return """
-            Warning: the machine was overloaded before \(loads.count.grouped) of \(trials.count.counted("trial")), \
+            Warning: the machine was overloaded before \(loads.count.withCommas) of \(trials.count.counted("trial")), \
             with up to \(worst.runnable.counted("busy thread")) on \(worst.processors.counted("CPU")). The times may \
             be much longer than on an idle machine.
             """
@@ -174,7 +176,9 @@ package struct FailoverSuiteReport: Sendable {
     var timeoutRemark: String? {
         let values = runs.flatMap(\.failureTimeouts)
         guard let low = values.min(), let high = values.max() else { return nil }
-        let value = low == high ? "\(low.grouped) ms" : "\(low.grouped) to \(high.grouped) ms, depending on the node"
+        let value =
+            low == high
+            ? "\(low.withCommas) ms" : "\(low.withCommas) to \(high.withCommas) ms, depending on the node"
         return "cluster.failure_timeout is \(value). It determines how soon a pause or a partition is detected."
     }
 
@@ -196,7 +200,7 @@ package struct FailoverSuiteReport: Sendable {
                 times += [run.medianStages?.detection, run.medianStages?.election, run.medianStages?.recovery]
             }
             let cells: [String] = times.map { $0?.inMilliseconds.fixed(1) ?? "–" }
-            rows.append([run.options.title, broker(run), run.trials.count.grouped] + cells)
+            rows.append([run.options.title, broker(run), run.trials.count.withCommas] + cells)
         }
         return rows
     }
@@ -225,7 +229,7 @@ package struct FailoverSuiteReport: Sendable {
     }
 
     private var document: JSON {
-        let omitted: [JSON] = skipped.map {
+        let skippedFaults: [JSON] = skipped.map {
             ["fault": .string($0.fault.rawValue), "compared": .bool($0.isCompared), "reason": .string($0.reason)]
         }
         let ratios: [JSON] = runs.compactMap { run in
@@ -236,7 +240,7 @@ package struct FailoverSuiteReport: Sendable {
             ]
         }
         return [
-            "ok": .bool(isClean), "runs": .array(runs.map(\.document)), "skipped": .array(omitted),
+            "ok": .bool(isClean), "runs": .array(runs.map(\.document)), "skipped": .array(skippedFaults),
             "ratios_to_queue": .array(ratios),
         ]
     }

@@ -12,7 +12,7 @@ final class FailoverTrial: @unchecked Sendable {
     private let options: FailoverOptions
     private let eventLoop: any EventLoop
     private let progress: @Sendable (FailoverProgress) -> Void
-    private let board: TrialState
+    private let state: TrialState
     /// The queue whose leader gets the fault, or the name of the MQTT store's Raft group.
     private let queue: String
     /// The node that may be down because of this trial's fault.
@@ -32,15 +32,15 @@ final class FailoverTrial: @unchecked Sendable {
         self.eventLoop = eventLoop
         let name = "failover-\(String(run, radix: 16))-\(number)"
         queue = options.target == .mqtt ? "amq.mqtt-store" : name
-        board = TrialState(queue: name, run: run &+ UInt32(number), bodySize: options.bodySize, target: options.target)
+        state = TrialState(queue: name, run: run &+ UInt32(number), bodySize: options.bodySize, target: options.target)
         report = FailoverTrialReport(number: number, queue: queue)
         report.fault = options.fault
         report.target = options.target
     }
 
-    private var limitText: String { options.maximumOutage.fixed(3).replacing(#/\.?0+$/#, with: "") + " s" }
+    private var maximumOutageText: String { options.maximumOutage.fixed(3).replacing(#/\.?0+$/#, with: "") + " s" }
 
-    private func step(_ activity: String) {
+    private func reportStep(_ activity: String) {
         progress(.step("\(options.title), trial \(number) of \(options.trials): \(activity)"))
     }
 
@@ -49,7 +49,7 @@ final class FailoverTrial: @unchecked Sendable {
     /// - Throws: `BenchError` (after `leaderMoved` the trial can be repeated), `CancellationError`.
     func run() async throws -> FailoverTrialReport {
         do {
-            step("finding the leader")
+            reportStep("finding the leader")
             try await declare()
             let leader = try await findLeader()
             report.leader = leader.node
@@ -57,15 +57,15 @@ final class FailoverTrial: @unchecked Sendable {
             // Measure after the leader command has exited, so that its CPU use is not counted.
             report.load = try await MachineLoad.measure(seconds: 0.5)
             if options.backlogCount > 0 {
-                step("filling the backlog")
-                backlog = try TrialBacklog(beside: board, leader: leader.node, options: options, eventLoop: eventLoop)
+                reportStep("filling the backlog")
+                backlog = try TrialBacklog(beside: state, leader: leader.node, options: options, eventLoop: eventLoop)
                 try await backlog?.fill()
             }
             let watch = options.observer.map {
                 EventWatch(observer: $0, leader: leader.node, survivors: options.survivors(leader: leader.node))
             }
             try await watch?.begin()
-            let newClients = try TrialClients(board: board, leader: leader.node, options: options, eventLoop: eventLoop)
+            let newClients = try TrialClients(state: state, leader: leader.node, options: options, eventLoop: eventLoop)
             clients = newClients
             let fault = LeaderFault(
                 options.fault, node: leader.node, process: leader.process, command: options.faultCommand)
@@ -94,7 +94,7 @@ final class FailoverTrial: @unchecked Sendable {
                 guard options.target != .mqtt else { return try await createMQTTStore() }
                 let queues = QueueSet(names: [queue], addresses: [declaringNode], type: options.target.queueType)
                 report.server = try await queues.declare(on: eventLoop)
-                board.ledger.offsets.allowsTrackingRecords = report.server.isRabbitMQ
+                state.ledger.offsets.allowsTrackingRecords = report.server.isRabbitMQ
                 return
             } catch let error as BenchError {
                 guard Instant.now() < deadline else { throw error }
@@ -108,9 +108,9 @@ final class FailoverTrial: @unchecked Sendable {
     private func createMQTTStore() async throws {
         let address = options.mqttAddresses[0]
         let client = MQTTClient(
-            clientID: board.offlineSession, qos: .exactlyOnce, isPersistent: true, prefetch: 0, on: eventLoop)
+            clientID: state.offlineSession, qos: .exactlyOnce, isPersistent: true, prefetch: 0, on: eventLoop)
         try await client.perform { $0.open(address, then: $1) }
-        try await client.perform { [board] in $0.subscribe([board.queue], then: $1) }
+        try await client.perform { [state] in $0.subscribe([state.queue], then: $1) }
         try await eventLoop.submit { client.end("the session goes offline") }.get()
         report.server = try await ServerIdentity.ask(options.addresses[0], on: eventLoop)
     }
@@ -121,9 +121,9 @@ final class FailoverTrial: @unchecked Sendable {
         repeat {
             var found = try await options.directory?.leader(of: queue)
             if options.directory == nil {
-                let answer = try await ChildCommand.run(options.leaderCommand + [queue])
-                found = answer.status == 0 ? Self.leader(in: answer.output) : nil
-                failure = "\(options.leaderCommand[0]) did not print the leader of \(queue): \(answer.lastLine)"
+                let commandResult = try await ChildCommand.run(options.leaderCommand + [queue])
+                found = commandResult.status == 0 ? Self.leader(in: commandResult.output) : nil
+                failure = "\(options.leaderCommand[0]) did not print the leader of \(queue): \(commandResult.lastLine)"
             }
             if let leader = found {
                 guard leader.node <= options.addresses.count else {
@@ -153,46 +153,46 @@ final class FailoverTrial: @unchecked Sendable {
     private func measure(
         _ clients: TrialClients, _ leader: QueueLeader, _ fault: LeaderFault, _ watch: EventWatch?
     ) async throws -> UInt64 {
-        let board = board
+        let state = state
         downNode = leader.node
-        step("publishing before the fault")
+        reportStep("publishing before the fault")
         try await fault.arm()
         try await clients.start()
-        let lead = min(0.5, options.warmup / 2)
-        try await pause(seconds: lead)
+        let leaderCheckAdvance = min(0.5, options.warmup / 2)
+        try await pause(seconds: leaderCheckAdvance)
         // Ask early, so that the request does not compete with the traffic around the fault.
         let current = try await options.directory?.leader(of: queue) ?? leader
-        try await eventLoop.submit { board.ledger.enter(.before) }.get()
-        try await pause(seconds: options.warmup - lead)
+        try await eventLoop.submit { state.ledger.enter(.before) }.get()
+        try await pause(seconds: options.warmup - leaderCheckAdvance)
         if try await watch?.hasMoved(queue) ?? (current != leader) {
             throw BenchError.leaderMoved("node \(leader.node) lost the leadership of \(queue) before the fault")
         }
         let faultAt = try await eventLoop.submit { [backlog] in
             let now = Instant.now()
-            board.ledger.fault(at: now)
-            try fault.strike()
-            backlog?.board.ledger.fault(at: now)
+            state.ledger.fault(at: now)
+            try fault.inject()
+            backlog?.state.ledger.fault(at: now)
             backlog?.stop()
             return now
         }.get()
-        step("fault injected into node \(leader.node), waiting for recovery")
+        reportStep("fault injected into node \(leader.node), waiting for recovery")
         try await fault.settle()
-        let recovered = try await wait(on: eventLoop, seconds: options.maximumOutage) { board.ledger.isRecovered }
+        let recovered = try await wait(on: eventLoop, seconds: options.maximumOutage) { state.ledger.isRecovered }
         try await clients.releaseHeldMessages()
         if recovered {
             try await awaitTakeover(watch, since: faultAt)
         } else {
-            report.problems.append("no recovery within \(limitText)")
+            report.problems.append("no recovery within \(maximumOutageText)")
         }
         try await awaitLeaders(watch)
         try await pause(seconds: max(0, options.hold - (Instant.now() - faultAt).inSeconds))
         if recovered && watch == nil { try await awaitTraffic() }
         try await pause(seconds: options.tail)
-        try await eventLoop.submit { board.ledger.enter(.restored) }.get()
+        try await eventLoop.submit { state.ledger.enter(.restored) }.get()
         report.restart.began = Instant.now() - faultAt
         let faultTime = WallClock().microseconds(at: faultAt)
         report.stages = try await watch?.stages(of: queue, fault: faultTime)
-        step("bringing node \(leader.node) back")
+        reportStep("bringing node \(leader.node) back")
         if let problem = try await restart() { report.problems.append(problem) }
         if options.isCompared && downNode == nil { try await awaitConnection(to: leader.node) }
         try await awaitFullCluster()
@@ -205,18 +205,18 @@ final class FailoverTrial: @unchecked Sendable {
     /// - Returns: false if the nodes do not report commit indexes, or the node has not caught up in time.
     private func awaitCatchUp(_ watch: EventWatch?) async throws -> Bool {
         guard let watch, downNode == nil else { return false }
-        let queues = (options.target == .mqtt ? [] : [queue]) + (backlog.map { [$0.board.queue] } ?? [])
+        let queues = (options.target == .mqtt ? [] : [queue]) + (backlog.map { [$0.state.queue] } ?? [])
         return try await watch.awaitCatchUp(
             of: queues, in: options.addresses[0].virtualHost, seconds: options.maximumOutage)
     }
 
     /// Waits for a new confirm and delivery, so that a gap which began after the first recovery is measured in full.
     private func awaitTraffic() async throws {
-        let board = board
+        let state = state
         let now = Instant.now()
-        if try await !wait(on: eventLoop, seconds: options.maximumOutage, until: { board.ledger.isServed(since: now) })
+        if try await !wait(on: eventLoop, seconds: options.maximumOutage, until: { state.ledger.isServed(since: now) })
         {
-            report.problems.append("no recovery within \(limitText)")
+            report.problems.append("no recovery within \(maximumOutageText)")
         }
     }
 
@@ -243,7 +243,7 @@ final class FailoverTrial: @unchecked Sendable {
             let stages = try await watch.stages(of: queue, fault: fault)
             if stages.committed != nil || stages.isIncomplete { return }
             guard (Instant.now() - faultAt).inSeconds < options.maximumOutage else {
-                report.problems.append("no other node led the queue within \(limitText)")
+                report.problems.append("no other node led the queue within \(maximumOutageText)")
                 return
             }
             try await pause(seconds: 0.05)
@@ -256,7 +256,7 @@ final class FailoverTrial: @unchecked Sendable {
         let deadline = Instant.now() + Interval(inSeconds: options.maximumOutage)
         while try await !watch.allHaveLeaders() {
             guard Instant.now() < deadline else {
-                report.problems.append("some queues had no leader after \(limitText)")
+                report.problems.append("some queues had no leader after \(maximumOutageText)")
                 return
             }
             try await pause(seconds: 0.1)
@@ -290,9 +290,9 @@ final class FailoverTrial: @unchecked Sendable {
         let problem = try await Task { [options, fault] () -> String? in
             try await fault?.heal()
             if options.isCompared && fault?.isEnding != true { return nil }
-            for victim in options.victims(leader: node) {
-                let answer = try await ChildCommand.run(options.restartCommand + [String(victim), "start"])
-                if answer.status != 0 { return "cannot restart node \(victim): \(answer.lastLine)" }
+            for faultedNode in options.faultedNodes(leader: node) {
+                let commandResult = try await ChildCommand.run(options.restartCommand + [String(faultedNode), "start"])
+                if commandResult.status != 0 { return "cannot restart node \(faultedNode): \(commandResult.lastLine)" }
             }
             return nil
         }.value
@@ -303,13 +303,13 @@ final class FailoverTrial: @unchecked Sendable {
     }
 
     private func finish(_ clients: TrialClients) async throws {
-        step("checking every message")
+        reportStep("checking every message")
         try await clients.drain()
         report.problems += try await backlog?.drain() ?? []
         // Wait for late duplicates.
         try await pause(seconds: 0.3)
         report = try await clients.finish(report)
-        if let backlog { report.add(backlog: try await eventLoop.submit { backlog.board.ledger }.get()) }
+        if let backlog { report.add(backlog: try await eventLoop.submit { backlog.state.ledger }.get()) }
         if report.problems.isEmpty && report.longestGap.inSeconds > options.maximumOutage {
             report.problems.append("no service for \(report.longestGap.phrase), which is more than --max-outage")
         }
@@ -333,14 +333,14 @@ final class FailoverTrial: @unchecked Sendable {
 
     private func deleteOfflineSession() async {
         let client = MQTTClient(
-            clientID: board.offlineSession, qos: .atMostOnce, isPersistent: false, prefetch: 0, on: eventLoop)
+            clientID: state.offlineSession, qos: .atMostOnce, isPersistent: false, prefetch: 0, on: eventLoop)
         try? await client.perform { [options] in $0.open(options.mqttAddresses[0], then: $1) }
         try? await eventLoop.submit { client.disconnect() }.get()
     }
 
     private func deleteQueues() async {
         await backlog?.delete()
-        let names = (options.target == .mqtt ? [] : [queue]) + [board.redeclaredQueue]
+        let names = (options.target == .mqtt ? [] : [queue]) + [state.redeclaredQueue]
         await QueueSet(names: names, addresses: options.addresses).delete(on: eventLoop)
     }
 }

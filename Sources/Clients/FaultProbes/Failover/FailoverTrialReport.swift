@@ -46,7 +46,6 @@ package struct FailoverTrialReport: Sendable {
     package var fault = FailoverFault.kill
     /// The leader's node number.
     package var leader = 0
-    /// The leader's process ID.
     package var process: Int32 = 0
     /// From the fault until the first confirm of a message sent after it; nil if there was none.
     package var firstConfirm: Interval?
@@ -110,7 +109,7 @@ package struct FailoverTrialReport: Sendable {
         if let longest = ledger.outage(takenOver: nil), let fault = ledger.faultAt {
             longestOutage = Outage(began: longest.began - fault, length: longest.length)
         }
-        curves.wholeTrial = ledger.wholeTimeline
+        curves.wholeTrial = ledger.wholeTrialTimeline
         waits = ledger.waits
         atRisk = ledger.atRisk
         if let outage, let takenOver { clients = outage.began + outage.length - takenOver }
@@ -148,7 +147,7 @@ package struct FailoverTrialReport: Sendable {
 
     /// Whether the failed node's unacknowledged messages were redelivered only after the fault was healed. A longer
     /// fault could then make them wait longer.
-    var heldUntilReturn: Bool { waits.after[.held].map { $0 >= restart.began } ?? false }
+    var wereRedeliveredAfterHealing: Bool { waits.after[.held].map { $0 >= restart.began } ?? false }
 
     /// Whether service recovered, every message was confirmed, and none was lost, fabricated or reordered.
     package var isClean: Bool {
@@ -163,10 +162,10 @@ package struct FailoverTrialReport: Sendable {
 
     /// Everything that made the trial fail, as noun phrases.
     var violations: [String] {
-        var found = integrity.violations
-        if integrity.unconfirmed > 0 { found.append(integrity.unconfirmed.counted("missing confirm")) }
-        if unavailability == nil && problems.isEmpty { found.append("no recovery") }
-        return found + problems.map { "an error (\($0))" }
+        var phrases = integrity.violations
+        if integrity.unconfirmed > 0 { phrases.append(integrity.unconfirmed.counted("missing confirm")) }
+        if unavailability == nil && problems.isEmpty { phrases.append("no recovery") }
+        return phrases + problems.map { "an error (\($0))" }
     }
 
     // MARK: The table of trials
@@ -181,7 +180,7 @@ package struct FailoverTrialReport: Sendable {
         let stages = outageStages?.all.map(\.length.phrase) ?? ["–", "–", "–"]
         let start = ["\(number)/\(total)", "node \(leader)", unavailability?.phrase ?? "throughout"]
         let result = !isClean ? "FAILED" : disturbances.isEmpty ? "ok" : "disturbed"
-        return start + stages + [integrity.sent.grouped, integrity.lost.grouped, result]
+        return start + stages + [integrity.sent.withCommas, integrity.lost.withCommas, result]
     }
 
     private static let briefWidths = [21, 5, 13, 12, 7, 4]
@@ -191,7 +190,7 @@ package struct FailoverTrialReport: Sendable {
     func briefRow(of total: Int) -> String {
         let cells = [
             "The" + fault.clause.dropFirst(3), "\(number)/\(total)", unavailability?.phrase ?? "throughout",
-            waits.after.forMessage.phrase, atRisk.grouped, integrity.lost.grouped,
+            waits.after.forMessage.phrase, atRisk.withCommas, integrity.lost.withCommas,
         ]
         return TerminalText.row(cells, widths: Self.briefWidths, labels: 1)
     }
@@ -235,7 +234,7 @@ package struct FailoverTrialReport: Sendable {
                 "began_ms": restart.began.json, "caught_up_ms": optional(restart.caughtUp),
             ],
             "at_risk": .count(atRisk), "longest_outage_ms": optional(longestOutage.length),
-            "longest_waits": waits.after.json, "held_until_return": .bool(heldUntilReturn),
+            "longest_waits": waits.after.json, "held_until_return": .bool(wereRedeliveredAfterHealing),
             "before_fault": [
                 "latency": latenciesBefore.json, "longest_confirm_gap_ms": confirmGapBefore.json,
                 "longest_waits": waits.before.json,

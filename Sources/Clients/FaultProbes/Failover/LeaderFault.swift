@@ -9,7 +9,7 @@ final class LeaderFault: @unchecked Sendable {
     private let node: Int
     private let process: Int32
     private let command: [String]
-    private var armed: ArmedCommand?
+    private var armedCommand: ArmedCommand?
     /// Whether the process was sent a signal that makes it exit.
     private(set) var isEnding = false
 
@@ -39,15 +39,15 @@ final class LeaderFault: @unchecked Sendable {
     /// - Throws: `commandFailed`, `faultFailed`.
     func arm() async throws {
         guard signal == nil else { return }
-        armed = try await ArmedCommand.arm(command + [fault.rawValue, String(node)])
+        armedCommand = try await ArmedCommand.arm(command + [fault.rawValue, String(node)])
     }
 
     /// Injects the fault, which takes microseconds.
     ///
     /// - Throws: `faultFailed`.
-    func strike() throws(BenchError) {
+    func inject() throws(BenchError) {
         guard let signal else {
-            try armed?.strike()
+            try armedCommand?.inject()
             return
         }
         guard kill(process, signal) == 0 else {
@@ -60,7 +60,7 @@ final class LeaderFault: @unchecked Sendable {
     ///
     /// - Throws: `faultFailed`.
     func settle() async throws {
-        try await armed?.confirm()
+        try await armedCommand?.confirm()
         if fault == .stop { try await awaitExit() }
     }
 
@@ -91,6 +91,6 @@ final class LeaderFault: @unchecked Sendable {
     func heal() async throws {
         if fault == .pause { _ = kill(process, SIGCONT) }
         if isEnding { try await awaitExit() }
-        try await armed?.end()
+        try await armedCommand?.end()
     }
 }

@@ -9,17 +9,17 @@ final class MessageHolder: @unchecked Sendable {
     private let capacity: UInt16
     private var count = 0
 
-    init(board: TrialState, count capacity: UInt16, address: ClientSettings, eventLoop: any EventLoop) {
+    init(state: TrialState, count capacity: UInt16, address: ClientSettings, eventLoop: any EventLoop) {
         self.capacity = capacity
         client = AMQPProbeClient(
             addresses: [address], retryMilliseconds: FailoverPublisher.retryMilliseconds, eventLoop: eventLoop)
         client.onOpen = { [self] _ in
-            client.consume(board.queue, prefetch: capacity) { [self] delivery in
+            client.consume(state.queue, prefetch: capacity) { [self] delivery in
                 count += 1
-                board.ledger.hold(board.body.read(delivery.body))
+                state.ledger.hold(state.body.read(delivery.body))
             }
         }
-        client.onLoss = { [self] in eventLoop.execute { self.client.close() } }
+        client.onConnectionLoss = { [self] in eventLoop.execute { self.client.close() } }
     }
 
     /// Whether the consumer has received all its messages or has lost its connection.

@@ -8,7 +8,7 @@ import Primitives
 /// queue, declared through the node that will fail. Some are unacknowledged, and the newest are confirmed just before
 /// the fault.
 final class TrialBacklog: Sendable {
-    let board: TrialState
+    let state: TrialState
     private let options: FailoverOptions
     private let eventLoop: any EventLoop
     private let queue: QueueSet
@@ -25,20 +25,20 @@ final class TrialBacklog: Sendable {
         options.interval = max(.milliseconds(10), options.interval * 10)
         self.options = options
         self.eventLoop = eventLoop
-        board = TrialState(queue: trial.backlogQueue, run: ~trial.run, bodySize: options.bodySize, target: .queue)
+        state = TrialState(queue: trial.backlogQueue, run: ~trial.run, bodySize: options.bodySize, target: .queue)
         let route = TrialRoute(options, leader: leader)
         queue = QueueSet(
-            names: [board.queue], addresses: route.all("backlog"),
-            arguments: [board.queue: ["x-queue-leader-locator": .string("client-local")]])
+            names: [state.queue], addresses: route.all("backlog"),
+            arguments: [state.queue: ["x-queue-leader-locator": .string("client-local")]])
         publisher = try FailoverPublisher(
-            board: board, addresses: route.publisher("backlog publisher"), options: options,
-            headStart: UInt64(options.backlogCount), eventLoop: eventLoop)
+            state: state, addresses: route.publisher("backlog publisher"), options: options,
+            initialBurst: UInt64(options.backlogCount), eventLoop: eventLoop)
         holder = MessageHolder(
-            board: board, count: UInt16(min(100, max(1, options.backlogCount / 2))),
+            state: state, count: UInt16(min(100, max(1, options.backlogCount / 2))),
             address: route.survivors("backlog holder")[0], eventLoop: eventLoop)
         options.clients = .survivor
         reader = FailoverConsumer(
-            board: board, addresses: route.all("backlog reader"), options: options, eventLoop: eventLoop)
+            state: state, addresses: route.all("backlog reader"), options: options, eventLoop: eventLoop)
     }
 
     private var clients: [any ProbeClient] { [publisher.probeClient, holder.client, reader.client] }
@@ -51,12 +51,12 @@ final class TrialBacklog: Sendable {
             publisher.startTraffic()
             holder.client.start()
         }.get()
-        let isFilled = try await board.wait(on: eventLoop, timeout: 30) { [self] in
-            board.ledger.confirmedCount >= options.backlogCount && holder.isFull
+        let isFilled = try await state.wait(on: eventLoop, timeout: 30) { [self] in
+            state.ledger.confirmedCount >= options.backlogCount && holder.isFull
         }
         guard !isFilled else { return }
         throw BenchError.setupFailed(
-            "\(board.queue) did not take a backlog of \(options.backlogCount.grouped) messages")
+            "\(state.queue) did not take a backlog of \(options.backlogCount.withCommas) messages")
     }
 
     /// Call on the event loop.
@@ -68,7 +68,7 @@ final class TrialBacklog: Sendable {
             holder.client.close()
             reader.client.start()
         }.get()
-        _ = try await board.wait(on: eventLoop, timeout: options.drainTimeout) { [board] in board.ledger.isComplete }
+        _ = try await state.wait(on: eventLoop, timeout: options.drainTimeout) { [state] in state.ledger.isComplete }
         return try await eventLoop.submit { [self] in clients.compactMap(\.violation) }.get()
     }
 

@@ -41,7 +41,7 @@ struct TrialRoute {
 
 /// The clients of the measured queue.
 final class TrialClients: @unchecked Sendable {
-    private let board: TrialState
+    private let state: TrialState
     private let options: FailoverOptions
     private let eventLoop: any EventLoop
     private let publisher: FailoverPublisher
@@ -51,35 +51,35 @@ final class TrialClients: @unchecked Sendable {
     /// Keeps messages unacknowledged on the node that gets the fault.
     private var holder: MessageHolder?
     private let probes: [DeclarationProbe]
-    private var probing: Task<Void, Never>?
+    private var probeTask: Task<Void, Never>?
 
-    init(board: TrialState, leader: Int, options: FailoverOptions, eventLoop: any EventLoop) throws(ClientError) {
-        self.board = board
+    init(state: TrialState, leader: Int, options: FailoverOptions, eventLoop: any EventLoop) throws(ClientError) {
+        self.state = state
         self.options = options
         self.eventLoop = eventLoop
         let route = TrialRoute(options, leader: leader)
         publisher = try FailoverPublisher(
-            board: board, addresses: route.publisher("failover publisher"), options: options, eventLoop: eventLoop)
+            state: state, addresses: route.publisher("failover publisher"), options: options, eventLoop: eventLoop)
         consumer = FailoverConsumer(
-            board: board, addresses: route.consumer("failover consumer"), options: options, eventLoop: eventLoop)
+            state: state, addresses: route.consumer("failover consumer"), options: options, eventLoop: eventLoop)
         if options.target != .queue {
             replay = FailoverConsumer(
-                board: board, addresses: route.all("failover replay"), options: options, isReplay: true,
+                state: state, addresses: route.all("failover replay"), options: options, isReplay: true,
                 eventLoop: eventLoop)
         } else if options.fault != .stall {
             // A node whose disk has stalled keeps serving its consumers, so its messages would not be redelivered.
             holder = MessageHolder(
-                board: board, count: options.interval > .milliseconds(10) ? 1 : 10,
+                state: state, count: options.interval > .milliseconds(10) ? 1 : 10,
                 address: route.all("failover holder")[0], eventLoop: eventLoop)
         }
-        var overAMQP = options
-        overAMQP.target = .queue
-        let survivors = TrialRoute(overAMQP, leader: leader).survivors("failover declarations")
-        var requests = [DeclarationProbe.Request.declare(queue: board.redeclaredQueue)]
-        if let queue = options.target != .mqtt ? board.queue : options.backlogCount > 0 ? board.backlogQueue : nil {
+        var amqpOptions = options
+        amqpOptions.target = .queue
+        let survivors = TrialRoute(amqpOptions, leader: leader).survivors("failover declarations")
+        var requests = [DeclarationProbe.Request.declare(queue: state.redeclaredQueue)]
+        if let queue = options.target != .mqtt ? state.queue : options.backlogCount > 0 ? state.backlogQueue : nil {
             requests += [.reconnect(queue: queue), .bind(queue: queue)]
         }
-        probes = requests.map { DeclarationProbe($0, board: board, addresses: survivors, eventLoop: eventLoop) }
+        probes = requests.map { DeclarationProbe($0, state: state, addresses: survivors, eventLoop: eventLoop) }
     }
 
     private var clients: [any ProbeClient] {
@@ -95,17 +95,21 @@ final class TrialClients: @unchecked Sendable {
         }.get()
         guard try await wait(on: eventLoop, seconds: 30, until: { [self] in consumer.isReady && publisher.isReady })
         else {
-            let why = try await eventLoop.submit { [self] in clients.compactMap(\.lastError).first ?? "no answer" }
-                .get()
-            throw BenchError.setupFailed("the clients cannot connect: \(why)")
+            let lastErrorText = try await eventLoop.submit { [self] in
+                clients.compactMap(\.lastError).first ?? "no answer"
+            }
+            .get()
+            throw BenchError.setupFailed("the clients cannot connect: \(lastErrorText)")
         }
         try await eventLoop.submit { [self] in publisher.startTraffic() }.get()
-        let flows = try await wait(on: eventLoop, seconds: 30) { [self] in
-            board.ledger.confirmedCount >= 10 && board.ledger.reconciliation.deliveries.count >= 9
+        let isTrafficFlowing = try await wait(on: eventLoop, seconds: 30) { [self] in
+            state.ledger.confirmedCount >= 10 && state.ledger.reconciliation.deliveries.count >= 9
                 && holder?.isFull != false
         }
-        guard flows else { throw BenchError.setupFailed("no messages passed through \(board.queue) before the fault") }
-        probing = Task { [probes] in
+        guard isTrafficFlowing else {
+            throw BenchError.setupFailed("no messages passed through \(state.queue) before the fault")
+        }
+        probeTask = Task { [probes] in
             await withDiscardingTaskGroup { group in for probe in probes { group.addTask { await probe.run() } } }
         }
     }
@@ -115,14 +119,14 @@ final class TrialClients: @unchecked Sendable {
 
     /// Stops publishing, and waits for the messages in flight.
     func drain() async throws {
-        probing?.cancel()
-        await probing?.value
+        probeTask?.cancel()
+        await probeTask?.value
         try await eventLoop.submit { [self] in
-            board.ledger.enter(.draining)
+            state.ledger.enter(.draining)
             publisher.stop()
             replay?.client.start()
         }.get()
-        _ = try await board.wait(on: eventLoop, timeout: options.drainTimeout) { [board] in board.ledger.isComplete }
+        _ = try await state.wait(on: eventLoop, timeout: options.drainTimeout) { [state] in state.ledger.isComplete }
     }
 
     /// Closes the clients, and adds their results to a report.
@@ -138,14 +142,14 @@ final class TrialClients: @unchecked Sendable {
             ].compactMap(\.self)
             report.connections.publisherReconnects = publisher.connections - 1
             report.connections.consumerReconnects = consumer.connections - 1
-            report.record(board.ledger)
+            report.record(state.ledger)
             return report
         }.get()
     }
 
     func close() async {
-        probing?.cancel()
-        await probing?.value
+        probeTask?.cancel()
+        await probeTask?.value
         try? await eventLoop.submit { [self] in for client in clients { client.close() } }.get()
     }
 }

@@ -16,27 +16,27 @@ package struct TrialLedger: Sendable {
         case draining
     }
 
-    private struct Sent {
+    private struct SentMessage {
         let due: Instant
         let firstSent: Instant
         /// From the scheduled send time until the confirm; nil while unconfirmed.
         var latency: Interval?
     }
 
-    private var sent: [Sent] = []
+    private var sent: [SentMessage] = []
     private var confirmGap = GapMeter()
     private var deliveryGap = GapMeter()
     /// The time of the fault, followed by the times of all confirms until the restart; likewise for deliveries.
     private var outageConfirms: [Instant] = []
     private var outageDeliveries: [Instant] = []
     private var phase = Phase.starting
-    private var beforeFault = Latencies()
+    private var latenciesBeforeFault = Latencies()
     private let run: UInt32
-    private var damaged: UInt64 = 0
+    private var corruptCount: UInt64 = 0
     private var foreignCount: UInt64 = 0
     private let target: FailoverTarget
     /// The messages that `MessageHolder` has received and that have not been redelivered yet.
-    private var held: Set<UInt64> = []
+    private var awaitingRedelivery: Set<UInt64> = []
     /// The messages received by the MQTT session that was offline during the trial.
     private var replayed = BitSet()
     /// Reader 0 follows the stream during the trial, and reader 1 replays it afterwards.
@@ -77,7 +77,7 @@ package struct TrialLedger: Sendable {
 
     /// Records the first send of a new message, and returns its sequence number.
     package mutating func publish(due: Instant, at now: Instant) -> UInt64 {
-        sent.append(Sent(due: due, firstSent: now))
+        sent.append(SentMessage(due: due, firstSent: now))
         return reconciliation.publishes.publish()
     }
 
@@ -99,7 +99,7 @@ package struct TrialLedger: Sendable {
         confirmGap.event(at: now)
         if phase == .outage { outageConfirms.append(now) }
         guard let faultAt else {
-            beforeFault.record(latency)
+            latenciesBeforeFault.record(latency)
             return
         }
         if firstConfirm == nil && sentAt > faultAt { firstConfirm = now }
@@ -114,7 +114,7 @@ package struct TrialLedger: Sendable {
         deliveryGap.event(at: now)
         if phase == .outage { outageDeliveries.append(now) }
         guard let stamp else {
-            damaged += 1
+            corruptCount += 1
             return
         }
         guard stamp.run == run, stamp.publisher == 0 else {
@@ -123,10 +123,10 @@ package struct TrialLedger: Sendable {
         }
         let isFirst = !reconciliation.deliveries.seen.contains(stamp.sequence)
         guard reconciliation.deliveries.deliver(stamp.sequence, redelivered: redelivered) else {
-            damaged += 1
+            corruptCount += 1
             return
         }
-        if held.remove(stamp.sequence) != nil {
+        if awaitingRedelivery.remove(stamp.sequence) != nil {
             if let faultAt { note(now - faultAt, for: .held) }
         } else if isFirst {
             note(now - stamp.time, for: .delivery)
@@ -139,16 +139,16 @@ package struct TrialLedger: Sendable {
     /// Records a delivery that will never be acknowledged, so the broker has to deliver the message again.
     package mutating func hold(_ stamp: MessageStamp?) {
         guard let stamp else {
-            damaged += 1
+            corruptCount += 1
             return
         }
-        if stamp.run == run { held.insert(stamp.sequence) }
+        if stamp.run == run { awaitingRedelivery.insert(stamp.sequence) }
     }
 
     /// Records a message of the MQTT session that was offline.
     package mutating func replay(_ stamp: MessageStamp?) {
         guard let stamp else {
-            damaged += 1
+            corruptCount += 1
             return
         }
         if stamp.run == run && stamp.sequence < count { _ = replayed.insert(stamp.sequence) }
@@ -233,7 +233,7 @@ package struct TrialLedger: Sendable {
     }
 
     /// Like `timeline(around:)`, for the whole trial.
-    package var wholeTimeline: [(x: Double, y: Double)] {
+    package var wholeTrialTimeline: [(x: Double, y: Double)] {
         guard let faultAt, let first = sent.first, let last = sent.last else { return [] }
         return timeline(from: -(faultAt - first.due).inMilliseconds, to: (last.due - faultAt).inMilliseconds + 1)
     }
@@ -259,7 +259,7 @@ package struct TrialLedger: Sendable {
 
     package var integrity: Integrity {
         var counts = reconciliation.integrity()
-        counts.corrupt = damaged
+        counts.corrupt = corruptCount
         counts.foreign = foreignCount
         // The stream has no retention, so the time does not matter.
         if target.isStream { counts.offsets = offsets.findings(now: .zero) }
@@ -274,5 +274,5 @@ package struct TrialLedger: Sendable {
         return counts
     }
 
-    package var latenciesBefore: LatencySummary { beforeFault.summary }
+    package var latenciesBefore: LatencySummary { latenciesBeforeFault.summary }
 }

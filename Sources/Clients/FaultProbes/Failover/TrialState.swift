@@ -8,7 +8,7 @@ final class TrialState: @unchecked Sendable {
     let queue: String
     let run: UInt32
     /// Whether messages are being published, so that confirms and deliveries are expected.
-    var isFlowing = false
+    var isPublishing = false
 
     init(queue: String, run: UInt32, bodySize: Int, target: FailoverTarget) {
         self.queue = queue
@@ -28,12 +28,12 @@ final class TrialState: @unchecked Sendable {
         on eventLoop: any EventLoop, timeout: Double, until condition: @escaping @Sendable () -> Bool
     ) async throws -> Bool {
         while true {
-            let (isMet, seen) = try await eventLoop.submit { (condition(), self.ledger.progress) }.get()
+            let (isMet, lastProgress) = try await eventLoop.submit { (condition(), self.ledger.progress) }.get()
             if isMet { return true }
-            let hasMoved = try await Bench.wait(on: eventLoop, seconds: timeout) {
-                condition() || self.ledger.progress != seen
+            let hasProgressed = try await Bench.wait(on: eventLoop, seconds: timeout) {
+                condition() || self.ledger.progress != lastProgress
             }
-            guard hasMoved else { return false }
+            guard hasProgressed else { return false }
         }
     }
 }

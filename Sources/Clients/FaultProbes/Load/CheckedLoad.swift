@@ -41,11 +41,11 @@ package final class CheckedLoad: @unchecked Sendable {
     private var unconfirmed: [UInt64: UInt64] = [:]
     private var toResend: [UInt64]
     /// The number of new messages that the rate allows now.
-    private var due = 0.0
+    private var sendCredit = 0.0
     private var lastTick = Instant.now()
     private var nextTick = Instant.distantFuture
     /// The latest period in which this process was not scheduled.
-    private var lastPause = Instant.zero..<Instant.zero
+    private var lastStall = Instant.zero..<Instant.zero
     private(set) var longestPause = Interval.zero
     /// Nil while the publisher has no channel in confirm mode.
     private var lastProgress: Instant?
@@ -66,10 +66,10 @@ package final class CheckedLoad: @unchecked Sendable {
         publisher.onOpen = { [self] channel in
             server = publisher.server
             channel.onConfirm = { [self] in if channel === publisher.channel { confirmed($0, isPositive: $1) } }
-            channel.onReturn = { [self] in if channel === publisher.channel { returned($1.body) } }
+            channel.onReturn = { [self] in if channel === publisher.channel { handleReturn($1.body) } }
             channel.confirmSelect(publisher.then { [self] in lastProgress = .now() })
         }
-        publisher.onLoss = { [self] in
+        publisher.onConnectionLoss = { [self] in
             toResend = (toResend + unconfirmed.values).sorted()
             (unconfirmed, lastProgress, hasLostConnection) = ([:], nil, true)
         }
@@ -77,8 +77,8 @@ package final class CheckedLoad: @unchecked Sendable {
             if let wait { report(wait) }
             acknowledge()
         }
-        consumer.client.onLoss = { [self] in
-            consumer.noteLoss()
+        consumer.client.onConnectionLoss = { [self] in
+            consumer.recordConnectionLoss()
             ledger.noteDisconnectedConsumer()
             if consumer.client.lacksQueue { lacksQueue = true }
         }
@@ -107,9 +107,9 @@ package final class CheckedLoad: @unchecked Sendable {
                 if try await eventLoop.submit({ load.ledger.isSettled }).get() { break }
                 try await pause(seconds: 0.02)
             }
-            let (totals, saved) = try await eventLoop.submit { load.finish() }.get()
+            let (totals, savedState) = try await eventLoop.submit { load.finish() }.get()
             _ = try report(totals)
-            try save(saved)
+            try save(savedState)
             await load.close()
         }
     }
@@ -121,7 +121,7 @@ package final class CheckedLoad: @unchecked Sendable {
     }
 
     /// Whether the backlog is confirmed and the consumer has received a message.
-    var isFilled: Bool { ledger.newestConfirmed >= shape.backlog && due < 2 && consumer.hasReceived }
+    var isFilled: Bool { ledger.newestConfirmed >= shape.backlog && sendCredit < 2 && consumer.hasReceived }
     var hasUnconfirmed: Bool { !unconfirmed.isEmpty || !toResend.isEmpty }
     var sent: UInt64 { ledger.sent }
 
@@ -177,10 +177,10 @@ package final class CheckedLoad: @unchecked Sendable {
     }
 
     /// Sends a marker message after the stop. Once it is delivered, earlier messages that are missing count as lost.
-    func sendLastMessage() { if !hasUnconfirmed { toResend.append(ledger.send(at: .now())) } }
+    func sendEndMarker() { if !hasUnconfirmed { toResend.append(ledger.send(at: .now())) } }
 
     private func beginDrain() {
-        due = 0
+        sendCredit = 0
         consumer.beginDrain()
     }
 
@@ -193,16 +193,16 @@ package final class CheckedLoad: @unchecked Sendable {
         consumer.expect(through: ledger.newestConfirmed)
     }
 
-    private func notePause(at now: Instant) {
+    private func detectStall(at now: Instant) {
         guard now - nextTick > .milliseconds(20) else { return }
-        lastPause = nextTick..<now
+        lastStall = nextTick..<now
         longestPause = max(longestPause, now - nextTick)
     }
 
     /// Excludes this process's own pause from a wait: a response read right after it may have arrived at its start.
     private func earliestArrival(of now: Instant) -> Instant {
-        notePause(at: now)
-        return now - lastPause.upperBound < .milliseconds(5) ? lastPause.lowerBound : now
+        detectStall(at: now)
+        return now - lastStall.upperBound < .milliseconds(5) ? lastStall.lowerBound : now
     }
 
     private func report(_ wait: OutageLog.Wait) {
@@ -212,11 +212,11 @@ package final class CheckedLoad: @unchecked Sendable {
 
     private func tick() {
         guard !publisher.isClosed else { return }
-        let isIdle = order == .pause || order == .run && due < 1 && !hasUnconfirmed
+        let isIdle = order == .pause || order == .run && sendCredit < 1 && !hasUnconfirmed
         let period = order == .pause ? .idlePeriod : min(shape.interval, isIdle ? .idlePeriod : .milliseconds(5))
         eventLoop.scheduleTask(in: .nanoseconds(Int64(max(period.nanoseconds, 1_000_000)))) { self.tick() }
         let now = Instant.now()
-        notePause(at: now)
+        detectStall(at: now)
         nextTick = now + period
         acknowledge()
         if order == .run { createDueMessages(at: now) }
@@ -225,7 +225,7 @@ package final class CheckedLoad: @unchecked Sendable {
         guard let progress = lastProgress, let channel = publisher.channel, channel.isOpen else { return }
         if unconfirmed.isEmpty {
             lastProgress = now
-        } else if now - progress > shape.patience {
+        } else if now - progress > shape.silenceTimeout {
             return publisher.drop("no confirm")
         }
         let count = !isRefused ? toResend.count : unconfirmed.isEmpty ? min(1, toResend.count) : 0
@@ -238,17 +238,17 @@ package final class CheckedLoad: @unchecked Sendable {
 
     /// Creates the messages that are due. It does so even without a connection, so that their wait shows the outage.
     private func createDueMessages(at now: Instant) {
-        let room = ledger.hasCapacity ? shape.window - unconfirmed.count - toResend.count : 0
-        if room > 0 { due += min(now - lastTick, .idlePeriod * 2).inSeconds * shape.rate }
+        let windowSpace = ledger.hasCapacity ? shape.window - unconfirmed.count - toResend.count : 0
+        if windowSpace > 0 { sendCredit += min(now - lastTick, .idlePeriod * 2).inSeconds * shape.rate }
         // The first messages fill the backlog at once.
-        if ledger.isSettled { due = max(due, Double(shape.backlog)) }
-        let count = max(0, min(room, Int(due)))
+        if ledger.isSettled { sendCredit = max(sendCredit, Double(shape.backlog)) }
+        let count = max(0, min(windowSpace, Int(sendCredit)))
         for _ in 0..<count { toResend.append(ledger.send(at: now)) }
-        due -= Double(count)
+        sendCredit -= Double(count)
     }
 
     /// Resends a returned message. The broker confirms it too, although no queue has stored it.
-    private func returned(_ body: Bytes) {
+    private func handleReturn(_ body: Bytes) {
         lacksQueue = true
         let number = body.withUnsafeBytes(bodies.number)
         guard let (tag, number) = unconfirmed.first(where: { $0.value == number }) else { return }
@@ -271,7 +271,7 @@ package final class CheckedLoad: @unchecked Sendable {
         for wait in currentWaits(at: now) where wait.kind == .confirm { report(wait) }
         (lastConfirm, hasLostConnection) = (now, false)
         gaps.confirmed(at: now.nanoseconds / 1_000, isWaiting: hasUnconfirmed)
-        consumer.noteConfirm(at: now)
+        consumer.switchNodeIfStarved(at: now)
     }
 }
 

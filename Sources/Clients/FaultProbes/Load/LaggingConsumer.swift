@@ -16,11 +16,11 @@ final class LaggingConsumer {
 
     private let queue: String
     private let bodies: LoadBodies
-    private let patience: Interval
+    private let silenceTimeout: Interval
     private var prefetch: Int
     private var isDraining = false
     /// The unacknowledged deliveries of the current channel.
-    private var held = Ring<(tag: UInt64, number: UInt64)>()
+    private var unacked = Ring<(tag: UInt64, number: UInt64)>()
     private var newestReceived: UInt64 = 0
     /// Since when the consumer has had free prefetch while a confirmed message was undelivered.
     private var waitingSince: Instant?
@@ -31,7 +31,7 @@ final class LaggingConsumer {
     init(of queue: LoadQueue, shape: LoadShape, bodies: LoadBodies, eventLoop: any EventLoop) {
         self.queue = queue.name
         self.bodies = bodies
-        patience = shape.patience
+        silenceTimeout = shape.silenceTimeout
         prefetch = shape.prefetch
         client = queue.client("consumer", first: 2, shape: shape, eventLoop: eventLoop)
         client.onOpen = { [self] _ in subscribe() }
@@ -47,7 +47,7 @@ final class LaggingConsumer {
         client.consume(queue, prefetch: UInt16(prefetch)) { [self] delivery in
             guard !isFinished, let channel = client.channel else { return }
             guard let number = bodies.number(of: delivery.body) else { return channel.ack(delivery.deliveryTag) }
-            held.append((delivery.deliveryTag, number))
+            unacked.append((delivery.deliveryTag, number))
             newestReceived = max(newestReceived, number)
             let wait = wait(until: .now())
             (waitingSince, starvedSince, hasLostConnection) = (nil, nil, false)
@@ -57,31 +57,33 @@ final class LaggingConsumer {
 
     /// Acknowledges the oldest delivery if its number meets the condition, and returns that number.
     func acknowledge(if isDue: (UInt64) -> Bool) -> UInt64? {
-        guard !isFinished, let channel = client.channel, let (tag, number) = held.first, isDue(number) else {
+        guard !isFinished, let channel = client.channel, let (tag, number) = unacked.first, isDue(number) else {
             return nil
         }
-        held.popFirst()
+        unacked.popFirst()
         channel.ack(tag)
         return number
     }
 
     /// Starts a wait if a confirmed message is outstanding. During the drain, a missing message is a loss, not a wait.
     func expect(through confirmed: UInt64) {
-        if waitingSince == nil, !isDraining, held.count < prefetch, confirmed > newestReceived { waitingSince = .now() }
+        if waitingSince == nil, !isDraining, unacked.count < prefetch, confirmed > newestReceived {
+            waitingSince = .now()
+        }
     }
 
     /// Moves to the next address if confirms arrive but deliveries do not: the consumer's node may be partitioned.
-    func noteConfirm(at now: Instant) {
+    func switchNodeIfStarved(at now: Instant) {
         guard waitingSince != nil || isDraining, client.channel != nil else { return }
         guard let since = starvedSince else {
             starvedSince = now
             return
         }
-        if now - since > patience { client.drop("no delivery") }
+        if now - since > silenceTimeout { client.drop("no delivery") }
     }
 
-    func noteLoss() {
-        held.removeAll()
+    func recordConnectionLoss() {
+        unacked.removeAll()
         (starvedSince, hasLostConnection, lastLoss) = (nil, true, .now())
     }
 

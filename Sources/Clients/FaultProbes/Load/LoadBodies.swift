@@ -7,20 +7,21 @@ struct LoadBodies {
     /// Distinguishes this load's messages from those of earlier loads and other publishers.
     let prefix: String
     private let size: Int
-    private let noise: [UInt8]
+    private let randomPadding: [UInt8]
 
     init(prefix: String?, size: Int) {
         self.prefix = prefix ?? "load \(String(UInt32.random(in: 0 ... .max), radix: 16)) message "
         self.size = size
         var random = SeededRandom(seed: .random(in: 0 ... .max))
-        noise = size == 0 ? [] : (0..<size + Self.paddingOffsets).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+        randomPadding =
+            size == 0 ? [] : (0..<size + Self.paddingOffsets).map { _ in UInt8(truncatingIfNeeded: random.next()) }
     }
 
     func body(_ number: UInt64) -> [UInt8] {
         let name = Array("\(prefix)\(number)".utf8)
         guard name.count < size else { return name }
         let start = Int(number &* 7_919 % UInt64(Self.paddingOffsets))
-        return name + [UInt8(ascii: " ")] + noise[start..<start + size - name.count - 1]
+        return name + [UInt8(ascii: " ")] + randomPadding[start..<start + size - name.count - 1]
     }
 
     /// Returns a body's number; nil if the message is foreign or corrupt. A corrupt message then counts as lost.

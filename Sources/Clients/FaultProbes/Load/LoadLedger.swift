@@ -69,10 +69,10 @@ package struct LoadLedger {
     }
 
     /// `lossDistance`, unless the load is faster than usual.
-    private var distance = LoadLedger.lossDistance
+    private var effectiveLossDistance = LoadLedger.lossDistance
     /// The number of outstanding messages at which the publisher has to wait.
     private var limit = 50_000
-    private var open: [UInt64: Message] = [:]
+    private var outstanding: [UInt64: Message] = [:]
     private var counts = LoadTotals()
     private var newestDelivered: UInt64 = 0
     package private(set) var newestConfirmed: UInt64 = 0
@@ -89,8 +89,8 @@ package struct LoadLedger {
     package init() {}
 
     package init(rate: Double, backlog: Int) {
-        distance = max(distance, UInt64(rate * Self.holdTime.inSeconds))
-        limit = 3 * Int(distance) + backlog
+        effectiveLossDistance = max(effectiveLossDistance, UInt64(rate * Self.holdTime.inSeconds))
+        limit = 3 * Int(effectiveLossDistance) + backlog
     }
 
     /// The time since the checkpoint does not count as a wait.
@@ -98,7 +98,7 @@ package struct LoadLedger {
         (counts, newestDelivered, next) = (checkpoint.counts, checkpoint.newestDelivered, checkpoint.next)
         (newestConfirmed, lastDisconnection) = (next - 1, next)
         for number in checkpoint.unconfirmed.union(checkpoint.undelivered) {
-            open[number] = Message(
+            outstanding[number] = Message(
                 sentAt: now, successor: checkpoint.unconfirmed.contains(number) ? nil : next,
                 isDelivered: !checkpoint.undelivered.contains(number))
         }
@@ -106,19 +106,20 @@ package struct LoadLedger {
 
     package var checkpoint: Checkpoint {
         Checkpoint(
-            counts: counts, unconfirmed: Set(unconfirmed), undelivered: Set(open.filter { !$0.value.isDelivered }.keys),
+            counts: counts, unconfirmed: Set(unconfirmed),
+            undelivered: Set(outstanding.filter { !$0.value.isDelivered }.keys),
             newestDelivered: newestDelivered, next: next)
     }
 
-    package var unconfirmed: [UInt64] { open.filter { !$0.value.isConfirmed }.keys.sorted() }
-    package var hasCapacity: Bool { open.count < limit }
+    package var unconfirmed: [UInt64] { outstanding.filter { !$0.value.isConfirmed }.keys.sorted() }
+    package var hasCapacity: Bool { outstanding.count < limit }
     package func wasSent(_ number: UInt64) -> Bool { number < next }
     var sent: UInt64 { next - 1 }
-    package var isSettled: Bool { open.isEmpty }
+    package var isSettled: Bool { outstanding.isEmpty }
 
     /// Returns the number of a new message.
     package mutating func send(at now: Instant) -> UInt64 {
-        open[next] = Message(sentAt: now)
+        outstanding[next] = Message(sentAt: now)
         next += 1
         return next - 1
     }
@@ -126,24 +127,24 @@ package struct LoadLedger {
     /// - Returns: how long the message has waited, unless it was confirmed before.
     @discardableResult
     package mutating func confirm(_ number: UInt64, at now: Instant) -> Interval? {
-        guard var message = open[number], !message.isConfirmed else { return nil }
+        guard var message = outstanding[number], !message.isConfirmed else { return nil }
         message.successor = next
         newestConfirmed = max(newestConfirmed, number)
         counts.confirmed += 1
-        noteWait(now - message.sentAt, at: now)
-        open[number] = message.isDelivered ? nil : message
+        recordWait(now - message.sentAt, at: now)
+        outstanding[number] = message.isDelivered ? nil : message
         return now - message.sentAt
     }
 
     package mutating func deliver(_ number: UInt64) {
-        guard var message = open[number], !message.isDelivered else {
+        guard var message = outstanding[number], !message.isDelivered else {
             counts.repeated += 1
             return
         }
         message.isDelivered = true
         counts.delivered += 1
         newestDelivered = max(newestDelivered, number)
-        open[number] = message.isConfirmed ? nil : message
+        outstanding[number] = message.isConfirmed ? nil : message
     }
 
     package mutating func noteDisconnectedConsumer() { lastDisconnection = next }
@@ -151,7 +152,7 @@ package struct LoadLedger {
     /// Call when `holdTime` has passed since the last lost connection, so the broker has requeued its messages.
     package mutating func noteReturnedMessages() { lastDisconnection = nil }
 
-    private mutating func noteWait(_ wait: Interval, at now: Instant) {
+    private mutating func recordWait(_ wait: Interval, at now: Instant) {
         let currentSecond = now.nanoseconds / 1_000_000_000
         for _ in 0..<min(currentSecond - min(currentSecond, second), 3) { recentWaits = recentWaits.dropFirst() + [0] }
         second = max(second, currentSecond)
@@ -161,21 +162,21 @@ package struct LoadLedger {
 
     /// Returns the totals. An unconfirmed message counts with its wait so far.
     package mutating func totals(at now: Instant) -> LoadTotals {
-        let oldest = open.values.filter { !$0.isConfirmed }.map(\.sentAt).min()
-        noteWait(oldest.map { now - $0 } ?? .zero, at: now)
+        let oldest = outstanding.values.filter { !$0.isConfirmed }.map(\.sentAt).min()
+        recordWait(oldest.map { now - $0 } ?? .zero, at: now)
         var totals = counts
         var position = LoadTotals.Position(
             newestConfirmed: newestConfirmed, checkedThrough: newestConfirmed, overdue: 0)
         // Keep lost messages in case they still arrive, unless they fill the ledger and would block the publisher.
         let forgetsLost = !hasCapacity
-        for (number, message) in open {
+        for (number, message) in outstanding {
             guard let successor = message.successor else { continue }
             let isOvertaken = successor <= newestDelivered
             let mayBeHeld =
-                lastDisconnection.map { min($0, number) + distance > newestDelivered } ?? false
+                lastDisconnection.map { min($0, number) + effectiveLossDistance > newestDelivered } ?? false
             if isOvertaken && !mayBeHeld {
                 totals.lost += 1
-                if forgetsLost { (open[number], counts.lost) = (nil, counts.lost + 1) }
+                if forgetsLost { (outstanding[number], counts.lost) = (nil, counts.lost + 1) }
                 continue
             }
             totals.pending += 1

@@ -37,7 +37,7 @@ package struct LoadQueue: Sendable {
     func client(_ role: String, first: Int, shape: LoadShape, eventLoop: any EventLoop) -> AMQPProbeClient {
         var rotated = AMQPProbeClient.rotated(addresses, first: first, name: "\(isTemporary ? name : "load") \(role)")
         for index in rotated.indices {
-            rotated[index].connectTimeoutMilliseconds = max(1_000, Int64(shape.patience.inMilliseconds) / 2)
+            rotated[index].connectTimeoutMilliseconds = max(1_000, Int64(shape.silenceTimeout.inMilliseconds) / 2)
         }
         return AMQPProbeClient(addresses: rotated, retryMilliseconds: shape.retryMilliseconds, eventLoop: eventLoop)
     }

@@ -11,21 +11,21 @@ package struct LoadShape: Sendable {
     /// The padded body size. A body is never shorter than its prefix and number.
     var bodySize = 0
     /// How long a client waits for a confirm or a delivery before it tries the next address.
-    var patience = Interval.seconds(2)
+    var silenceTimeout = Interval.seconds(2)
     var retryMilliseconds: Int64 = 50
 
     /// The load of the demo and of `warren local load`.
-    package static let light = flowing(at: 200)
+    package static let light = steadyFlow(at: 200)
 
     /// A steady flow whose consumer lags one second behind.
-    static func flowing(at rate: Double) -> LoadShape {
+    static func steadyFlow(at rate: Double) -> LoadShape {
         let backlog = max(2, Int(rate))
         return LoadShape(rate: rate, backlog: backlog, prefetch: min(backlog / 2, 1_000))
     }
 
     /// A backlog that stays until the end. A consumer keeps the queue from expiring, and acknowledges one message a
     /// minute to avoid the consumer timeout.
-    static func standing(_ count: Int) -> LoadShape {
+    static func fixedBacklog(_ count: Int) -> LoadShape {
         LoadShape(rate: 1.0 / 60, backlog: count, prefetch: 1, retryMilliseconds: 500)
     }
 

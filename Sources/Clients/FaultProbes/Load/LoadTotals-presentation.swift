@@ -11,25 +11,25 @@ extension LoadTotals {
 
     /// The counts, and the verdict. It says "0 lost" only if no message is pending.
     package func account(isRunning: Bool) -> String {
-        let again = repeated == 0 ? "" : " (\(repeated.grouped) again)"
-        var parts = ["\(confirmed.grouped) confirmed", "\(delivered.grouped) delivered\(again)"]
-        if pending > 0 { parts.append("\(pending.grouped) \(isRunning ? "at risk" : "not delivered")") }
+        let repeatedText = repeated == 0 ? "" : " (\(repeated.withCommas) again)"
+        var parts = ["\(confirmed.withCommas) confirmed", "\(delivered.withCommas) delivered\(repeatedText)"]
+        if pending > 0 { parts.append("\(pending.withCommas) \(isRunning ? "at risk" : "not delivered")") }
         if let overdue = position?.overdue, overdue > 0, isRunning {
-            parts.append("of which \(overdue.grouped) are overdue")
+            parts.append("of which \(overdue.withCommas) are overdue")
         }
-        if lost > 0 || pending == 0 { parts.append("\(lost.grouped) lost") }
+        if lost > 0 || pending == 0 { parts.append("\(lost.withCommas) lost") }
         let unknown = lost == 0 && pending > 0 ? " The verdict is unknown until those are delivered." : ""
         return "Messages: \(parts.joined(separator: ", ")).\(unknown)"
     }
 
     /// Reports whether the messages that were confirmed by the time of `after` survived a fault since `before`.
     package func verdict(since before: LoadTotals, through after: LoadTotals) -> (text: String, isClean: Bool) {
-        let risk = "Confirmed messages at risk: \(before.pending.grouped)"
-        if lost > before.lost { return ("\(risk), and \((lost - before.lost).grouped) lost.", false) }
+        let atRiskText = "Confirmed messages at risk: \(before.pending.withCommas)"
+        if lost > before.lost { return ("\(atRiskText), and \((lost - before.lost).withCommas) lost.", false) }
         guard accounts(for: after) else {
-            return ("\(risk). The verdict is unknown, because some have not been delivered yet.", false)
+            return ("\(atRiskText). The verdict is unknown, because some have not been delivered yet.", false)
         }
-        return ("\(risk), all delivered, 0 lost.", true)
+        return ("\(atRiskText), all delivered, 0 lost.", true)
     }
 
     package func json(isRunning: Bool, isPaused: Bool) -> String {

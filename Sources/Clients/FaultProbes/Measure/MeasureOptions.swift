@@ -13,7 +13,7 @@ package struct MeasureOptions: Sendable {
     package var backlog: Int?
     /// `--patience`: how long a client waits for a confirm or a delivery before it tries the next address.
     package var patience = Interval.seconds(5)
-    package var minimumOutage = OutageLog.usualMinimum
+    package var minimumOutage = OutageLog.defaultMinimumOutage
     /// A longer outage fails the run.
     package var maximumOutage: Interval?
     /// After this long without a confirm at the end, the verdict is unknown.
@@ -25,11 +25,11 @@ package struct MeasureOptions: Sendable {
 
     /// The measured queue, and the backlog's queue unless the backlog is 0.
     var loads: [(queue: LoadQueue, shape: LoadShape)] {
-        [(queue, LoadShape.flowing(at: rate)), (queue + ".backlog", .standing(backlogCount))]
+        [(queue, LoadShape.steadyFlow(at: rate)), (queue + ".backlog", .fixedBacklog(backlogCount))]
             .filter { $1.backlog > 0 }
             .map { name, shape in
                 var shape = shape
-                (shape.bodySize, shape.patience) = (bodySize, patience)
+                (shape.bodySize, shape.silenceTimeout) = (bodySize, patience)
                 return (LoadQueue(name, addresses: addresses, isTemporary: true), shape)
             }
     }

@@ -5,8 +5,8 @@ import Primitives
 
 extension MeasureOptions {
     var loadDescription: String {
-        "\(rate.grouped) messages of \(bodySize.grouped) bytes per second"
-            + (backlogCount > 0 ? " and a backlog of \(backlogCount.grouped)" : "")
+        "\(rate.withCommas) messages of \(bodySize.withCommas) bytes per second"
+            + (backlogCount > 0 ? " and a backlog of \(backlogCount.withCommas)" : "")
     }
 }
 
@@ -28,10 +28,11 @@ extension MeasureReport {
             failures.insert("the limit is \(limit.phrase), and an outage lasted \(longest)", at: 0)
         }
         if integrity.lost > 0 {
-            failures.insert("\(server.name) lost \(integrity.lost.grouped) of \(confirmed)", at: 0)
+            failures.insert("\(server.name) lost \(integrity.lost.withCommas) of \(confirmed)", at: 0)
         }
         let unknown =
-            "whether \(unchecked.grouped) of \(confirmed) were lost is unknown, because the queues could not be drained"
+            "whether \(unchecked.withCommas) of \(confirmed) were lost is unknown, "
+            + "because the queues could not be drained"
         guard failures.isEmpty else {
             return "FAILED: " + (failures + (lost == nil ? [unknown] : [])).joined(separator: "; ") + "."
         }
@@ -49,26 +50,26 @@ extension MeasureReport {
 
     private var keyMetrics: [KeyMetric] {
         var basis = "no wait reached \(options.minimumOutage.phrase)"
-        if let spread = Spread(log.outages.map(\.length)) {
-            basis = log.count == 1 ? "one outage" : "worst of \(log.count.grouped) outages"
+        if let spread = DurationSample(log.outages.map(\.length)) {
+            basis = log.count == 1 ? "one outage" : "worst of \(log.count.withCommas) outages"
             if log.count == log.outages.count && log.count > 2 { basis += "; median \(spread.median.phrase)" }
         }
         let time = longestOutage.map { ($0.hasEnded ? "" : "> ") + $0.length.phrase } ?? "no outage"
         let atRisk = options.loads.reduce(0) { $0 + $1.shape.backlog }
-        let rest = unchecked > 0 ? "\(unchecked.grouped) not checked" : "\(atRisk.grouped) at risk throughout"
+        let rest = unchecked > 0 ? "\(unchecked.withCommas) not checked" : "\(atRisk.withCommas) at risk throughout"
         return [
             .failoverTime(time, note: basis, isBad: exceedsMaximum),
             .longestWait(longestWait.phrase, note: "a confirm usually took \(confirms.summary.p50.phrase)"),
-            .messagesLost(lost, note: "\(integrity.confirmed.grouped) confirmed; \(rest)"),
+            .messagesLost(lost, note: "\(integrity.confirmed.withCommas) confirmed; \(rest)"),
         ]
     }
 
     private var remarks: [String] {
         var remarks: [String] = []
         if isCommandCutShort { remarks.append("The command was ended before it had finished.") }
-        if ownPause >= options.minimumOutage {
+        if longestStall >= options.minimumOutage {
             remarks.append(
-                "This program was itself held up for as long as \(ownPause.phrase), which counts as no outage.")
+                "This program was itself held up for as long as \(longestStall.phrase), which counts as no outage.")
         }
         if unchecked > 0, let blockingReason { remarks.append("The clients' last error was: \(blockingReason).") }
         if !leftQueues.isEmpty {
@@ -132,7 +133,7 @@ extension MeasureReport {
             ("Load", "One publisher with confirms and one consumer on a quorum queue; \(options.loadDescription)."),
             ("Patience", "A client tries the next address after \(options.patience.phrase) without an answer."),
         ]
-        if let failureTimeout { runInfo.append(("cluster.failure_timeout", "\(failureTimeout.grouped) ms")) }
+        if let failureTimeout { runInfo.append(("cluster.failure_timeout", "\(failureTimeout.withCommas) ms")) }
         return page.html(runInfo: runInfo, environment: environment)
     }
 

@@ -25,7 +25,7 @@ package struct MeasureReport: Sendable {
     package var commandStatus: Int32?
     package var isCommandCutShort = false
     /// The longest time for which this process was not scheduled, and so could not measure.
-    var ownPause = Interval.zero
+    var longestStall = Interval.zero
     /// Anything else that fails the run, as clauses.
     package var problems: [String] = []
     /// Known only for the local cluster.

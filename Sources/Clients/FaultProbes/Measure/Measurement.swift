@@ -55,7 +55,10 @@ package final class Measurement: @unchecked Sendable {
         try await withEventLoop { eventLoop in
             let measurement = try Measurement(options: options, host: host, eventLoop: eventLoop)
             try await measurement.begin()
-            let tasks = [Task { try await measurement.watch() }, Task { try await measurement.replaceMissingQueues() }]
+            let tasks = [
+                Task { try await measurement.pollPeriodically() },
+                Task { try await measurement.replaceMissingQueues() },
+            ]
             await faults()
             try await measurement.drain()
             for task in tasks { task.cancel() }
@@ -100,11 +103,11 @@ package final class Measurement: @unchecked Sendable {
             let (isFilled, blockingReason) = try await eventLoop.submit { [self] () -> (Bool, String?) in
                 let now = Instant.now()
                 // Time the measured queue from the start: it gets confirms even if its consumer is refused.
-                let stalled = loads.first {
+                let stalledLoad = loads.first {
                     !$0.isFilled && now - ($0 === loads[0] ? began : $0.lastConfirm) > Self.setupTimeout
                 }
                 return (
-                    loads.allSatisfy(\.isFilled), stalled.map { $0.blockingReason ?? "the broker does not confirm" }
+                    loads.allSatisfy(\.isFilled), stalledLoad.map { $0.blockingReason ?? "the broker does not confirm" }
                 )
             }.get()
             if isFilled { return }
@@ -116,7 +119,7 @@ package final class Measurement: @unchecked Sendable {
         }
     }
 
-    private func watch() async throws {
+    private func pollPeriodically() async throws {
         for round in 0... {
             try await poll()
             if round % 10 == 0 { host.status(try await eventLoop.submit { self.status() }.get()) }
@@ -129,8 +132,9 @@ package final class Measurement: @unchecked Sendable {
         let totals = loads[0].totals()
         let wait = loads[0].currentWaits(at: now).map(\.length).max() ?? .zero
         let state = wait >= options.minimumOutage ? "; OUTAGE for \(wait.phrase) so far" : ""
-        return "\((now - report.start).inSeconds.fixed(0)) s: \(totals.confirmed.grouped) confirmed, "
-            + report.log.count.counted("outage") + (totals.lost > 0 ? ", \(totals.lost.grouped) missing" : "") + state
+        return "\((now - report.start).inSeconds.fixed(0)) s: \(totals.confirmed.withCommas) confirmed, "
+            + report.log.count.counted("outage") + (totals.lost > 0 ? ", \(totals.lost.withCommas) missing" : "")
+            + state
     }
 
     /// Prints the announcements and the outages that have ended.
@@ -164,14 +168,14 @@ package final class Measurement: @unchecked Sendable {
     private func drain() async throws {
         try await eventLoop.submit { [self] in for load in loads { load.order = .stop } }.get()
         let began = Instant.now()
-        var (fewest, lastProgress, hasExplained) = (UInt64.max, began, false)
+        var (lowestPending, lastProgress, hasExplained) = (UInt64.max, began, false)
         var lossSeenAt: Instant?
         for round in 1... {
             try await pause(seconds: 0.05)
             let (pending, lost, isOpen, heldUntil) = try await eventLoop.submit { [self] in
                 let totals = loads.map { $0.totals() }
                 let open = zip(loads, totals).filter { $0.hasUnconfirmed || $1.pending > 0 }.map(\.0)
-                if round % 5 == 0 { for load in open { load.sendLastMessage() } }
+                if round % 5 == 0 { for load in open { load.sendEndMarker() } }
                 let isServed = open.allSatisfy { Instant.now() - $0.lastConfirm < .seconds(2) }
                 return (
                     totals.reduce(0) { $0 + $1.pending }, totals.reduce(0) { $0 + $1.lost }, !open.isEmpty,
@@ -184,7 +188,7 @@ package final class Measurement: @unchecked Sendable {
                 if lost == 0 || now - (lossSeenAt ?? now) > .seconds(1) { return }
                 lossSeenAt = lossSeenAt ?? now
             }
-            if pending < fewest { (fewest, lastProgress) = (pending, now) }
+            if pending < lowestPending { (lowestPending, lastProgress) = (pending, now) }
             let deadline = max(
                 lastProgress + options.drainTimeout, min(heldUntil ?? .zero, began + LoadLedger.holdTime) + .seconds(2))
             guard now < deadline, !host.isInterrupted() else { return }
@@ -198,7 +202,7 @@ package final class Measurement: @unchecked Sendable {
     }
 
     private func finishReport() -> MeasureReport {
-        (report.end, report.ownPause) = (.now(), loads[0].longestPause)
+        (report.end, report.longestStall) = (.now(), loads[0].longestPause)
         report.confirms.extend(to: report.end)
         (loads[0].onWait, loads[0].onConfirm) = ({ _ in }, { _, _ in })
         for load in loads {
@@ -212,11 +216,11 @@ package final class Measurement: @unchecked Sendable {
     @discardableResult
     private func cleanUp(_ declared: [LoadQueue]? = nil) async -> [String] {
         for load in loads { await load.close() }
-        var left: [String] = []
+        var undeletedQueues: [String] = []
         for queue in declared ?? queues {
-            if left.isEmpty, (try? await queue.delete()) != nil { continue }
-            left.append(queue.name)
+            if undeletedQueues.isEmpty, (try? await queue.delete()) != nil { continue }
+            undeletedQueues.append(queue.name)
         }
-        return left
+        return undeletedQueues
     }
 }

@@ -57,14 +57,14 @@ package struct OutageLog: Sendable {
     }
 
     /// The default for the shortest wait that counts as an outage without a fault or a lost connection.
-    package static let usualMinimum = Interval.milliseconds(50)
+    package static let defaultMinimumOutage = Interval.milliseconds(50)
     package static let limit = 10_000
     /// A wait begins when a message is sent, which may be this long before the fault that delays the message.
-    private static let lead = Interval.milliseconds(50)
+    private static let maximumLead = Interval.milliseconds(50)
 
     private let minimum: Interval
     /// A moving average of the waits without a fault.
-    private var usualWait = Interval.zero
+    private var averageWait = Interval.zero
     /// Outages that a wait of the other client may still extend.
     private var open: [Outage] = []
     /// Ordered by end time. Beyond `limit`, the shortest are dropped.
@@ -73,7 +73,7 @@ package struct OutageLog: Sendable {
     /// Beyond `limit`, the oldest are dropped.
     private(set) var events: [Event] = []
 
-    package init(minimum: Interval = usualMinimum) { self.minimum = minimum }
+    package init(minimum: Interval = defaultMinimumOutage) { self.minimum = minimum }
 
     package mutating func add(_ announcement: Announcement) {
         if announcement.kind == .repair, let node = announcement.node,
@@ -91,9 +91,9 @@ package struct OutageLog: Sendable {
     }
 
     package mutating func record(_ wait: Wait, hasEnded: Bool = true) {
-        let isUnusual = wait.length >= min(minimum, max(.milliseconds(5), usualWait * 4))
-        if wait.length < minimum { usualWait = (usualWait * 63 + wait.length) / 64 }
-        guard isUnusual || wait.hasLostConnection else { return }
+        let isLongEnough = wait.length >= min(minimum, max(.milliseconds(5), averageWait * 4))
+        if wait.length < minimum { averageWait = (averageWait * 63 + wait.length) / 64 }
+        guard isLongEnough || wait.hasLostConnection else { return }
         var outage = Outage(longest: wait, lengths: [wait.kind: wait.length], hasLostConnection: wait.hasLostConnection)
         outage.hasEnded = hasEnded
         for other in open where other.longest.coincides(with: wait) {
@@ -109,32 +109,32 @@ package struct OutageLog: Sendable {
     ///
     /// - Parameter horizon: all waits that began before this time, and all announcements, have been recorded.
     package mutating func settle(before horizon: Instant) -> [Outage] {
-        let ready = open.filter { $0.longest.to <= horizon }.sorted { $0.began < $1.began }
+        let endedOutages = open.filter { $0.longest.to <= horizon }.sorted { $0.began < $1.began }
         open.removeAll { $0.longest.to <= horizon }
-        var settled: [Outage] = []
-        for var outage in ready {
+        var finalOutages: [Outage] = []
+        for var outage in endedOutages {
             let cause = events.lastIndex { explains($0, outage) }
             // A failover after a crash takes milliseconds, so only the preceding fault distinguishes it from noise.
             let isFailover = cause.map { !events[$0].hasOutage && isDirectEffect(outage, of: events[$0]) } ?? false
             guard outage.length >= minimum || outage.hasLostConnection || isFailover else { continue }
             if let cause { (outage.cause, events[cause].hasOutage) = (events[cause].announcement.description, true) }
-            settled.append(outage)
+            finalOutages.append(outage)
         }
-        count += settled.count
-        outages += settled
+        count += finalOutages.count
+        outages += finalOutages
         if outages.count > Self.limit {
             outages = outages.sorted { $0.length > $1.length }.prefix(Self.limit * 9 / 10).sorted {
                 $0.began < $1.began
             }
         }
-        return settled
+        return finalOutages
     }
 
     private func explains(_ event: Event, _ outage: Outage) -> Bool {
         let time = event.announcement.time
         // A repair that comes after the start of an outage cannot have caused it.
-        let lead = event.announcement.isRepair ? .zero : min(Self.lead, outage.length / 2)
-        guard time <= outage.began + lead else { return false }
+        let maximumLead = event.announcement.isRepair ? .zero : min(Self.maximumLead, outage.length / 2)
+        guard time <= outage.began + maximumLead else { return false }
         // Allow longer after a user's mark: it is the fault's only announcement, and a pod may take 30 s to stop.
         let maximumLag = Interval.seconds(event.announcement.kind == .mark ? 60 : 5)
         return event.ended.map { outage.began <= $0 + maximumLag } ?? true

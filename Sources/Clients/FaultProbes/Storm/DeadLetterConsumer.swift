@@ -8,25 +8,25 @@ import Primitives
 final class DeadLetterConsumer: @unchecked Sendable {
     private static let prefetch: UInt16 = 200
 
-    private let board: StormState
+    private let state: StormState
     let client: AMQPProbeClient
 
-    init(board: StormState, options: StormOptions, eventLoop: any EventLoop) {
-        self.board = board
+    init(state: StormState, options: StormOptions, eventLoop: any EventLoop) {
+        self.state = state
         client = AMQPProbeClient(storm: options.addresses, first: 0, name: "storm dead letters", eventLoop: eventLoop)
         client.onOpen = { self.consume(on: $0) }
     }
 
     private func consume(on channel: AMQPChannel) {
-        client.consume(board.deadLetters, prefetch: Self.prefetch) { delivery in
-            self.noteDeadLetter(Message(delivery))
+        client.consume(state.deadLetters, prefetch: Self.prefetch) { delivery in
+            self.recordDeadLetter(Message(delivery))
             channel.ack(delivery.deliveryTag)
         }
     }
 
-    private func noteDeadLetter(_ message: Message) {
+    private func recordDeadLetter(_ message: Message) {
         let stamp = message.body.withUnsafeBytes { body in
-            board.bodies.first { $0.size == body.count }?.read(body)
+            state.bodies.first { $0.size == body.count }?.read(body)
         }
         // The newest `x-death` entry comes first.
         var death = FieldTable()
@@ -34,8 +34,8 @@ final class DeadLetterConsumer: @unchecked Sendable {
             death = newest
         }
         let queue = death["queue"]?.text
-        board.ledger.noteDeadLetter(
-            stamp, queue: board.queues.firstIndex { $0.name == queue }, reason: death["reason"]?.text ?? "nothing",
+        state.ledger.recordDeadLetter(
+            stamp, queue: state.queues.firstIndex { $0.name == queue }, reason: death["reason"]?.text ?? "nothing",
             at: .now())
     }
 }

@@ -17,14 +17,14 @@ package struct FaultInjector: Sendable {
     func prepare(for faults: [StormFaultKind]) async throws {
         guard faults.contains(where: \.needsDedicatedDisk) else { return }
         for node in 1...nodes {
-            if let why = try await run(["Chaos/slow-disk", String(node), "--prepare"]) {
-                throw BenchError.faultFailed(why)
+            if let failure = try await run(["Chaos/slow-disk", String(node), "--prepare"]) {
+                throw BenchError.faultFailed(failure)
             }
         }
     }
 
     /// Injects and heals a fault. `wasInjected` is false if it was skipped; `problem` is nil on success.
-    package func play(_ fault: StormFault) async throws -> (wasInjected: Bool, problem: String?) {
+    package func injectAndHeal(_ fault: StormFault) async throws -> (wasInjected: Bool, problem: String?) {
         for step in fault.steps(nodes: nodes) {
             switch step {
             case .rest(let time): try await pause(seconds: time.inSeconds)
@@ -40,12 +40,14 @@ package struct FaultInjector: Sendable {
     /// Restarts and reports the nodes that exited unexpectedly.
     ///
     /// - Parameter downed: the nodes that a fault has just stopped and restarted.
-    func restartExitedNodes(except downed: Set<Int>) async throws -> [String] {
+    func restartExitedNodes(except terminatedNodes: Set<Int>) async throws -> [String] {
         var problems: [String] = []
-        for node in 1...nodes where !downed.contains(node) {
+        for node in 1...nodes where !terminatedNodes.contains(node) {
             guard try await run(["Cluster/node", String(node), "pid"]) != nil else { continue }
             problems.append("node \(node) exited unexpectedly")
-            if let why = try await run(["Cluster/node", String(node), "start", "--no-wait"]) { problems.append(why) }
+            if let failure = try await run(["Cluster/node", String(node), "start", "--no-wait"]) {
+                problems.append(failure)
+            }
         }
         return problems
     }
@@ -57,11 +59,11 @@ package struct FaultInjector: Sendable {
     /// Ends all faults and brings all nodes back.
     func heal() async throws -> [String] {
         var problems: [String] = []
-        if let why = try await endFaults() { problems.append(why) }
+        if let failure = try await endFaults() { problems.append(failure) }
         // Start all nodes before waiting, because a node may need its peers to become ready.
         for arguments in [["start", "--no-wait"], ["wait"]] {
             for node in 1...nodes {
-                if let why = try await run(["Cluster/node", String(node)] + arguments) { problems.append(why) }
+                if let failure = try await run(["Cluster/node", String(node)] + arguments) { problems.append(failure) }
             }
         }
         return problems
@@ -70,16 +72,16 @@ package struct FaultInjector: Sendable {
     /// Kills and restarts all nodes, so that only the state on disk survives.
     func restartAll() async throws -> [String] {
         let fault = StormFault(kind: .killAll, node: 1, milliseconds: 0)
-        let played = try await play(fault)
-        return [played.problem].compactMap(\.self) + (try await heal())
+        let outcome = try await injectAndHeal(fault)
+        return [outcome.problem].compactMap(\.self) + (try await heal())
     }
 
     // MARK: Commands
 
     /// Returns nil if the command succeeds, and otherwise the command with its last line of output.
     private func run(_ words: [String]) async throws -> String? {
-        let answer = try await ChildCommand.run(commands.arguments(words), seconds: 180)
-        return answer.status == 0 ? nil : "\(commands.text(words)): \(answer.lastLine)"
+        let commandResult = try await ChildCommand.run(commands.arguments(words), seconds: 180)
+        return commandResult.status == 0 ? nil : "\(commands.text(words)): \(commandResult.lastLine)"
     }
 
     private func runTogether(_ commands: [[String]]) async throws -> String? {

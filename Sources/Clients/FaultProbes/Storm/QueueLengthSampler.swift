@@ -5,7 +5,7 @@ import NIOCore
 
 /// Polls the number of ready messages in the queues that have a length limit. It lives on its event loop.
 final class QueueLengthSampler: @unchecked Sendable {
-    private let board: StormState
+    private let state: StormState
     private let eventLoop: any EventLoop
     private let queues: [Int]
     let client: AMQPProbeClient
@@ -14,13 +14,13 @@ final class QueueLengthSampler: @unchecked Sendable {
     private var isPolling = false
     private(set) var measurements: UInt64 = 0
 
-    init(board: StormState, options: StormOptions, eventLoop: any EventLoop) {
-        self.board = board
+    init(state: StormState, options: StormOptions, eventLoop: any EventLoop) {
+        self.state = state
         self.eventLoop = eventLoop
-        queues = board.queues.indices.filter { board.queues[$0].feature?.hasLimit ?? false }
+        queues = state.queues.indices.filter { state.queues[$0].feature?.hasLimit ?? false }
         client = AMQPProbeClient(storm: options.addresses, first: 1, name: "storm gauge", eventLoop: eventLoop)
         client.onTick = { self.pollLength() }
-        client.onLoss = { self.isPolling = false }
+        client.onConnectionLoss = { self.isPolling = false }
     }
 
     private func pollLength() {
@@ -29,14 +29,14 @@ final class QueueLengthSampler: @unchecked Sendable {
         let queue = queues[next % queues.count]
         next += 1
         Task {
-            // A failure closes the channel, which `onLoss` handles.
-            let answer = try? await channel.declareQueue(self.board.queues[queue].name, passive: true)
+            // A failure closes the channel, which `onConnectionLoss` handles.
+            let answer = try? await channel.declareQueue(self.state.queues[queue].name, passive: true)
             self.eventLoop.execute {
                 guard channel === self.client.channel else { return }
                 self.isPolling = false
                 guard let answer else { return }
                 self.measurements += 1
-                self.board.ledger.measure(UInt64(answer.messageCount), queue: queue, at: .now())
+                self.state.ledger.measure(UInt64(answer.messageCount), queue: queue, at: .now())
             }
         }
     }

@@ -25,35 +25,35 @@ package struct Storm: Sendable {
 
     private func run(on eventLoop: any EventLoop) async throws -> StormReport {
         let run = UInt32.random(in: 0...UInt32.max)
-        let director = FaultInjector(commands: options.commands, nodes: options.addresses.count)
-        try await director.prepare(for: options.faults)
-        let board = StormState(run: run, options: options)
-        let queues = board.queueSet(options.addresses)
+        let injector = FaultInjector(commands: options.commands, nodes: options.addresses.count)
+        try await injector.prepare(for: options.faults)
+        let state = StormState(run: run, options: options)
+        let queues = state.queueSet(options.addresses)
         let workers = MetadataWorkers(options: options, run: run, eventLoop: eventLoop)
-        var created: StormClients?
+        var createdClients: StormClients?
         do {
             let server = try await queues.declare(on: eventLoop)
-            let clients = try StormClients(options: options, board: board, server: server, eventLoop: eventLoop)
-            created = clients
+            let clients = try StormClients(options: options, state: state, server: server, eventLoop: eventLoop)
+            createdClients = clients
             try await clients.start()
             try await workers.open()
             var report = StormReport(options: options)
             report.server = server
             try await withTaskCancellationHandler {
-                try await runRounds(director, clients, into: &report)
+                try await runRounds(injector, clients, into: &report)
             } onCancel: {
                 // Healing ends the commands that keep a fault in effect, which lets `runRounds` return.
-                Task { try await director.endFaults() }
+                Task { try await injector.endFaults() }
             }
             // Use a separate task, so that the messages are checked even after a cancellation.
             return try await Task { [report] in
-                var report = try await restore(report, director, clients)
+                var report = try await healAndRestart(report, injector, clients)
                 let registers = await workers.close(within: options.drainTimeout)
-                report = try await settle(report, director, clients)
+                report = try await drainAndCheck(report, injector, clients)
                 // A stream keeps the messages that were read.
-                var drained = queues
-                drained.names.removeAll { name in board.queues.contains { $0.isStream && $0.name == name } }
-                report.left = try await drained.messageCount(on: eventLoop)
+                var drainedQueues = queues
+                drainedQueues.names.removeAll { name in state.queues.contains { $0.isStream && $0.name == name } }
+                report.left = try await drainedQueues.messageCount(on: eventLoop)
                 report = try await clients.fill(report)
                 for register in registers { report.add(register) }
                 await clients.close()
@@ -62,17 +62,17 @@ package struct Storm: Sendable {
             }.value
         } catch {
             // The cleanup must finish even if the run is cancelled.
-            await Task { [created] in
-                for problem in (try? await director.heal()) ?? [] { progress(TerminalText.wrap(problem)) }
+            await Task { [createdClients] in
+                for problem in (try? await injector.heal()) ?? [] { progress(TerminalText.wrap(problem)) }
                 _ = await workers.close(within: 5)
-                await created?.close()
+                await createdClients?.close()
                 await queues.delete(on: eventLoop)
             }.value
             throw error
         }
     }
 
-    private func runRounds(_ director: FaultInjector, _ clients: StormClients, into report: inout StormReport)
+    private func runRounds(_ injector: FaultInjector, _ clients: StormClients, into report: inout StormReport)
         async throws
     {
         var plan = StormPlan(seed: options.seed, kinds: options.faults, nodes: options.addresses.count)
@@ -88,7 +88,7 @@ package struct Storm: Sendable {
             let began = Instant.now() - start
             var (injected, ended) = (round.faults, began)
             do {
-                let results = try await inject(round.faults, director, clients)
+                let results = try await inject(round.faults, injector, clients)
                 ended = Instant.now() - start
                 // After a cancellation the fault commands fail, which must not be reported as a problem.
                 try Task.checkCancellation()
@@ -96,9 +96,11 @@ package struct Storm: Sendable {
                 for case (let fault, (_, let problem?)) in zip(round.faults, results) {
                     report.problems.append("\(fault.text): \(problem)")
                 }
-                let downed = round.faults.reduce(Set<Int>()) { $0.union($1.downed(nodes: options.addresses.count)) }
-                report.problems += try await director.restartExitedNodes(except: downed)
-                try await pause(seconds: round.calm.inSeconds)
+                let terminatedNodes = round.faults.reduce(Set<Int>()) {
+                    $0.union($1.terminatedNodes(nodes: options.addresses.count))
+                }
+                report.problems += try await injector.restartExitedNodes(except: terminatedNodes)
+                try await pause(seconds: round.quietPeriod.inSeconds)
                 isOver = (Instant.now() - start).inSeconds >= options.seconds
                 if isOver { try await clients.awaitService() }
             } catch  where Task.isCancelled {
@@ -112,14 +114,14 @@ package struct Storm: Sendable {
             record.label = injected.isEmpty ? names : injected.map(\.label).joined(separator: " + ")
             record.outageBegan = longest.gap.began - start
             report.roundRecords.append(record)
-            logProgress(note(longest, round.faults.count - injected.count, in: &report, start), since: start)
+            logProgress(logRound(longest, round.faults.count - injected.count, in: &report, start), since: start)
         }
         report.seconds = (Instant.now() - start).inSeconds
         report.timeline = try await clients.endTimeline()
     }
 
     /// Heals the cluster, and restarts all nodes unless the storm was interrupted.
-    private func restore(_ report: StormReport, _ director: FaultInjector, _ clients: StormClients) async throws
+    private func healAndRestart(_ report: StormReport, _ injector: FaultInjector, _ clients: StormClients) async throws
         -> StormReport
     {
         var report = report
@@ -127,13 +129,13 @@ package struct Storm: Sendable {
         if report.isInterrupted {
             progress("Interrupted; healing the cluster and checking every message.")
             // Messages cannot be checked on a cluster that stays broken.
-            guard try await director.heal().isEmpty else { throw CancellationError() }
+            guard try await injector.heal().isEmpty else { throw CancellationError() }
         } else {
             // Healing would restart a node that crashed after the last round, and hide the crash.
-            report.problems += try await director.restartExitedNodes(except: [])
-            report.problems += try await director.heal()
+            report.problems += try await injector.restartExitedNodes(except: [])
+            report.problems += try await injector.heal()
             logProgress("all faults healed", since: start)
-            report.problems += try await director.restartAll()
+            report.problems += try await injector.restartAll()
             logProgress("all nodes killed and restarted; draining the queues and checking every message", since: start)
         }
         // This restart is part of the final check, so its outage is not reported.
@@ -142,13 +144,13 @@ package struct Storm: Sendable {
     }
 
     private func inject(
-        _ faults: [StormFault], _ director: FaultInjector, _ clients: StormClients
+        _ faults: [StormFault], _ injector: FaultInjector, _ clients: StormClients
     ) async throws -> [(wasInjected: Bool, problem: String?)] {
         try await withThrowingTaskGroup(of: (Int, Bool, String?).self) { group in
             for (index, fault) in faults.enumerated() {
                 group.addTask {
                     if fault.kind == .disconnect { try await clients.disconnect(fault.node) }
-                    let outcome = try await director.play(fault)
+                    let outcome = try await injector.injectAndHeal(fault)
                     return (index, outcome.wasInjected, outcome.problem)
                 }
             }
@@ -158,7 +160,7 @@ package struct Storm: Sendable {
         }
     }
 
-    private func note(
+    private func logRound(
         _ longest: (queue: Int, gap: GapMeter.Gap), _ omitted: Int, in report: inout StormReport, _ start: Instant
     ) -> String {
         if longest.gap.length > report.longestOutage {
@@ -166,12 +168,12 @@ package struct Storm: Sendable {
             report.longestOutageQueue = longest.queue
             report.longestOutageAt = longest.gap.began - start
         }
-        let left = omitted > 0 ? "; fault skipped because the cluster was degraded" : ""
-        return "  ended; longest outage \(longest.gap.length.phrase)\(left)"
+        let skipRemark = omitted > 0 ? "; fault skipped because the cluster was degraded" : ""
+        return "  ended; longest outage \(longest.gap.length.phrase)\(skipRemark)"
     }
 
     /// Drains the queues, evaluates the ledger, and checks for leftover messages.
-    private func settle(_ report: StormReport, _ director: FaultInjector, _ clients: StormClients) async throws
+    private func drainAndCheck(_ report: StormReport, _ injector: FaultInjector, _ clients: StormClients) async throws
         -> StormReport
     {
         var report = report
@@ -181,8 +183,8 @@ package struct Storm: Sendable {
                 "\(missing) confirmed messages were not delivered although their queues had consumers")
         }
         _ = try await clients.endRound(isOver: true)
-        try await clients.sweep()
-        report.problems += try await director.restartExitedNodes(except: [])
+        try await clients.consumeLeftovers()
+        report.problems += try await injector.restartExitedNodes(except: [])
         return report
     }
 

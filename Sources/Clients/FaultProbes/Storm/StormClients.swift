@@ -71,56 +71,58 @@ final class StormClients: @unchecked Sendable {
     private static let finalBacklog: UInt64 = 200
 
     private let options: StormOptions
-    private let board: StormState
+    private let state: StormState
     private let eventLoop: any EventLoop
     private let publishers: [StormPublisher]
     private let consumers: [StormConsumer]
     /// Samples the queues that have a length limit.
-    private let gauge: QueueLengthSampler?
+    private let lengthSampler: QueueLengthSampler?
     private let deadLetterConsumer: DeadLetterConsumer?
-    private let carriers: [StormTransactionMover]
+    private let movers: [StormTransactionMover]
     private let streams: [StormStream]
 
-    init(options: StormOptions, board: StormState, server: ServerIdentity, eventLoop: any EventLoop) throws(ClientError)
+    init(options: StormOptions, state: StormState, server: ServerIdentity, eventLoop: any EventLoop) throws(ClientError)
     {
         self.options = options
-        self.board = board
+        self.state = state
         self.eventLoop = eventLoop
         // The queues with features, the streams and the backlog follow the plain queues.
-        let special = options.queues..<board.queues.count
+        let specialQueues = options.queues..<state.queues.count
         var publishers: [StormPublisher] = []
-        for (number, queue) in ((0..<options.publishers).map { $0 % options.queues } + special).enumerated() {
+        for (number, queue) in ((0..<options.publishers).map { $0 % options.queues } + specialQueues).enumerated() {
             publishers.append(
-                try StormPublisher(board: board, number: number, queue: queue, options: options, eventLoop: eventLoop))
+                try StormPublisher(state: state, number: number, queue: queue, options: options, eventLoop: eventLoop))
         }
         self.publishers = publishers
-        let served =
+        let consumedQueues =
             (0..<options.consumers).map { $0 % options.queues }
-            + special.filter { !board.queues[$0].isStream }.flatMap { repeatElement($0, count: StormFeature.consumers) }
-        consumers = served.enumerated().map {
-            StormConsumer(board: board, number: $0, queue: $1, options: options, eventLoop: eventLoop)
+            + specialQueues.filter { !state.queues[$0].isStream }.flatMap {
+                repeatElement($0, count: StormFeature.consumers)
+            }
+        consumers = consumedQueues.enumerated().map {
+            StormConsumer(state: state, number: $0, queue: $1, options: options, eventLoop: eventLoop)
         }
         let isSpecial = !options.features.isEmpty
-        gauge =
+        lengthSampler =
             options.features.contains(where: \.hasLimit)
-            ? QueueLengthSampler(board: board, options: options, eventLoop: eventLoop) : nil
-        deadLetterConsumer = isSpecial ? DeadLetterConsumer(board: board, options: options, eventLoop: eventLoop) : nil
-        var carriers: [StormTransactionMover] = []
-        for queue in board.queues where queue.end != queue.name {
-            carriers.append(
+            ? QueueLengthSampler(state: state, options: options, eventLoop: eventLoop) : nil
+        deadLetterConsumer = isSpecial ? DeadLetterConsumer(state: state, options: options, eventLoop: eventLoop) : nil
+        var movers: [StormTransactionMover] = []
+        for queue in state.queues where queue.end != queue.name {
+            movers.append(
                 try StormTransactionMover(from: queue.name, to: queue.end, options: options, eventLoop: eventLoop))
         }
-        self.carriers = carriers
-        streams = special.filter { board.queues[$0].isStream }.map {
-            StormStream(board: board, queue: $0, server: server, options: options, eventLoop: eventLoop)
+        self.movers = movers
+        streams = specialQueues.filter { state.queues[$0].isStream }.map {
+            StormStream(state: state, queue: $0, server: server, options: options, eventLoop: eventLoop)
         }
     }
 
     /// The clients that are in use while faults are injected.
     private var liveClients: [any ProbeClient] {
         let amqp: [AMQPProbeClient] =
-            publishers.map(\.client) + consumers.map(\.client) + carriers.map(\.client)
-            + [gauge?.client, deadLetterConsumer?.client].compactMap(\.self)
+            publishers.map(\.client) + consumers.map(\.client) + movers.map(\.client)
+            + [lengthSampler?.client, deadLetterConsumer?.client].compactMap(\.self)
         return amqp.map { $0 as any ProbeClient } + streams.flatMap(\.liveClients)
     }
 
@@ -132,43 +134,43 @@ final class StormClients: @unchecked Sendable {
     func start() async throws {
         try await eventLoop.submit {
             for consumer in self.consumers { consumer.client.start() }
-            self.gauge?.client.start()
+            self.lengthSampler?.client.start()
             self.deadLetterConsumer?.client.start()
-            for carrier in self.carriers { carrier.client.start() }
+            for mover in self.movers { mover.client.start() }
             for client in self.streams.flatMap(\.liveClients) { client.start() }
         }.get()
         let consume = try await wait(on: eventLoop, seconds: 30) { self.consumers.allSatisfy(\.isReady) }
         try await eventLoop.submit { for publisher in self.publishers { publisher.client.start() } }.get()
-        let flows = try await wait(on: eventLoop, seconds: 30) {
+        let isTrafficFlowing = try await wait(on: eventLoop, seconds: 30) {
             self.publishers.allSatisfy { $0.count > 10 }
-                && self.board.ledger.confirmed > 100 && self.board.ledger.deliveries > 100
-                && self.board.ledger.confirmed(in: self.board.queues.count - 1) >= StormQueue.backlog
+                && self.state.ledger.confirmed > 100 && self.state.ledger.deliveries > 100
+                && self.state.ledger.confirmed(in: self.state.queues.count - 1) >= StormQueue.backlog
         }
-        guard consume && flows else {
-            let why = try await eventLoop.submit { self.clients.compactMap(\.lastError).first }.get()
+        guard consume && isTrafficFlowing else {
+            let lastErrorText = try await eventLoop.submit { self.clients.compactMap(\.lastError).first }.get()
             throw BenchError.setupFailed(
-                "no messages passed through the queues before the first fault\(why.map { ": \($0)" } ?? "")")
+                "no messages passed through the queues before the first fault\(lastErrorText.map { ": \($0)" } ?? "")")
         }
     }
 
     func beginTimeline(at start: Instant) async throws {
-        try await eventLoop.submit { self.board.timeline = ConfirmTimeline(start: start) }.get()
+        try await eventLoop.submit { self.state.timeline = ConfirmTimeline(start: start) }.get()
     }
 
     func endTimeline() async throws -> ConfirmTimeline? {
         try await eventLoop.submit {
-            self.board.timeline?.extend(to: .now())
-            return self.board.timeline.take()
+            self.state.timeline?.extend(to: .now())
+            return self.state.timeline.take()
         }.get()
     }
 
     /// The confirmed messages that no consumer has acknowledged.
-    func messagesAtRisk() async throws -> UInt64 { try await eventLoop.submit { self.board.ledger.owed }.get() }
+    func messagesAtRisk() async throws -> UInt64 { try await eventLoop.submit { self.state.ledger.unackedCount }.get() }
 
     /// Waits for a new confirm from each queue, so that an ongoing outage is measured in full.
     func awaitService() async throws {
         let now = Instant.now()
-        _ = try await wait(on: eventLoop, seconds: options.drainTimeout) { self.board.ledger.isServed(since: now) }
+        _ = try await wait(on: eventLoop, seconds: options.drainTimeout) { self.state.ledger.isServed(since: now) }
     }
 
     func disconnect(_ number: Int) async throws {
@@ -182,38 +184,38 @@ final class StormClients: @unchecked Sendable {
     ///
     /// - Parameter isOver: no more confirms are due.
     func endRound(isOver: Bool = false) async throws -> (queue: Int, gap: GapMeter.Gap) {
-        try await eventLoop.submit { self.board.ledger.endRound(at: isOver ? nil : .now()) }.get()
+        try await eventLoop.submit { self.state.ledger.endRound(at: isOver ? nil : .now()) }.get()
     }
 
     /// Stops publishing, then waits until all messages are confirmed, delivered and acknowledged. Gives up after
     /// `drainTimeout` without progress. Returns the number of confirmed sends that are still unacknowledged.
     func drain() async throws -> UInt64 {
-        let backlogged = board.queues.indices.filter { board.queues[$0].feature?.needsBacklog == true }
+        let backloggedQueues = state.queues.indices.filter { state.queues[$0].feature?.needsBacklog == true }
         try await eventLoop.submit {
-            self.board.isDraining = true
+            self.state.isDraining = true
             for stream in self.streams { stream.replayClient.start() }
         }.get()
-        try await buildBacklog(backlogged)
+        try await buildBacklog(backloggedQueues)
         try await eventLoop.submit { for publisher in self.publishers { publisher.stop() } }.get()
         try await waitWhileProgressing { self.publishers.allSatisfy(\.isSettled) }
-        let late = backlogged.map {
-            StormConsumer(board: board, number: consumers.count + $0, queue: $0, options: options, eventLoop: eventLoop)
+        let drainConsumers = backloggedQueues.map {
+            StormConsumer(state: state, number: consumers.count + $0, queue: $0, options: options, eventLoop: eventLoop)
         }
         try await eventLoop.submit {
-            for queue in backlogged { self.board.ledger.beginDrain(queue: queue, at: .now()) }
-            for consumer in late { consumer.client.start() }
+            for queue in backloggedQueues { self.state.ledger.beginDrain(queue: queue, at: .now()) }
+            for consumer in drainConsumers { consumer.client.start() }
         }.get()
         try await waitWhileProgressing {
-            self.board.ledger.owed <= self.streams.reduce(0) { $0 + $1.checker.expiredUnread }
+            self.state.ledger.unackedCount <= self.streams.reduce(0) { $0 + $1.checker.expiredUnread }
                 && self.streams.allSatisfy(\.checker.isCaughtUp)
         }
         // Unconfirmed messages and duplicates may still arrive.
         try await waitForSilence(seconds: 1)
         let missing = try await eventLoop.submit {
-            for stream in self.streams { self.board.ledger.expire(stream.checker.expiredUnread, queue: stream.queue) }
-            return self.board.ledger.owed
+            for stream in self.streams { self.state.ledger.expire(stream.checker.expiredUnread, queue: stream.queue) }
+            return self.state.ledger.unackedCount
         }.get()
-        try await close(consumers + late)
+        try await close(consumers + drainConsumers)
         return missing
     }
 
@@ -229,45 +231,46 @@ final class StormClients: @unchecked Sendable {
     }
 
     /// Consumes any remaining messages. Finding an acknowledged one is a violation.
-    func sweep() async throws {
-        let sweepers = board.queues.indices.filter { !board.queues[$0].isStream }.map {
-            StormConsumer(board: board, number: $0, queue: $0, options: options, eventLoop: eventLoop)
+    func consumeLeftovers() async throws {
+        let leftoverConsumers = state.queues.indices.filter { !state.queues[$0].isStream }.map {
+            StormConsumer(state: state, number: $0, queue: $0, options: options, eventLoop: eventLoop)
         }
-        try await eventLoop.submit { for sweeper in sweepers { sweeper.client.start() } }.get()
-        _ = try await wait(on: eventLoop, seconds: 30) { sweepers.allSatisfy(\.isReady) }
+        try await eventLoop.submit { for leftoverConsumer in leftoverConsumers { leftoverConsumer.client.start() } }
+            .get()
+        _ = try await wait(on: eventLoop, seconds: 30) { leftoverConsumers.allSatisfy(\.isReady) }
         try await waitForSilence(seconds: 1)
-        try await close(sweepers)
+        try await close(leftoverConsumers)
         if let deadLetterConsumer {
             await withCheckedContinuation { continuation in
                 eventLoop.execute { deadLetterConsumer.client.close { _ in continuation.resume() } }
             }
         }
-        try await eventLoop.submit { self.board.ledger.runFinalChecks(at: .now()) }.get()
+        try await eventLoop.submit { self.state.ledger.runFinalChecks(at: .now()) }.get()
     }
 
     private func waitWhileProgressing(until condition: @escaping @Sendable () -> Bool) async throws {
         while true {
-            let seen = try await eventLoop.submit { self.progress }.get()
-            let moved = try await wait(on: eventLoop, seconds: options.drainTimeout) {
-                condition() || self.progress != seen
+            let lastProgress = try await eventLoop.submit { self.progress }.get()
+            let hasProgressed = try await wait(on: eventLoop, seconds: options.drainTimeout) {
+                condition() || self.progress != lastProgress
             }
             let isDone = try await eventLoop.submit(condition).get()
-            if isDone || !moved { return }
+            if isDone || !hasProgressed { return }
         }
     }
 
     private func waitForSilence(seconds: Double) async throws {
         while true {
-            let seen = try await eventLoop.submit { self.progress }.get()
-            let moved = try await wait(on: eventLoop, seconds: seconds) { self.progress != seen }
-            if !moved { return }
+            let lastProgress = try await eventLoop.submit { self.progress }.get()
+            let hasProgressed = try await wait(on: eventLoop, seconds: seconds) { self.progress != lastProgress }
+            if !hasProgressed { return }
         }
     }
 
     /// Grows with every confirm and delivery.
     private var progress: UInt64 {
         let reads: UInt64 = streams.reduce(0) { $0 + $1.checker.reads }
-        return board.ledger.confirmed + board.ledger.deliveries + board.ledger.deadLetterCounts.values.reduce(0, +)
+        return state.ledger.confirmed + state.ledger.deliveries + state.ledger.deadLetterCounts.values.reduce(0, +)
             + reads
     }
 
@@ -283,21 +286,21 @@ final class StormClients: @unchecked Sendable {
     func fill(_ report: StormReport) async throws -> StormReport {
         try await eventLoop.submit {
             var report = report
-            report.integrity = self.board.ledger.integrity
+            report.integrity = self.state.ledger.integrity
             report.integrity.resent = self.publishers.reduce(0) { $0 + $1.resends }
             report.messages = self.publishers.reduce(0) { $0 + $1.count }
             report.integrity.unconfirmed = self.publishers.reduce(0) { $0 + UInt64($1.unconfirmedCount) }
-            report.redeliveries = self.board.ledger.redeliveries
+            report.redeliveries = self.state.ledger.redeliveries
             report.returned = self.consumers.reduce(0) { $0 + $1.returned }
-            report.nacks = self.board.ledger.nacks
-            report.acksUndone = self.board.ledger.acksUndone
-            report.ruleViolations = self.board.ledger.ruleViolations
-            report.deadLetterCounts = self.board.ledger.deadLetterCounts
-            report.measurements = self.gauge?.measurements ?? 0
-            report.excess = self.consumers.reduce(0) { $0 + $1.excess }
+            report.nacks = self.state.ledger.nacks
+            report.acksUndone = self.state.ledger.acksUndone
+            report.ruleViolations = self.state.ledger.ruleViolations
+            report.deadLetterCounts = self.state.ledger.deadLetterCounts
+            report.measurements = self.lengthSampler?.measurements ?? 0
+            report.prefetchOverruns = self.consumers.reduce(0) { $0 + $1.prefetchOverruns }
             report.repeatedConfirms = self.clients.reduce(0) { $0 + $1.repeatedConfirms }
             report.connectionsLost = self.clients.reduce(0) { $0 + $1.losses }
-            report.notes = self.board.ledger.notes + self.board.ledger.lostNames
+            report.notes = self.state.ledger.notes + self.state.ledger.lostNames
             let findings = self.streams.map { $0.checker.findings(now: .now()) }
             report.integrity.offsets = OffsetFindings.sum(findings)
             for (stream, found) in zip(self.streams, findings) {

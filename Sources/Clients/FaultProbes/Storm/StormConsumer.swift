@@ -11,7 +11,7 @@ final class StormConsumer: @unchecked Sendable {
     /// One in this many deliveries is requeued.
     private static let requeueOneIn: UInt64 = 200
 
-    private let board: StormState
+    private let state: StormState
     private let number: Int
     let queue: Int
     private let feature: StormFeature?
@@ -26,17 +26,17 @@ final class StormConsumer: @unchecked Sendable {
 
     private(set) var isReady = false
     /// The number of deliveries beyond the prefetch count.
-    private(set) var excess: UInt64 = 0
+    private(set) var prefetchOverruns: UInt64 = 0
     /// The number of deliveries that this consumer requeued.
     private(set) var returned: UInt64 = 0
 
-    init(board: StormState, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop) {
-        self.board = board
+    init(state: StormState, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop) {
+        self.state = state
         self.number = number
         self.queue = queue
-        feature = board.queues[queue].feature
+        feature = state.queues[queue].feature
         prefetch =
-            if board.queues[queue].isBacklog {
+            if state.queues[queue].isBacklog {
                 StormQueue.backlogPrefetch
             } else if feature?.pausesAcks == true {
                 StormFeature.pausingPrefetch
@@ -49,44 +49,44 @@ final class StormConsumer: @unchecked Sendable {
         // Start one node after the publisher with the same number.
         client = AMQPProbeClient(
             storm: options.addresses, first: number + 1, name: "storm consumer \(number)", eventLoop: eventLoop)
-        client.onOpen = { self.opened($0) }
-        client.onLoss = { self.lost() }
+        client.onOpen = { self.handleOpen($0) }
+        client.onConnectionLoss = { self.handleLoss() }
         client.onTick = { if !self.isPaused { self.acknowledge() } }
     }
 
-    private func opened(_ channel: AMQPChannel) {
+    private func handleOpen(_ channel: AMQPChannel) {
         subscription = StormSubscription(prefetch: prefetch)
         lastTag = 0
         unacknowledged = 0
-        client.consume(board.queues[queue].end, prefetch: prefetch) {
-            self.delivered($0, on: channel)
+        client.consume(state.queues[queue].end, prefetch: prefetch) {
+            self.handleDelivery($0, on: channel)
         } started: {
             self.isReady = true
         }
     }
 
-    private func lost() {
+    private func handleLoss() {
         isReady = false
-        board.ledger.lost(consumer: number, queue: queue)
-        excess += subscription.excess
+        state.ledger.lost(consumer: number, queue: queue)
+        prefetchOverruns += subscription.prefetchOverruns
         subscription = StormSubscription(prefetch: prefetch)
     }
 
-    private func delivered(_ delivery: Delivery, on channel: AMQPChannel) {
-        let stamp = board.stamp(of: delivery.body)
+    private func handleDelivery(_ delivery: Delivery, on channel: AMQPChannel) {
+        let stamp = state.stamp(of: delivery.body)
         let isRepeated = delivery.redelivered || feature == .transactions && StormTransactionMover.isRepeated(delivery)
-        let send = board.ledger.deliver(stamp, queue: queue, consumer: number, redelivered: isRepeated, at: .now())
-        if let stamp, feature == nil, !board.queues[queue].isBacklog, !delivery.redelivered {
-            board.timeline?.recordDelivery(after: .now() - stamp.time)
+        let send = state.ledger.deliver(stamp, queue: queue, consumer: number, redelivered: isRepeated, at: .now())
+        if let stamp, feature == nil, !state.queues[queue].isBacklog, !delivery.redelivered {
+            state.timeline?.recordDelivery(after: .now() - stamp.time)
         }
-        if let settled = subscription.deliver(send) { board.ledger.settle(settled) }
+        if let settled = subscription.deliver(send) { state.ledger.settle(settled) }
         if feature == .deliveryLimit, let send, DeliveryLimitRule.isPoison(send) {
             acknowledge()
             channel.reject(delivery.deliveryTag, requeue: true)
             subscription.requeue(delivery.deliveryTag)
             return
         }
-        let requeuesRandomly = feature?.requeuesRandomly ?? !board.queues[queue].isBacklog
+        let requeuesRandomly = feature?.requeuesRandomly ?? !state.queues[queue].isBacklog
         guard delivery.redelivered || !requeuesRandomly || !random.oneIn(Self.requeueOneIn) else {
             acknowledge()
             channel.nack(delivery.deliveryTag)
@@ -102,8 +102,9 @@ final class StormConsumer: @unchecked Sendable {
     /// With `pausesAcks`, all consumers of the queue pause together for one second in every three. The consumers of the
     /// backlog queue pause while an ack would shrink the backlog below its target size.
     private var isPaused: Bool {
-        if board.queues[queue].isBacklog {
-            return !board.isDraining && board.ledger.owed(by: queue) < StormQueue.backlog + UInt64(unacknowledged)
+        if state.queues[queue].isBacklog {
+            return !state.isDraining
+                && state.ledger.unackedCount(by: queue) < StormQueue.backlog + UInt64(unacknowledged)
         }
         guard let feature, feature.pausesAcks else { return false }
         return Instant.now().nanoseconds / 1_000_000_000 % 3 == 0
@@ -113,7 +114,7 @@ final class StormConsumer: @unchecked Sendable {
         guard unacknowledged > 0, let channel = client.channel, channel.isOpen else { return }
         channel.ack(lastTag, multiple: unacknowledged > 1)
         for tag in lastTag - UInt64(unacknowledged) + 1...lastTag {
-            if let send = subscription.acknowledge(tag) { board.ledger.acknowledge(send) }
+            if let send = subscription.acknowledge(tag) { state.ledger.acknowledge(send) }
         }
         unacknowledged = 0
     }
@@ -123,9 +124,9 @@ final class StormConsumer: @unchecked Sendable {
         acknowledge()
         client.close { wasOpen in
             if wasOpen {
-                for send in self.subscription.close() { self.board.ledger.settle(send) }
+                for send in self.subscription.close() { self.state.ledger.settle(send) }
             }
-            self.excess += self.subscription.excess
+            self.prefetchOverruns += self.subscription.prefetchOverruns
             completion()
         }
     }

@@ -38,7 +38,7 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     package var isPowerCut: Bool { self == .power || self == .powerAll }
     package var isCut: Bool { self == .cutNode || self == .cutPair || self == .cutOneWay || self == .ring }
     /// Whether the fault is never combined with a second one.
-    var isAlone: Bool { self == .killAll || self == .powerAll || self == .ring || self == .corrupt }
+    var isNeverCombined: Bool { self == .killAll || self == .powerAll || self == .ring || self == .corrupt }
 }
 
 package struct StormFault: Hashable, Sendable {
@@ -115,7 +115,7 @@ package struct StormFault: Hashable, Sendable {
     }
 
     /// The nodes whose processes the fault terminates, in a cluster of `nodes` nodes.
-    package func downed(nodes: Int) -> Set<Int> {
+    package func terminatedNodes(nodes: Int) -> Set<Int> {
         switch kind {
         case .kill, .stop, .corrupt, .power: [node]
         case .killAll, .powerAll: Set(1...nodes)

@@ -38,10 +38,10 @@ package struct StormLedger: Sendable {
     private var rules: [any StormRule]
     private var gaps: [GapMeter]
     private var lastConfirms: [Instant?]
-    private var owedByQueue: [UInt64]
+    private var unackedByQueue: [UInt64]
 
     /// The number of sends that are confirmed and not acked yet.
-    package var owed: UInt64 { owedByQueue.reduce(0, +) }
+    package var unackedCount: UInt64 { unackedByQueue.reduce(0, +) }
     package private(set) var deliveries: UInt64 = 0
     package private(set) var redeliveries: UInt64 = 0
     /// Sends that the broker refused.
@@ -70,7 +70,7 @@ package struct StormLedger: Sendable {
         self.start = start
         gaps = [GapMeter](repeating: GapMeter(), count: queues)
         lastConfirms = [Instant?](repeating: nil, count: queues)
-        owedByQueue = [UInt64](repeating: 0, count: queues)
+        unackedByQueue = [UInt64](repeating: 0, count: queues)
     }
 
     // MARK: Publishers
@@ -91,7 +91,7 @@ package struct StormLedger: Sendable {
         guard connections[index].reconciliation.publishes.confirm(send.sequence) else { return }
         gaps[connections[index].queue].event(at: now)
         lastConfirms[connections[index].queue] = now
-        if !connections[index].acknowledged.contains(send.sequence) { owedByQueue[connections[index].queue] += 1 }
+        if !connections[index].acknowledged.contains(send.sequence) { unackedByQueue[connections[index].queue] += 1 }
     }
 
     package mutating func refuse(_ send: Send) { nacks += 1 }
@@ -104,30 +104,30 @@ package struct StormLedger: Sendable {
     ) -> Send? {
         deliveries += 1
         if redelivered { redeliveries += 1 }
-        guard let send = identify(stamp, queue: queue, at: now) else { return nil }
+        guard let send = matchingSend(stamp, queue: queue, at: now) else { return nil }
         judge(send, consumer: consumer, redelivered: redelivered, at: now)
         let delivery = StormDelivery(send, consumer: consumer, redelivered: redelivered, time: now)
-        noteRuleViolation(rules[queue].deliver(delivery), by: send, at: now)
+        recordRuleViolation(rules[queue].deliver(delivery), by: send, at: now)
         return send
     }
 
     /// Returns the send that matches a stamp, or counts the message as corrupt or foreign.
-    private mutating func identify(_ stamp: MessageStamp?, queue: Int, at now: Instant) -> Send? {
+    private mutating func matchingSend(_ stamp: MessageStamp?, queue: Int, at now: Instant) -> Send? {
         guard let stamp else {
             corrupt += 1
-            note("a corrupt body was delivered", at: now)
+            recordViolation("a corrupt body was delivered", at: now)
             return nil
         }
         let index = Int(stamp.publisher)
         guard stamp.run == run, index < connections.count, connections[index].queue == queue else {
             foreign += 1
-            note("a message of another queue was delivered", at: now)
+            recordViolation("a message of another queue was delivered", at: now)
             return nil
         }
         let send = Send(connection: stamp.publisher, sequence: stamp.sequence)
         guard stamp.sequence < connections[index].reconciliation.publishes.count else {
             corrupt += 1
-            note("delivered but never sent: \(name(send))", at: now)
+            recordViolation("delivered but never sent: \(name(send))", at: now)
             return nil
         }
         return send
@@ -138,16 +138,16 @@ package struct StormLedger: Sendable {
         let mayRepeat = rules[connections[index].queue].repeatsAfterAck(redelivered: redelivered)
         if !mayRepeat, connections[index].settled.contains(send.sequence) {
             acksUndone += 1
-            note("delivered after its ack\(redelivered ? "" : ", unflagged"): \(name(send))", at: now)
+            recordViolation("delivered after its ack\(redelivered ? "" : ", unflagged"): \(name(send))", at: now)
         }
         let before = connections[index].reconciliation.deliveries.late.count
         if !redelivered && connections[index].reconciliation.deliveries.unflaggedDeliveries(of: send.sequence) > 0 {
-            note("delivered again without the redelivered flag: \(name(send))", at: now)
+            recordViolation("delivered again without the redelivered flag: \(name(send))", at: now)
         }
         _ = connections[index].reconciliation.deliveries.deliver(
             send.sequence, redelivered: redelivered, subscription: orderingGroup(of: send, consumer: consumer))
         if connections[index].reconciliation.deliveries.late.count > before {
-            note("delivered out of order: \(name(send))", at: now)
+            recordViolation("delivered out of order: \(name(send))", at: now)
         }
     }
 
@@ -156,7 +156,7 @@ package struct StormLedger: Sendable {
         guard connections[index].acknowledged.insert(send.sequence) else { return }
         rules[connections[index].queue].acknowledge(send)
         if connections[index].reconciliation.publishes.confirmed.contains(send.sequence) {
-            owedByQueue[connections[index].queue] -= 1
+            unackedByQueue[connections[index].queue] -= 1
         }
     }
 
@@ -194,19 +194,19 @@ package struct StormLedger: Sendable {
     /// - Parameters:
     ///   - queue: the index of the source queue; nil if it is not one of the storm's.
     ///   - reason: from `x-death`.
-    package mutating func noteDeadLetter(_ stamp: MessageStamp?, queue: Int?, reason: String, at now: Instant) {
+    package mutating func recordDeadLetter(_ stamp: MessageStamp?, queue: Int?, reason: String, at now: Instant) {
         deadLetterCounts[reason, default: 0] += 1
         guard let queue else {
             foreign += 1
-            return note("a dead letter came from an unknown queue", at: now)
+            return recordViolation("a dead letter came from an unknown queue", at: now)
         }
-        guard let send = identify(stamp, queue: queue, at: now), let stamp else { return }
+        guard let send = matchingSend(stamp, queue: queue, at: now), let stamp else { return }
         if connections[Int(send.connection)].settled.contains(send.sequence) {
             acksUndone += 1
-            note("dead-lettered (\(reason)) after its ack: \(name(send))", at: now)
+            recordViolation("dead-lettered (\(reason)) after its ack: \(name(send))", at: now)
         }
         let deadLetter = StormDeadLetter(send, reason: reason, age: now - stamp.time)
-        noteRuleViolation(rules[queue].noteDeadLetter(deadLetter), by: send, at: now)
+        recordRuleViolation(rules[queue].recordDeadLetter(deadLetter), by: send, at: now)
         acknowledge(send)
     }
 
@@ -214,7 +214,7 @@ package struct StormLedger: Sendable {
     package mutating func measure(_ length: UInt64, queue: Int, at now: Instant) {
         guard let violation = rules[queue].measure(length) else { return }
         ruleViolations += 1
-        note("queue \(queue): \(violation)", at: now)
+        recordViolation("queue \(queue): \(violation)", at: now)
     }
 
     package mutating func lost(consumer: Int, queue: Int) { rules[queue].lost(consumer: consumer) }
@@ -222,17 +222,17 @@ package struct StormLedger: Sendable {
     /// From now on, nothing is published to the queue and one consumer drains it.
     package mutating func beginDrain(queue: Int, at now: Instant) { rules[queue].beginDrain(at: now) }
 
-    private mutating func noteRuleViolation(_ violation: String?, by send: Send, at now: Instant) {
+    private mutating func recordRuleViolation(_ violation: String?, by send: Send, at now: Instant) {
         guard let violation else { return }
         ruleViolations += 1
-        note("\(violation): \(name(send))", at: now)
+        recordViolation("\(violation): \(name(send))", at: now)
     }
 
     package mutating func runFinalChecks(at now: Instant) {
         for queue in rules.indices {
             guard let violation = rules[queue].judge(after: now - start) else { continue }
             ruleViolations += 1
-            note("queue \(queue): \(violation)", at: now)
+            recordViolation("queue \(queue): \(violation)", at: now)
         }
     }
 
@@ -260,14 +260,14 @@ package struct StormLedger: Sendable {
         connections.reduce(0) { $0 + ($1.queue == queue ? $1.reconciliation.publishes.confirmed.count : 0) }
     }
 
-    package func owed(by queue: Int) -> UInt64 { owedByQueue[queue] }
+    package func unackedCount(by queue: Int) -> UInt64 { unackedByQueue[queue] }
 
     package func isServed(since time: Instant) -> Bool { lastConfirms.allSatisfy { $0 ?? .zero > time } }
 
     /// The totals of all connections. A message that was requeued and never redelivered also counts as lost.
     package var integrity: Integrity {
         var sum = connections.reduce(Integrity()) { $0 + $1.reconciliation.integrity() }
-        sum.lost = owed
+        sum.lost = unackedCount
         sum.corrupt += corrupt
         sum.foreign += foreign
         return sum
@@ -300,7 +300,7 @@ package struct StormLedger: Sendable {
             """
     }
 
-    private mutating func note(_ violation: String, at now: Instant) {
+    private mutating func recordViolation(_ violation: String, at now: Instant) {
         guard notes.count < Self.maximumNotes else { return }
         notes.append("\((now - start).inSeconds.fixed(2)) s: \(violation)")
     }

@@ -4,7 +4,7 @@ package import Primitives
 package struct StormRound: Hashable, Sendable {
     /// One or two, on different nodes.
     package var faults: [StormFault]
-    package var calm: Interval
+    package var quietPeriod: Interval
 }
 
 /// Generates faults deterministically from a seed. Every kind is used once before any is repeated.
@@ -29,15 +29,15 @@ package struct StormPlan: Sendable {
 
     package mutating func next() -> StormRound {
         var faults = [draw(nextKind(), sparing: [])]
-        if !faults[0].kind.isAlone && random.oneIn(3) {
+        if !faults[0].kind.isNeverCombined && random.oneIn(3) {
             let second = nextKind()
-            if second.isAlone {
+            if second.isNeverCombined {
                 remainingKinds.append(second)
             } else {
                 faults.append(draw(second, sparing: [faults[0].node]))
             }
         }
-        return StormRound(faults: faults, calm: .milliseconds(length(200, doublings: 4)))
+        return StormRound(faults: faults, quietPeriod: .milliseconds(length(200, doublings: 4)))
     }
 
     private mutating func nextKind() -> StormFaultKind {

@@ -20,13 +20,13 @@ final class StormPublisher: @unchecked Sendable {
     private static let ticksPerSecond = 50.0
     private static let nackBackoff = Interval.milliseconds(100)
 
-    private let board: StormState
+    private let state: StormState
     private let number: Int
     let queue: Int
     private let window: Int
-    private let perTick: Double
+    private let messagesPerTick: Double
     /// The number of messages that are sent at once at the start, regardless of the rate.
-    private let headStart: UInt64
+    private let initialBurst: UInt64
     private let route: PublishRoute
     /// The encoded properties for each priority level; empty if the queue has no priorities.
     private let priorities: [Bytes]
@@ -42,9 +42,8 @@ final class StormPublisher: @unchecked Sendable {
     private var pending = Ring<Pending>()
     private var firstPending: UInt64 = 1
     private var toResend = Ring<UInt64>()
-    private var allowance = 0.0
+    private var sendCredit = 0.0
     private var isStopped = false
-    /// The end of the backoff after a nack.
     private var backoffEnd = Instant.zero
 
     /// The number of distinct messages published.
@@ -52,21 +51,22 @@ final class StormPublisher: @unchecked Sendable {
     private(set) var resends: UInt64 = 0
 
     init(
-        board: StormState, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop
+        state: StormState, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop
     ) throws(ClientError) {
-        self.board = board
+        self.state = state
         self.number = number
         self.queue = queue
         window = options.window
-        let feature = board.queues[queue].feature
-        let quota = options.rate / Double(options.publishers + options.features.count + options.streams)
-        let isBacklog = board.queues[queue].isBacklog
-        perTick =
-            min(quota, isBacklog ? StormQueue.backlogRate : feature?.highestPublishRate ?? quota) / Self.ticksPerSecond
-        headStart = isBacklog ? StormQueue.backlog : 0
+        let feature = state.queues[queue].feature
+        let ratePerPublisher = options.rate / Double(options.publishers + options.features.count + options.streams)
+        let isBacklog = state.queues[queue].isBacklog
+        messagesPerTick =
+            min(ratePerPublisher, isBacklog ? StormQueue.backlogRate : feature?.highestPublishRate ?? ratePerPublisher)
+            / Self.ticksPerSecond
+        initialBurst = isBacklog ? StormQueue.backlog : 0
         var properties = BasicProperties()
         properties.deliveryMode = 2
-        route = try PublishRoute(routingKey: board.queues[queue].name, properties: properties)
+        route = try PublishRoute(routingKey: state.queues[queue].name, properties: properties)
         let levels = feature == .priorities ? PriorityRule.priorities : []
         priorities = levels.map {
             properties.priority = $0
@@ -76,12 +76,12 @@ final class StormPublisher: @unchecked Sendable {
             properties.correlationID = "key-\($0)"
             return properties.encoded()
         }
-        body = board.bodies[number % board.bodies.count]
+        body = state.bodies[number % state.bodies.count]
         buffer = body.makeBuffer()
         client = AMQPProbeClient(
             storm: options.addresses, first: number, name: "storm publisher \(number)", eventLoop: eventLoop)
-        client.onOpen = { self.opened($0) }
-        client.onLoss = { self.lost() }
+        client.onOpen = { self.handleOpen($0) }
+        client.onConnectionLoss = { self.handleLoss() }
         client.onTick = { self.tick() }
     }
 
@@ -90,16 +90,16 @@ final class StormPublisher: @unchecked Sendable {
     var isSettled: Bool { unconfirmedCount == 0 }
     var unconfirmedCount: Int { toResend.count + pending.count { !$0.isSettled } }
 
-    private func opened(_ channel: AMQPChannel) {
-        channel.onConfirm = { if channel === self.client.channel { self.confirmed($0, positive: $1) } }
+    private func handleOpen(_ channel: AMQPChannel) {
+        channel.onConfirm = { if channel === self.client.channel { self.handleConfirms($0, positive: $1) } }
         channel.confirmSelect(
             client.then {
-                self.connection = self.board.ledger.open(publisher: self.number, queue: self.queue, at: .now())
+                self.connection = self.state.ledger.open(publisher: self.number, queue: self.queue, at: .now())
                 self.tick()
             })
     }
 
-    private func lost() {
+    private func handleLoss() {
         connection = nil
         var unconfirmed = Ring<UInt64>()
         for send in pending where !send.isSettled { unconfirmed.append(send.message) }
@@ -113,7 +113,7 @@ final class StormPublisher: @unchecked Sendable {
         if number % 2 == 1, let oldest = pending.first, Instant.now() - oldest.sentAt > Self.confirmTimeout {
             client.drop("no confirm")
         }
-        allowance = min(allowance + perTick, perTick * Self.maximumMissedTicks + 1)
+        sendCredit = min(sendCredit + messagesPerTick, messagesPerTick * Self.maximumMissedTicks + 1)
         guard let connection, let channel = client.channel, channel.isOpen, channel.connection.isWritable,
             Instant.now() >= backoffEnd
         else { return }
@@ -121,8 +121,8 @@ final class StormPublisher: @unchecked Sendable {
             resends += 1
             write(message, on: connection, channel)
         }
-        while !isStopped && toResend.isEmpty && pending.count < window && (allowance >= 1 || count < headStart) {
-            allowance = max(0, allowance - 1)
+        while !isStopped && toResend.isEmpty && pending.count < window && (sendCredit >= 1 || count < initialBurst) {
+            sendCredit = max(0, sendCredit - 1)
             count += 1
             write(count - 1, on: connection, channel)
         }
@@ -131,7 +131,7 @@ final class StormPublisher: @unchecked Sendable {
 
     private func write(_ message: UInt64, on connection: UInt32, _ channel: AMQPChannel) {
         let now = Instant.now()
-        let stamp = board.ledger.send(on: connection, at: now)
+        let stamp = state.ledger.send(on: connection, at: now)
         body.stamp(stamp, into: buffer)
         let send = StormLedger.Send(connection: connection, sequence: stamp.sequence)
         var properties: Bytes?
@@ -142,7 +142,7 @@ final class StormPublisher: @unchecked Sendable {
         pending.append(Pending(message: message, sentAt: now))
     }
 
-    private func confirmed(_ run: ClosedRange<UInt64>, positive: Bool) {
+    private func handleConfirms(_ run: ClosedRange<UInt64>, positive: Bool) {
         guard let connection else { return }
         let now = Instant.now()
         for number in run where number >= firstPending && number - firstPending < UInt64(pending.count) {
@@ -150,10 +150,10 @@ final class StormPublisher: @unchecked Sendable {
             pending[index].isSettled = true
             let send = StormLedger.Send(connection: connection, sequence: number - 1)
             if positive {
-                board.ledger.confirm(send, at: now)
-                board.timeline?.record(now - pending[index].sentAt, at: now)
+                state.ledger.confirm(send, at: now)
+                state.timeline?.record(now - pending[index].sentAt, at: now)
             } else {
-                board.ledger.refuse(send)
+                state.ledger.refuse(send)
                 backoffEnd = now + Self.nackBackoff
                 toResend.append(pending[index].message)
             }

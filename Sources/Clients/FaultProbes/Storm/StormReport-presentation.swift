@@ -7,24 +7,24 @@ extension StormReport {
     package var result: String {
         let storm = "\(faultCount.counted("fault")) in \(seconds.fixed(0)) s"
         guard isClean else {
-            let found = checks.filter { $0.count > 0 }.map { "\($0.name) \($0.count.grouped)" }
-            return "FAILED: \(server.name) did not pass a storm of \(storm) (\(found.joined(separator: ", ")))."
+            let failedChecks = checks.filter { $0.count > 0 }.map { "\($0.name) \($0.count.withCommas)" }
+            return "FAILED: \(server.name) did not pass a storm of \(storm) (\(failedChecks.joined(separator: ", ")))."
         }
         let caveat = disturbances.isEmpty ? "" : ", but another command disturbed the run"
         return """
-            \(isInterrupted ? "INTERRUPTED: " : "")\(server.name) lost none of \(messages.grouped) messages during \
+            \(isInterrupted ? "INTERRUPTED: " : "")\(server.name) lost none of \(messages.withCommas) messages during \
             \(storm), and the longest outage of a queue was \(longestOutage.phrase)\(caveat).
             """
     }
 
     private var keyMetrics: [KeyMetric] {
-        let median = Spread(roundRecords.map(\.outage))?.median ?? .zero
+        let median = DurationSample(roundRecords.map(\.outage))?.median ?? .zero
         let waits = [longestOutage, timeline?.summary.maximum, timeline?.longestDeliveryWait].compactMap(\.self)
-        let risk = "at least \((atRisk ?? 0).grouped) always at risk"
+        let atRiskText = "at least \((atRisk ?? 0).withCommas) always at risk"
         return [
             .failoverTime(median.phrase, note: "median of \(roundRecords.count.counted("round")) of faults"),
             .longestWait((waits.max() ?? .zero).phrase),
-            .messagesLost(integrity.lost, note: "\(integrity.confirmed.grouped) confirmed; \(risk)"),
+            .messagesLost(integrity.lost, note: "\(integrity.confirmed.withCommas) confirmed; \(atRiskText)"),
         ]
     }
 
@@ -34,7 +34,7 @@ extension StormReport {
             ("lost", integrity.lost), ("unexplained duplicates", integrity.duplicatesUnexplained),
             ("order violations", integrity.reordered), ("acks undone", acksUndone), ("corrupt", integrity.corrupt),
             ("misrouted", integrity.foreign), ("unconfirmed", integrity.unconfirmed), ("rules broken", ruleViolations),
-            ("unexpected metadata states", metadataMismatches), ("deliveries beyond the prefetch", excess),
+            ("unexpected metadata states", metadataMismatches), ("deliveries beyond the prefetch", prefetchOverruns),
             ("repeated confirms", repeatedConfirms), ("left in the queues", left), ("errors", UInt64(problems.count)),
         ]
         return common + (integrity.offsets?.checks ?? [])
@@ -95,7 +95,7 @@ extension StormReport {
         if options.metadata > 0 {
             lines.append(
                 """
-                Metadata changes: \(metadataSteps.grouped) requested, \(metadataUnanswered.grouped) unanswered, \
+                Metadata changes: \(metadataSteps.withCommas) requested, \(metadataUnanswered.withCommas) unanswered, \
                 \(metadataMismatches.counted("unexpected state")).
                 """)
         }
@@ -140,9 +140,10 @@ extension StormReport {
                 A publisher resends a message that was refused, or that was unanswered when its connection failed. \
                 Each send is tracked separately, and an unanswered send may still be delivered.
                 """)
-        page.paragraph("All checks: " + checks.map { "\($0.name) \($0.count.grouped)" }.joined(separator: ", ") + ".")
+        page.paragraph(
+            "All checks: " + checks.map { "\($0.name) \($0.count.withCommas)" }.joined(separator: ", ") + ".")
         let load = """
-            \(options.rate.grouped) messages per second on \(options.queues.counted("quorum queue")), \
+            \(options.rate.withCommas) messages per second on \(options.queues.counted("quorum queue")), \
             \(options.publishers.counted("publisher")) with confirms, \(options.consumers.counted("consumer")) with \
             manual acknowledgements
             """
@@ -156,20 +157,21 @@ extension StormReport {
     private var faultTimeline: Timeline {
         var result = Timeline(duration: seconds)
         result.events = roundRecords.map { Timeline.Event($0.label, from: $0.began.inSeconds, to: $0.ended.inSeconds) }
-        result.outages = roundRecords.filter { $0.outage >= OutageLog.usualMinimum }
+        result.outages = roundRecords.filter { $0.outage >= OutageLog.defaultMinimumOutage }
             .map { ($0.outageBegan.inSeconds, $0.outage.inSeconds) }
         result.waits = timeline?.waits(during: result.outages) ?? []
         return result
     }
 
     private func addRounds(to page: inout ReportPage) {
-        guard let timeline, let outages = Spread(roundRecords.map(\.outage)) else { return }
-        let isCut = roundRecords.count > Self.roundLimit
-        let shown = isCut ? Array(roundRecords.sorted { $0.outage > $1.outage }.prefix(Self.roundLimit)) : roundRecords
-        if isCut { page.paragraph("The table lists the \(Self.roundLimit) rounds with the longest outages.") }
+        guard let timeline, let outages = DurationSample(roundRecords.map(\.outage)) else { return }
+        let isTruncated = roundRecords.count > Self.roundLimit
+        let shownRounds =
+            isTruncated ? Array(roundRecords.sorted { $0.outage > $1.outage }.prefix(Self.roundLimit)) : roundRecords
+        if isTruncated { page.paragraph("The table lists the \(Self.roundLimit) rounds with the longest outages.") }
         page.table(
             [["faults", "start", "longest outage"]]
-                + shown.map { [$0.faults, "\($0.began.inSeconds.fixed(1)) s", $0.outage.phrase] })
+                + shownRounds.map { [$0.faults, "\($0.began.inSeconds.fixed(1)) s", $0.outage.phrase] })
         page.section("Throughput and latency")
         page.charts([.lines("Throughput", [Chart.Line("", .ink, timeline.rates)], x: "seconds", y: "confirms/s")])
         page.charts([timeline.summary.chart("Confirm latency, from the last resend", width: Chart.wide)])

@@ -28,7 +28,6 @@ package struct StormReport: Sendable {
     package var acksUndone: UInt64 = 0
     /// Violations of a queue's `StormRule`.
     package var ruleViolations: UInt64 = 0
-    /// Dead letters by reason.
     package var deadLetterCounts: [String: UInt64] = [:]
     /// The number of length samples of queues with a limit.
     package var measurements: UInt64 = 0
@@ -41,7 +40,7 @@ package struct StormReport: Sendable {
     /// How many of the lost messages disappeared with a metadata object.
     package var metadataLost: UInt64 = 0
     /// Deliveries beyond a consumer's prefetch.
-    package var excess: UInt64 = 0
+    package var prefetchOverruns: UInt64 = 0
     package var repeatedConfirms: UInt64 = 0
     /// Messages remaining in the queues at the end.
     package var left: UInt64 = 0
@@ -62,7 +61,7 @@ package struct StormReport: Sendable {
 
     package init(options: StormOptions) { self.options = options }
 
-    package mutating func add(_ register: StormRegister) {
+    package mutating func add(_ register: MetadataStateModel) {
         metadataSteps += register.steps
         metadataUnanswered += register.unanswered
         metadataMismatches += register.unexpectedStates
@@ -76,7 +75,8 @@ package struct StormReport: Sendable {
 
     /// Whether no guarantee was violated and the storm ran as planned. The exit status depends on this.
     package var isClean: Bool {
-        integrity.isClean && integrity.unconfirmed == 0 && integrity.foreign == 0 && acksUndone == 0 && excess == 0
+        integrity.isClean && integrity.unconfirmed == 0 && integrity.foreign == 0 && acksUndone == 0
+            && prefetchOverruns == 0
             && repeatedConfirms == 0 && ruleViolations == 0 && metadataMismatches == 0 && left == 0 && problems.isEmpty
     }
 
@@ -109,7 +109,7 @@ package struct StormReport: Sendable {
             "metadata_steps": .count(metadataSteps), "metadata_unanswered": .count(metadataUnanswered),
             "metadata_came_back": .count(metadataMismatches),
             "corrupt": .count(integrity.corrupt), "foreign": .count(integrity.foreign),
-            "unconfirmed": .count(integrity.unconfirmed), "beyond_prefetch": .count(excess),
+            "unconfirmed": .count(integrity.unconfirmed), "beyond_prefetch": .count(prefetchOverruns),
             "repeated_confirms": .count(repeatedConfirms), "left": .count(left),
             "server": .string(server.name), "server_build": server.build.map { .string($0) } ?? .null,
             "notes": .array(notes.map { .string($0) }), "problems": .array(problems.map { .string($0) }),

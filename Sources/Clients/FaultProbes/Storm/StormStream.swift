@@ -11,8 +11,8 @@ final class StormStream: @unchecked Sendable {
     private static let readerCount = 3
     private static let prefetches: [UInt16] = [500, 100, 1_000]
 
-    private let board: StormState
-    /// The stream's index in `board.queues`.
+    private let state: StormState
+    /// The stream's index in `state.queues`.
     let queue: Int
     private var readers: [StreamReader] = []
     private(set) var checker: OffsetChecker
@@ -26,13 +26,13 @@ final class StormStream: @unchecked Sendable {
         return arguments
     }
 
-    init(board: StormState, queue: Int, server: ServerIdentity, options: StormOptions, eventLoop: any EventLoop) {
-        self.board = board
+    init(state: StormState, queue: Int, server: ServerIdentity, options: StormOptions, eventLoop: any EventLoop) {
+        self.state = state
         self.queue = queue
         checker = OffsetChecker(
-            readers: Self.readerCount, maxAge: board.queues[queue].hasRetention ? .seconds(Self.maxAgeSeconds) : nil)
+            readers: Self.readerCount, maxAge: state.queues[queue].hasRetention ? .seconds(Self.maxAgeSeconds) : nil)
         checker.allowsTrackingRecords = server.isRabbitMQ
-        let stream = board.queues[queue].name
+        let stream = state.queues[queue].name
         for number in 0..<Self.readerCount {
             let first = queue + number
             let name = "storm reader \(number) of \(stream)"
@@ -57,13 +57,13 @@ final class StormStream: @unchecked Sendable {
     /// The first reader to receive an offset delivers and acknowledges its message in the ledger, which finds lost,
     /// duplicated and reordered messages as it does for a queue.
     private func received(_ body: UnsafeRawBufferPointer, offset: UInt64, reader: Int) {
-        let stamp = board.stamp(of: body)
+        let stamp = state.stamp(of: body)
         let now = Instant.now()
         guard checker.record(stamp, offset: offset, reader: reader, now: now) else { return }
         // A slow reader may still receive messages that a faster one skipped because they had expired.
         let consumer = offset + 1 == checker.end ? 0 : 1 + reader
-        guard let send = board.ledger.deliver(stamp, queue: queue, consumer: consumer, redelivered: false, at: now)
+        guard let send = state.ledger.deliver(stamp, queue: queue, consumer: consumer, redelivered: false, at: now)
         else { return }
-        board.ledger.acknowledge(send)
+        state.ledger.acknowledge(send)
     }
 }

@@ -12,9 +12,9 @@ package struct StormSubscription: Sendable {
     /// The delivery tag of the first element of `window`.
     private var firstTag: UInt64 = 1
     /// The unsettled sends that deliveries beyond the prefetch have pushed out of `window`, by delivery tag.
-    private var overtaken: [UInt64: StormLedger.Send] = [:]
+    private var beyondWindow: [UInt64: StormLedger.Send] = [:]
     /// Deliveries beyond the prefetch.
-    package private(set) var excess: UInt64 = 0
+    package private(set) var prefetchOverruns: UInt64 = 0
 
     /// The subscription must have its own channel, and must settle deliveries in order.
     package init(prefetch: UInt16) { self.prefetch = Int(prefetch) }
@@ -28,8 +28,8 @@ package struct StormSubscription: Sendable {
         case .acknowledged: return oldest.send
         case .returned: return nil
         case .none:
-            excess += 1
-            overtaken[firstTag - 1] = oldest.send
+            prefetchOverruns += 1
+            beyondWindow[firstTag - 1] = oldest.send
             return nil
         }
     }
@@ -40,7 +40,7 @@ package struct StormSubscription: Sendable {
     package mutating func requeue(_ tag: UInt64) { _ = answer(tag, .returned) }
 
     private mutating func answer(_ tag: UInt64, _ answer: Answer) -> StormLedger.Send? {
-        guard tag >= firstTag else { return overtaken.removeValue(forKey: tag) }
+        guard tag >= firstTag else { return beyondWindow.removeValue(forKey: tag) }
         guard tag - firstTag < UInt64(window.count) else { return nil }
         let index = Int(tag - firstTag)
         guard case .none = window[index].answer else { return nil }

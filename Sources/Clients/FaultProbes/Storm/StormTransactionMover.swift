@@ -7,12 +7,12 @@ import Primitives
 /// connection it moves to the next node. It lives on its event loop.
 final class StormTransactionMover: @unchecked Sendable {
     /// The `type` property of messages that may have been moved before.
-    private static let repeated = "repeated"
+    private static let repeatedType = "repeated"
     private static let prefetch: UInt16 = 50
     /// One in this many transactions is rolled back and repeated.
     private static let rollbackOneIn: UInt64 = 10
 
-    private let first: PublishRoute
+    private let firstMoveRoute: PublishRoute
     private let repeatedRoute: PublishRoute
     private var random: SeededRandom
     let client: AMQPProbeClient
@@ -24,8 +24,8 @@ final class StormTransactionMover: @unchecked Sendable {
     init(from source: String, to target: String, options: StormOptions, eventLoop: any EventLoop) throws(ClientError) {
         var properties = BasicProperties()
         properties.deliveryMode = 2
-        first = try PublishRoute(routingKey: target, properties: properties)
-        properties.type = Self.repeated
+        firstMoveRoute = try PublishRoute(routingKey: target, properties: properties)
+        properties.type = Self.repeatedType
         repeatedRoute = try PublishRoute(routingKey: target, properties: properties)
         random = SeededRandom(seed: options.seed)
         client = AMQPProbeClient(storm: options.addresses, first: 1, name: "storm carrier", eventLoop: eventLoop)
@@ -33,7 +33,7 @@ final class StormTransactionMover: @unchecked Sendable {
             channel.call(.txSelect(TxSelect()), expecting: TxSelectOk.id, then: self.client.then())
             self.client.consume(source, prefetch: Self.prefetch, deliver: { self.batch.append(Message($0)) })
         }
-        client.onLoss = {
+        client.onConnectionLoss = {
             self.batch = []
             self.isInProgress = false
         }
@@ -41,7 +41,7 @@ final class StormTransactionMover: @unchecked Sendable {
     }
 
     static func isRepeated(_ delivery: Delivery) -> Bool {
-        (try? BasicProperties(decoding: delivery.properties))?.type == repeated
+        (try? BasicProperties(decoding: delivery.properties))?.type == repeatedType
     }
 
     private func moveBatch() {
@@ -61,7 +61,7 @@ final class StormTransactionMover: @unchecked Sendable {
     private func write(_ messages: [Message], on channel: AMQPChannel) {
         for message in messages {
             message.body.withUnsafeBytes { body in
-                _ = channel.publish(message.redelivered ? repeatedRoute : first, body: body)
+                _ = channel.publish(message.redelivered ? repeatedRoute : firstMoveRoute, body: body)
             }
             channel.ack(message.deliveryTag)
         }

@@ -52,8 +52,10 @@ package struct ClientJournal: Sendable {
         switch entry {
         case .closed(let connection): closed.append(connection)
         case .fault(let fault):
-            guard let known = faults.lastIndex(where: { $0.id == fault.id }) else { return faults.append(fault) }
-            faults[known] = fault
+            guard let existingIndex = faults.lastIndex(where: { $0.id == fault.id }) else {
+                return faults.append(fault)
+            }
+            faults[existingIndex] = fault
         case .node(let node, false, let time): outages.append(Outage(node: node, began: time))
         case .node(let node, true, let time):
             if let last = outages.lastIndex(where: { $0.node == node && $0.ended == nil }) {

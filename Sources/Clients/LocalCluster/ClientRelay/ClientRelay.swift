@@ -59,7 +59,7 @@ package final class ClientRelay {
             nextTick = now + Double(Self.tickMilliseconds) / 1_000
             for node in nodes.keys { watch(node) }
             for connection in connections where connection.hasFaults { connection.tick(at: now) }
-            sweep()
+            removeClosedConnections()
             guard now >= nextCheck else { continue }
             guard control.process.isThisProcess else { return }
             nextCheck = now + 2
@@ -94,7 +94,7 @@ package final class ClientRelay {
     /// Forwards delayed data that is now due, and returns the milliseconds until more is due.
     private func advanceSlowedConnections() -> Int32 {
         var timeout = Self.tickMilliseconds
-        for index in connections.indices where connections[index].isSlowed {
+        for index in connections.indices where connections[index].hasDelayedData {
             let (connection, now) = (connections[index], Instant.current)
             connection.advance(to: now)
             interests.replaceSubrange(2 * index...2 * index + 1, with: connection.interests)
@@ -118,14 +118,14 @@ package final class ClientRelay {
     }
 
     /// Removes closed connections, and the faults that have no connection left.
-    private func sweep() {
+    private func removeClosedConnections() {
         for connection in connections where connection.isClosed {
             connection.finish()
             if connection.record.activity.opened != nil { write(.closed(connection.record)) }
         }
         connections.removeAll(where: \.isClosed)
         interests = connections.flatMap(\.interests)
-        end { fault in fault.connectionFault != nil && !connections.contains { $0.isUnder(fault.id) } }
+        end { fault in fault.connectionFault != nil && !connections.contains { $0.isAffected(fault.id) } }
     }
 
     private func answer(_ request: ClientRelayControl.Request) -> ClientRelayControl.Answer {
@@ -137,7 +137,7 @@ package final class ClientRelay {
         case .heal: answer.ended = end { fault in !nodes.values.contains { $0.fault == fault.id } }
         case .list, .summary: break
         }
-        sweep()
+        removeClosedConnections()
         if case .list = request { answer.connections = connections.map(\.record).filter { $0.activity.opened != nil } }
         if case .summary = request { answer.messages = ledger?.summary() }
         answer.journalLength = journal.map { lseek($0, 0, SEEK_END) } ?? 0
@@ -156,9 +156,9 @@ package final class ClientRelay {
             faults.append(fault)
             write(.fault(fault))
         }
-        let chosen = connections.filter { $0.isInUse && fault.covers($0.record) }
-        for connection in chosen { connection.begin(fault) }
-        return chosen
+        let affectedConnections = connections.filter { $0.isInUse && fault.covers($0.record) }
+        for connection in affectedConnections { connection.begin(fault) }
+        return affectedConnections
     }
 
     /// Applies node faults to a connection that opened between a fault's announcement and its injection.
@@ -171,39 +171,39 @@ package final class ClientRelay {
     /// - Returns: the number of ended faults that the relay had injected itself.
     @discardableResult
     private func end(resets: Bool = false, where predicate: (FaultRecord) -> Bool) -> Int {
-        let ending = faults.filter(predicate)
-        for var fault in ending {
+        let endingFaults = faults.filter(predicate)
+        for var fault in endingFaults {
             faults.removeAll { $0.id == fault.id }
             for connection in connections { connection.end(fault, resets: resets) }
             fault.ended = ClientJournal.now
             write(.fault(fault))
         }
-        return ending.count { $0.connectionFault != nil }
+        return endingFaults.count { $0.connectionFault != nil }
     }
 
     /// Opens or closes a node's ports, and records a fault when the node goes down or is paused.
     private func watch(_ number: Int) {
         let node = cluster.node(number)
-        var watched = nodes[number] ?? WatchedNode()
-        defer { nodes[number] = watched }
+        var watchedNode = nodes[number] ?? WatchedNode()
+        defer { nodes[number] = watchedNode }
         let process = node.isEnding || !control.hasPorts(of: node) ? nil : node.process
-        if process?.id != watched.process {
-            for index in watched.listeners.indices { watched.listeners[index].close() }
-            watched.listeners = process == nil ? [] : ClientListener.all(of: node)
-            watched.process = process?.id
+        if process?.id != watchedNode.process {
+            for index in watchedNode.listeners.indices { watchedNode.listeners[index].close() }
+            watchedNode.listeners = process == nil ? [] : ClientListener.all(of: node)
+            watchedNode.process = process?.id
         }
-        for index in watched.listeners.indices { watched.listeners[index].openIfNodeListens() }
-        let wasUp = watched.isUp
-        watched.isUp = watched.listeners.contains { $0.file != nil }
-        if watched.isUp != wasUp { write(.node(number, isUp: watched.isUp, time: ClientJournal.now)) }
+        for index in watchedNode.listeners.indices { watchedNode.listeners[index].openIfNodeListens() }
+        let wasUp = watchedNode.isUp
+        watchedNode.isUp = watchedNode.listeners.contains { $0.file != nil }
+        if watchedNode.isUp != wasUp { write(.node(number, isUp: watchedNode.isUp, time: ClientJournal.now)) }
         let isPaused = process?.isPaused == true
-        if watched.isUp && !isPaused {
-            if let id = watched.fault.take() { end { $0.id == id } }
-        } else if wasUp && watched.fault == nil {
+        if watchedNode.isUp && !isPaused {
+            if let id = watchedNode.fault.take() { end { $0.id == id } }
+        } else if wasUp && watchedNode.fault == nil {
             let fault = FaultRecord(
                 kind: isPaused ? "pause" : "down", text: "node \(number) \(isPaused ? "was paused" : "went down")",
                 nodes: [number])
-            watched.fault = fault.id
+            watchedNode.fault = fault.id
             begin(fault)
         }
     }

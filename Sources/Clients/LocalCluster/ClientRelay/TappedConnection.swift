@@ -8,60 +8,60 @@ final class TappedConnection {
     /// `POLLRDHUP`, which Glibc's module does not export.
     private static let peerClosed: Int16 = 0x2000
     /// How many seconds data is dropped before the reset.
-    private static let lossTime = 0.2
+    private static let dropDuration = 0.2
     private static let heartbeatInterval = 0.5
 
     private let sockets: RelayedConnection
     private var network = RelayNetwork()
     private var tap: ClientTap
-    private var recorded: ConnectionRecord
+    private var storedRecord: ConnectionRecord
     /// The faults that have not ended, oldest first.
     private var faults: [FaultRecord] = []
     /// The longest gap between messages so far, by index in `hits`.
-    private var pauses: [Int: Double] = [:]
+    private var longestGaps: [Int: Double] = [:]
     private var resetTime: Double?
     /// The fault that ended last. A node's reaction, such as to missed heartbeats, may be read only afterwards.
     private var lastEnded: (fault: Int, time: Double)?
     private var lastHeartbeat = 0.0
     private var bytesPerSecond: Int?
     /// For each sender, when the bandwidth limit allows the next read.
-    private var nextReads = [Instant.zero, .zero]
+    private var nextReadTimes = [Instant.zero, .zero]
     /// Whether a fault has ever delayed the connection's data, which then needs a timer.
-    private(set) var isSlowed = false
+    private(set) var hasDelayedData = false
     private var hasCrashed = false
 
     init(accepted file: Int32, id: Int, _ listener: ClientListener, ledger: MessageLedger?) {
         tap = ClientTap(ledger: ledger, connection: id)
         let direction = Direction(from: 1, to: ClientRelayControl.host(of: listener.node))
         sockets = RelayedConnection(accepted: file, direction, targetPort: listener.port, capacity: 128 << 10)
-        recorded = ConnectionRecord(id: id, node: listener.node, listener: listener.title)
+        storedRecord = ConnectionRecord(id: id, node: listener.node, listener: listener.title)
         sockets.forward(&network)
-        (recorded.peerPort, recorded.clientPort) = (sockets.sourcePort, sockets.originPort)
+        (storedRecord.peerPort, storedRecord.clientPort) = (sockets.sourcePort, sockets.originPort)
         if ledger != nil { sockets.onUnread = { [unowned self] in tap.discard($0, at: ClientJournal.now) } }
     }
 
     /// Call once the sockets are closed.
     func finish() {
         recordEnd(isByClient: false)
-        tap.end(isExcused: hasCrashed, at: ClientJournal.now)
+        tap.end(wasKilledOnPurpose: hasCrashed, at: ClientJournal.now)
     }
 
     var record: ConnectionRecord {
-        var record = recorded
+        var record = storedRecord
         record.activity = tap.activity
         // The client's own close may have been held back by a fault.
         if tap.observer.isClosing { record.end?.isByClient = true }
         return record
     }
 
-    var node: Int { recorded.node }
+    var node: Int { storedRecord.node }
     var isClosed: Bool { sockets.isClosed }
     var hasFaults: Bool { !faults.isEmpty }
-    var isInUse: Bool { tap.activity.opened != nil && recorded.end == nil && !tap.observer.isClosing }
+    var isInUse: Bool { tap.activity.opened != nil && storedRecord.end == nil && !tap.observer.isClosing }
 
     private func has(_ kind: ConnectionFault) -> Bool { faults.contains { $0.connectionFault == kind } }
 
-    func isUnder(_ id: Int) -> Bool { faults.contains { $0.id == id } }
+    func isAffected(_ id: Int) -> Bool { faults.contains { $0.id == id } }
 
     /// Whether the relay reads from this sender. Unread data waits in the kernel, as it would in the network.
     private func reads(_ sender: ClientTap.Sender) -> Bool { !has(.silence) && (sender == .node || !tap.isHolding) }
@@ -70,23 +70,25 @@ final class TappedConnection {
     var interests: [pollfd] {
         var interests = sockets.interests
         guard hasFaults else { return interests }
-        for index in nextReads.indices where nextReads[index] != .zero {
+        for index in nextReadTimes.indices where nextReadTimes[index] != .zero {
             interests[index].events &= Int16(POLLOUT)
             if interests[index].events == 0 { interests[index].fd = -1 }
         }
         for sender in ClientTap.Sender.allCases where !reads(sender) {
             let index = sender.rawValue
             interests[index].events = interests[index].events & Int16(POLLOUT) | Self.peerClosed
-            if sender == .node || recorded.end != nil { interests[index].fd = -1 }
+            if sender == .node || storedRecord.end != nil { interests[index].fd = -1 }
         }
         return interests
     }
 
     /// When `advance(to:)` has to be called next.
-    var nextDue: Instant? { (nextReads.filter { $0 != .zero } + [sockets.nextDue(network)].compactMap(\.self)).min() }
+    var nextDue: Instant? {
+        (nextReadTimes.filter { $0 != .zero } + [sockets.nextDue(network)].compactMap(\.self)).min()
+    }
 
     func advance(to now: Instant) {
-        for index in nextReads.indices where nextReads[index] <= now { nextReads[index] = .zero }
+        for index in nextReadTimes.indices where nextReadTimes[index] <= now { nextReadTimes[index] = .zero }
         if !isClosed { sockets.forward(&network) }
     }
 
@@ -95,7 +97,7 @@ final class TappedConnection {
         guard !isClosed else { return }
         if reads(sender) {
             let limit = bytesPerSecond.map { max(1, $0 / 50) } ?? .max
-            if nextReads[sender.rawValue] == .zero {
+            if nextReadTimes[sender.rawValue] == .zero {
                 sockets.receive(from: sender.rawValue, into: &buffer, limit: limit, &network) {
                     filter($0, from: sender)[...]
                 }
@@ -111,7 +113,7 @@ final class TappedConnection {
         }
         // A failed write ends both directions, so the order of these checks decides which side closed.
         for ended in [sender, sender == .client ? .node : .client] {
-            if recorded.end == nil && sockets.hasEnded(ended.rawValue) {
+            if storedRecord.end == nil && sockets.hasEnded(ended.rawValue) {
                 let isByNode = ended == .node || tap.observer.isClosedByNode
                 if isByNode && !tap.observer.isClosing { nodeClosed() }
                 recordEnd(isByClient: !isByNode)
@@ -124,48 +126,48 @@ final class TappedConnection {
         let now = ClientJournal.now
         let previous = tap.activity.lastMessage
         let settled = tap.activity.acknowledged + tap.activity.autoAcknowledged
-        let passed = tap.read(bytes, from: sender, at: now)
+        let forwardedBytes = tap.read(bytes, from: sender, at: now)
         if let bytesPerSecond {
-            nextReads[sender.rawValue] =
+            nextReadTimes[sender.rawValue] =
                 .current + Interval(nanoseconds: UInt64(bytes.count * 1_000_000_000 / bytesPerSecond))
         }
         if !hasCrashed, let fault = faults.last(where: \.isCrash), let worker = fault.worker, worker > 1 {
             let hasSettled = tap.activity.acknowledged + tap.activity.autoAcknowledged > settled
-            if tap.isLosing && tap.awaitsAcknowledgement || hasSettled && !tap.isLosing {
-                let processes = recorded.clientPort.flatMap { fault.workerPorts?[$0] } ?? []
+            if tap.isDropping && tap.awaitsAcknowledgement || hasSettled && !tap.isDropping {
+                let processes = storedRecord.clientPort.flatMap { fault.workerPorts?[$0] } ?? []
                 for process in [-worker] + processes.filter({ $0 > 1 }) { kill(process, SIGKILL) }
                 hasCrashed = true
                 recordHit(fault)
                 recordEnd(isByClient: true)
             }
         }
-        if tap.isLosing, resetTime == nil, let fault = faults.last(where: \.isLoss) {
-            resetTime = now + Self.lossTime
+        if tap.isDropping, resetTime == nil, let fault = faults.last(where: \.isLoss) {
+            resetTime = now + Self.dropDuration
             recordHit(fault)
         }
-        guard tap.activity.lastMessage != previous, recorded.end == nil else { return passed }
-        for (index, longest) in pauses {
-            let hit = recorded.hits[index]
-            pauses[index] = max(longest, now - max(hit.time, previous ?? 0))
-            if !isUnder(hit.fault) { recorded.hits[index].pause = pauses.removeValue(forKey: index) }
+        guard tap.activity.lastMessage != previous, storedRecord.end == nil else { return forwardedBytes }
+        for (index, longest) in longestGaps {
+            let hit = storedRecord.hits[index]
+            longestGaps[index] = max(longest, now - max(hit.time, previous ?? 0))
+            if !isAffected(hit.fault) { storedRecord.hits[index].pause = longestGaps.removeValue(forKey: index) }
         }
-        return passed
+        return forwardedBytes
     }
 
     func begin(_ fault: FaultRecord) {
-        guard !isUnder(fault.id), !(fault.isLoss && tap.isLosing) else { return }
+        guard !isAffected(fault.id), !(fault.isLoss && tap.isDropping) else { return }
         // A crash fault applies only to a connection without other faults, and any later fault replaces it.
         guard !hasCrashed, !(fault.isCrash && hasFaults) else { return }
-        if faults.contains(where: \.isCrash) { (tap.loses, tap.awaitsAcknowledgement) = (nil, false) }
+        if faults.contains(where: \.isCrash) { (tap.droppedSender, tap.awaitsAcknowledgement) = (nil, false) }
         faults.removeAll(where: \.isCrash)
         if fault.isLoss { faults.removeAll(where: \.isLoss) } else if !fault.isCrash { recordHit(fault) }
         faults.append(fault)
-        applySlowness()
+        applyDelayAndBandwidth()
         switch fault.connectionFault {
         case .reset: reset()
-        case .loseConfirms: tap.loses = .node
-        case .loseAcks: tap.loses = .client
-        case .crashBeforeAck: (tap.loses, tap.awaitsAcknowledgement) = (.client, true)
+        case .loseConfirms: tap.droppedSender = .node
+        case .loseAcks: tap.droppedSender = .client
+        case .crashBeforeAck: (tap.droppedSender, tap.awaitsAcknowledgement) = (.client, true)
         case .block where !tap.holdsPublishes:
             tap.holdsPublishes = true
             notify(ConnectionBlocked(reason: "low on memory (injected by warren chaos)"))
@@ -173,28 +175,28 @@ final class TappedConnection {
         }
     }
 
-    private func applySlowness() {
+    private func applyDelayAndBandwidth() {
         func amounts(_ kind: ConnectionFault) -> [Int] {
             faults.filter { $0.connectionFault == kind }.compactMap(\.amount)
         }
         network.base.delay = UInt32(clamping: amounts(.latency).max() ?? 0)
         bytesPerSecond = amounts(.bandwidth).min().map { max(1, $0) }
-        if bytesPerSecond == nil { nextReads = [.zero, .zero] }
-        isSlowed = isSlowed || network.base.delay > 0 || bytesPerSecond != nil
+        if bytesPerSecond == nil { nextReadTimes = [.zero, .zero] }
+        hasDelayedData = hasDelayedData || network.base.delay > 0 || bytesPerSecond != nil
     }
 
     /// - Parameter resets: also resets a connection that had no traffic for the fault to drop.
     func end(_ fault: FaultRecord, resets: Bool) {
         // Once bytes have been dropped, the connection cannot continue, so the pending reset stays.
-        guard isUnder(fault.id), !(fault.isLoss && tap.isLosing), !hasCrashed else { return }
+        guard isAffected(fault.id), !(fault.isLoss && tap.isDropping), !hasCrashed else { return }
         if resets && isInUse {
             recordHit(fault)
             return reset()
         }
         faults.removeAll { $0.id == fault.id }
-        applySlowness()
+        applyDelayAndBandwidth()
         if fault.isLoss || fault.isCrash {
-            (tap.loses, tap.awaitsAcknowledgement) = (nil, false)
+            (tap.droppedSender, tap.awaitsAcknowledgement) = (nil, false)
         } else {
             lastEnded = (fault.id, ClientJournal.now)
         }
@@ -213,7 +215,7 @@ final class TappedConnection {
     }
 
     private func notify(_ method: some MethodPayload) {
-        guard tap.activity.isDecoded, tap.observer.understandsBlocked else { return }
+        guard tap.activity.isDecoded, tap.observer.supportsBlockedNotifications else { return }
         var writer = ByteWriter()
         method.encodeFrame(channel: 0, into: &writer)
         sockets.insert(writer.withUnsafeBytes { Array($0) }, from: ClientTap.Sender.node.rawValue, &network)
@@ -227,19 +229,21 @@ final class TappedConnection {
     private func recordHit(_ fault: FaultRecord) {
         let now = ClientJournal.now
         // Measure the gap only for an active client, because an idle one has gaps without any fault.
-        if now - (tap.activity.lastMessage ?? 0) < 1 || tap.activity.unconfirmed > 0 { pauses[recorded.hits.count] = 0 }
-        recorded.hits.append(
+        if now - (tap.activity.lastMessage ?? 0) < 1 || tap.activity.unconfirmed > 0 {
+            longestGaps[storedRecord.hits.count] = 0
+        }
+        storedRecord.hits.append(
             ConnectionRecord.Hit(
                 fault: fault.id, time: now, unconfirmed: tap.activity.unconfirmed,
                 unacknowledged: tap.activity.unacknowledged))
     }
 
     func recordEnd(isByClient: Bool) {
-        guard recorded.end == nil else { return }
+        guard storedRecord.end == nil else { return }
         let now = ClientJournal.now
-        let recent = lastEnded.flatMap { !isByClient && now < $0.time + 1 ? $0.fault : nil }
-        recorded.end = ConnectionRecord.End(
-            time: now, fault: recorded.hits.last { isUnder($0.fault) }?.fault ?? recent,
+        let recentFault = lastEnded.flatMap { !isByClient && now < $0.time + 1 ? $0.fault : nil }
+        storedRecord.end = ConnectionRecord.End(
+            time: now, fault: storedRecord.hits.last { isAffected($0.fault) }?.fault ?? recentFault,
             isByClient: isByClient || tap.observer.isClosing)
     }
 }

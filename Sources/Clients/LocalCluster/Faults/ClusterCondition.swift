@@ -44,17 +44,17 @@ package struct ClusterCondition: Sendable {
                 changes.append(("\(state == .killed ? "Killed" : "Stopped") \(node.name)", false))
             }
         }
-        func note(_ verb: String, _ link: String, isRepair: Bool, if applies: (Connection, Connection) -> Bool) {
+        func addChange(_ verb: String, _ link: String, isRepair: Bool, if applies: (Connection, Connection) -> Bool) {
             let changed = connections.filter { new in
                 old.connections.contains { $0.a == new.a && $0.b == new.b && applies($0, new) }
             }
             let pairs = changed.map { "\($0.a) \(link) \($0.b)" }.joined(separator: ", ")
             if !changed.isEmpty { changes.append(("\(verb) \(pairs)", isRepair)) }
         }
-        note("Cut", "from", isRepair: false) { !$0.isCut && $1.isCut }
-        note("Reconnected", "and", isRepair: true) { $0.isCut && !$1.isCut }
-        note("Added delay between", "and", isRepair: false) { $0.delay < $1.delay }
-        note("Removed delay between", "and", isRepair: true) { $0.delay > $1.delay }
+        addChange("Cut", "from", isRepair: false) { !$0.isCut && $1.isCut }
+        addChange("Reconnected", "and", isRepair: true) { $0.isCut && !$1.isCut }
+        addChange("Added delay between", "and", isRepair: false) { $0.delay < $1.delay }
+        addChange("Removed delay between", "and", isRepair: true) { $0.delay > $1.delay }
         return changes
     }
 }

@@ -80,9 +80,9 @@ package struct Corruption {
     package mutating func truncateSegment() throws(LocalFailure) {
         let segment = try chooseSealed()
         let size = Files.status("\(node.data)/\(segment.name)")?.st_size ?? 0
-        let rest = choose(below: size / 2)
-        try change(segment) { ftruncate($0, rest) == 0 }
-        Output.say("Node \(node.number): truncated \(segment.name) from \(size) to \(rest) bytes.")
+        let keptSize = choose(below: size / 2)
+        try change(segment) { ftruncate($0, keptSize) == 0 }
+        Output.say("Node \(node.number): truncated \(segment.name) from \(size) to \(keptSize) bytes.")
     }
 
     package mutating func removeSegment() throws(LocalFailure) {

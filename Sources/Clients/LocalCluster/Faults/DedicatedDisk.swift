@@ -127,7 +127,7 @@ package struct DedicatedDisk {
         try check()
         try mount()
         guard !isMounted else { return }
-        let format = try Privileges.tool(
+        let mkfs = try Privileges.tool(
             "mkfs.ext4", ["-q", "-F", "-m", "0", "-E", "root_owner=\(geteuid()):\(getegid())", newImage],
             package: "e2fsprogs")
         try await whileStopped { () throws(LocalFailure) in
@@ -135,11 +135,12 @@ package struct DedicatedDisk {
             try unmount()
             try node.reclaimFiles()
             try Files.makeDirectory(node.data)
-            let usage = try Privileges.tool("du", ["-sm", node.data], package: "coreutils").run(to: "read \(node.data)")
-            let mebibytes = max(1_024, 4 * (Int(usage.prefix(while: \.isNumber)) ?? 0))
+            let diskUsage = try Privileges.tool("du", ["-sm", node.data], package: "coreutils").run(
+                to: "read \(node.data)")
+            let mebibytes = max(1_024, 4 * (Int(diskUsage.prefix(while: \.isNumber)) ?? 0))
             try Files.write("", to: newImage)
             guard truncate(newImage, mebibytes << 20) == 0 else { throw .system("create \(newImage)") }
-            try format.run(to: "format \(newImage)")
+            try mkfs.run(to: "format \(newImage)")
             try mount(newImage, at: newMount)
             rmdir(newMount + "/lost+found")
             let copy = Result { () throws(LocalFailure) in try copyData(to: newMount) }

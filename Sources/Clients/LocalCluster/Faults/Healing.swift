@@ -13,35 +13,35 @@ package struct Healing {
     @discardableResult
     package func endFaults(isQuiet: Bool = false) throws(LocalFailure) -> Bool {
         var hasHealed = false
-        func say(_ line: String) {
+        func reportStep(_ line: String) {
             if !hasHealed { cluster.announce(.heal, "heal") }
             if !isQuiet { Output.say(line) }
             hasHealed = true
         }
-        for line in try HeldFault.endAll(in: cluster) { say(line) }
+        for line in try LastingFault.endAll(in: cluster) { reportStep(line) }
         for node in cluster.members where node.disk.isUnpowered {
             try PowerCut([node]).restore()
-            say("Node \(node.number) has power again.")
+            reportStep("Node \(node.number) has power again.")
         }
-        if cluster.exists, try SyncTime(cluster).end() { say("Ended the delay of the syncs.") }
+        if cluster.exists, try SyncTime(cluster).end() { reportStep("Ended the delay of the syncs.") }
         for node in cluster.members where node.disk.isMounted {
-            if try node.disk.thaw() { say("The disk of node \(node.number) is thawed.") }
+            if try node.disk.thaw() { reportStep("The disk of node \(node.number) is thawed.") }
             try node.reclaimDisk()
-            if try node.disk.removeFillerFile() { say("Freed the disk space of node \(node.number).") }
+            if try node.disk.removeFillerFile() { reportStep("Freed the disk space of node \(node.number).") }
         }
         let filterRules = try PacketFilter(cluster).removeAll()
-        if filterRules > 0 { say("Ended the network partition (removed \(filterRules) packet filter rules).") }
+        if filterRules > 0 { reportStep("Ended the network partition (removed \(filterRules) packet filter rules).") }
         // Only held faults and filter rules can outlast their cluster.
         guard cluster.exists else { return hasHealed }
         let relay = RelayControl(cluster)
-        if try relay.restartIfNeeded() { say("Restarted the relay.") }
+        if try relay.restartIfNeeded() { reportStep("Restarted the relay.") }
         let relayRules = try relay.removeAll()
-        if relayRules > 0 { say("Ended the network faults of the relay (removed \(relayRules)).") }
-        if try ClientRelayControl(cluster).heal() { say("Ended the faults of the clients' connections.") }
+        if relayRules > 0 { reportStep("Ended the network faults of the relay (removed \(relayRules)).") }
+        if try ClientRelayControl(cluster).heal() { reportStep("Ended the faults of the clients' connections.") }
         for node in cluster.members {
             guard let process = node.process, process.isPaused else { continue }
             try node.send(SIGCONT)
-            say("Resumed node \(node.number) (pid \(process.id)).")
+            reportStep("Resumed node \(node.number) (pid \(process.id)).")
         }
         return hasHealed
     }
@@ -53,9 +53,9 @@ package struct Healing {
         let hasHealed = try endFaults()
         try await cluster.refreshMembership()
         let members = cluster.members
-        let down = members.filter { !$0.isRunning }
-        let killed = restarts && !members.allSatisfy(\.wasEnded) ? down.filter(\.shouldRun) : []
-        let stopped = down.filter { node in !killed.contains { $0.number == node.number } }
+        let downNodes = members.filter { !$0.isRunning }
+        let killed = restarts && !members.allSatisfy(\.wasStoppedByCommand) ? downNodes.filter(\.shouldRun) : []
+        let stopped = downNodes.filter { node in !killed.contains { $0.number == node.number } }
         // Start all nodes before waiting for any, because each needs a majority to become ready.
         for node in killed { try node.launch() }
         var failures: [(node: ClusterNode, failure: LocalFailure)] = []

@@ -19,7 +19,9 @@ package final class MeasurementFile: Sendable {
         package let vhost: String
 
         /// Whether `leader` and `follower` in the current command may refer to this measurement's queue.
-        package var namesRoles: Bool { isOfCluster || process == Invocation.variable(MeasurementFile.variable) }
+        package var providesRoleTargets: Bool {
+            isOfCluster || process == Invocation.variable(MeasurementFile.variable)
+        }
         package var process: String { String(identity.prefix { $0 != " " }) }
     }
 
@@ -85,7 +87,7 @@ package final class MeasurementFile: Sendable {
 extension Cluster {
     /// The running measurements, with the one that started this command first. Stale files are removed.
     package var measurements: [MeasurementFile.Header] {
-        let own = Invocation.variable(MeasurementFile.variable)
+        let parentMeasurement = Invocation.variable(MeasurementFile.variable)
         let names = Files.names(in: directory).filter { Int($0.trimmingPrefix(MeasurementFile.prefix)) != nil }
         let headers = names.filter { $0.hasPrefix(MeasurementFile.prefix) }.compactMap {
             name -> MeasurementFile.Header? in
@@ -97,7 +99,7 @@ extension Cluster {
             unlink("\(directory)/\(name)")
             return nil
         }
-        return headers.filter { $0.process == own } + headers.filter { $0.process != own }
+        return headers.filter { $0.process == parentMeasurement } + headers.filter { $0.process != parentMeasurement }
     }
 
     /// Announces an event to the running measurements, except one that injected it. Errors are ignored, so that they
@@ -107,10 +109,10 @@ extension Cluster {
     /// - Returns: whether any measurement was notified.
     @discardableResult
     package func announce(_ kind: Announcement.Kind, _ text: String, node: Int? = nil) -> Bool {
-        let own = Invocation.variable(MeasurementFile.variable)
+        let parentMeasurement = Invocation.variable(MeasurementFile.variable)
         var wasNotified = false
         for header in measurements
-        where header.process == own ? !header.injectsFaults : header.isOfCluster || kind == .mark {
+        where header.process == parentMeasurement ? !header.injectsFaults : header.isOfCluster || kind == .mark {
             let file = open("\(directory)/\(MeasurementFile.prefix)\(header.process)", O_WRONLY | O_APPEND | O_CLOEXEC)
             guard file >= 0 else { continue }
             defer { close(file) }

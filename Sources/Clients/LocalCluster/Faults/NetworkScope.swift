@@ -31,21 +31,21 @@ package struct NetworkScope {
     ///   - peer: nil for all other members.
     ///   - direction: nil for both.
     package init(_ node: ClusterNode, peer: ClusterNode?, direction: TrafficDirection?) throws(LocalFailure) {
-        let own = node.number
-        guard peer?.number != own else { throw .failed("node \(own) cannot be cut off from itself") }
-        let others = peer.map { [$0.number] } ?? node.cluster.members.map(\.number).filter { $0 != own }
-        guard !others.isEmpty else { throw .failed("node \(own) has no peers") }
-        let outgoing = others.map { Direction(from: own, to: $0) }
+        let nodeNumber = node.number
+        guard peer?.number != nodeNumber else { throw .failed("node \(nodeNumber) cannot be cut off from itself") }
+        let peerNumbers = peer.map { [$0.number] } ?? node.cluster.members.map(\.number).filter { $0 != nodeNumber }
+        guard !peerNumbers.isEmpty else { throw .failed("node \(nodeNumber) has no peers") }
+        let outgoing = peerNumbers.map { Direction(from: nodeNumber, to: $0) }
         directions = (direction == .in ? [] : outgoing) + (direction == .out ? [] : outgoing.map(\.reversed))
-        name = "\(own)/\(peer.map { "\($0.number)" } ?? "all")/\(direction?.rawValue ?? "out+in")"
+        name = "\(nodeNumber)/\(peer.map { "\($0.number)" } ?? "all")/\(direction?.rawValue ?? "out+in")"
         let peers = peer.map { "node \($0.number)" } ?? "its peers"
         traffic =
             switch direction {
-            case .out: "Packets from node \(own) to \(peers)"
-            case .in: "Packets from \(peers) to node \(own)"
-            case nil: "Packets between node \(own) and \(peers)"
+            case .out: "Packets from node \(nodeNumber) to \(peers)"
+            case .in: "Packets from \(peers) to node \(nodeNumber)"
+            case nil: "Packets between node \(nodeNumber) and \(peers)"
             }
-        cut = direction == nil ? "Node \(own) is cut off from \(peers)" : "\(traffic) are dropped"
+        cut = direction == nil ? "Node \(nodeNumber) is cut off from \(peers)" : "\(traffic) are dropped"
     }
 
     /// The traffic between all members, or with `isRing` only between those that are not neighbours.

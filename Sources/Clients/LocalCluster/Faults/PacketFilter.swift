@@ -18,16 +18,16 @@ struct PacketFilter {
     var mayHaveRules: Bool { Files.status(marker)?.st_size == 0 }
 
     /// The file that records a cut's directions, because only root can read the rules.
-    private func note(of name: String) -> String { marker + "-" + name.map { $0 == "/" ? "-" : $0 } }
+    private func cutFile(of name: String) -> String { marker + "-" + name.map { $0 == "/" ? "-" : $0 } }
 
     /// The files of all cuts. Their content is checked, because the user's files may have the same prefix.
-    private var notes: [String] {
+    private var cutFiles: [String] {
         Files.names(in: cluster.directory).filter { $0.hasPrefix("filtered-") }.map { "\(cluster.directory)/\($0)" }
             .filter { !NetworkCondition.parse(Files.tail($0, lines: 1).joined()).isEmpty }
     }
 
     var faults: [Direction: NetworkCondition] {
-        mayHaveRules ? NetworkCondition.parse(notes.compactMap(Files.text).joined()) : [:]
+        mayHaveRules ? NetworkCondition.parse(cutFiles.compactMap(Files.text).joined()) : [:]
     }
 
     /// The prefix of this cluster's rule comments. It is the same for every path to the directory.
@@ -67,23 +67,25 @@ struct PacketFilter {
         let commit = try begin(rules)
         return { () throws(LocalFailure) in
             try commit()
-            try Files.write(directions.map(NetworkCondition.cut.line).joined(), to: note(of: name))
+            try Files.write(directions.map(NetworkCondition.cut.line).joined(), to: cutFile(of: name))
         }
     }
 
     func remove(_ name: String) throws(LocalFailure) {
-        let saved = try PacketFilter.savedRules()
-        let count = try remove(saved, beginning: name + ";")
-        unlink(note(of: name))
-        if count > 0 && count == saved.count(where: { $0.contains("--comment \"\(prefix)") }) { unlink(marker) }
+        let currentRules = try PacketFilter.savedRules()
+        let count = try remove(currentRules, beginning: name + ";")
+        unlink(cutFile(of: name))
+        if count > 0 && count == currentRules.count(where: { $0.contains("--comment \"\(prefix)") }) { unlink(marker) }
     }
 
-    private func remove(_ saved: [Substring], beginning: String) throws(LocalFailure) -> Int {
+    private func remove(_ currentRules: [Substring], beginning: String) throws(LocalFailure) -> Int {
         // The scripts of release 0.2.0 name the directory as it was given to them.
         let comments = [prefix, prefix(for: cluster.directory)].map { "--comment \"\($0)\(beginning)" }
-        let own = saved.filter { rule in rule.hasPrefix("-A") && comments.contains { rule.contains($0) } }
-        if !own.isEmpty { try begin(own.map { "-D" + $0.dropFirst(2) })() }
-        return own.count
+        let matchingRules = currentRules.filter { rule in
+            rule.hasPrefix("-A") && comments.contains { rule.contains($0) }
+        }
+        if !matchingRules.isEmpty { try begin(matchingRules.map { "-D" + $0.dropFirst(2) })() }
+        return matchingRules.count
     }
 
     /// - Returns: the number of rules.
@@ -94,9 +96,9 @@ struct PacketFilter {
             Output.warn("root may have left a partition; to end it, run sudo \(Invocation.chaos("heal"))")
             return 0
         }
-        guard let saved = try? PacketFilter.savedRules() else { return 0 }
-        let count = try remove(saved, beginning: "")
-        for file in notes + (mayHaveRules ? [marker] : []) { unlink(file) }
+        guard let currentRules = try? PacketFilter.savedRules() else { return 0 }
+        let count = try remove(currentRules, beginning: "")
+        for file in cutFiles + (mayHaveRules ? [marker] : []) { unlink(file) }
         return count
     }
 }

@@ -26,7 +26,7 @@ package struct PowerCut {
 
     /// Sends SIGSTOP instead of SIGKILL, because a machine without power closes no connections. All nodes stop before
     /// any disk fails, so that none can react to a disk error.
-    package func strike() throws(LocalFailure) {
+    package func inject() throws(LocalFailure) {
         for node in nodes { try node.send(SIGSTOP) }
         for node in nodes { try node.disk.discardUnsynced() }
     }

@@ -14,7 +14,7 @@ package struct ClusterNode: Sendable {
     private static let stoppedByFault = "fault\n"
 
     /// A substring of the not-ready reason of a node that serves clients but can never vote again.
-    package static let votelessReason = " never votes again"
+    package static let nonVoterReason = " never votes again"
 
     package let number: Int
     let cluster: Cluster
@@ -47,13 +47,13 @@ package struct ClusterNode: Sendable {
         let id = Files.text(directory + "/pid").flatMap { pid_t($0.prefix(while: \.isNumber)) }
         guard let status = id.flatMap({ ProcessStatus($0) }) else { return nil }
         // Check the arguments: the PID may have been reused, even by an editor of the node's configuration.
-        let isOwn = status.arguments.drop { $0 != "server" }.contains { argument in
+        let isThisNode = status.arguments.drop { $0 != "server" }.contains { argument in
             guard argument.hasSuffix("/warren.conf") else { return false }
             let path = argument.hasPrefix("/") ? argument : "/proc/\(status.id)/cwd/\(argument)"
             return argument == configuration
                 || Files.resolved(Files.parent(of: path)).map { $0 == Files.resolved(directory) } == true
         }
-        return isOwn ? status : nil
+        return isThisNode ? status : nil
     }
 
     package var processID: Int32? { process?.id }
@@ -65,7 +65,7 @@ package struct ClusterNode: Sendable {
     }
 
     /// Whether a command has stopped or killed the node, as opposed to a fault or a crash.
-    var wasEnded: Bool { Files.exists(endFile) && Files.text(endFile) != ClusterNode.stoppedByFault }
+    var wasStoppedByCommand: Bool { Files.exists(endFile) && Files.text(endFile) != ClusterNode.stoppedByFault }
     /// Whether the node has been started, and has not been asked to stop since.
     var shouldRun: Bool { Files.exists(directory + "/pid") && Files.text(endFile) != "stop\n" }
 
@@ -85,7 +85,7 @@ package struct ClusterNode: Sendable {
     }
 
     /// Records that a fault kills the node. Errors are ignored, because a kill has to work on a full disk too.
-    func noteKill() { if isRunning { try? Files.write("", to: killFile) } }
+    func recordKill() { if isRunning { try? Files.write("", to: killFile) } }
 
     var hasRunSinceBoot: Bool {
         var uptime = timespec()
@@ -147,8 +147,8 @@ package struct ClusterNode: Sendable {
     }
 
     private func reclaim(_ path: String, around mounts: [String]) throws(LocalFailure) {
-        guard let real = MountTable.canonical(path), path == directory || !mounts.contains(real) else { return }
-        let hasMounts = mounts.contains { $0.hasPrefix(real + "/") }
+        guard let realPath = MountTable.canonical(path), path == directory || !mounts.contains(realPath) else { return }
+        let hasMounts = mounts.contains { $0.hasPrefix(realPath + "/") }
         let arguments = (hasMounts ? [] : ["-R"]) + ["-h", "--from=0", "\(geteuid()):\(getegid())", path]
         try Privileges.rootTool("chown", arguments, package: "coreutils").run(to: "return \(path) to its owner")
         for name in hasMounts ? Files.entries(of: path) ?? [] : [] { try reclaim("\(path)/\(name)", around: mounts) }
@@ -189,7 +189,7 @@ package struct ClusterNode: Sendable {
 
     /// - Parameter isFault: healing then restarts the node even if all others are down too.
     package func kill(isFault: Bool) throws(LocalFailure) {
-        if isFault { noteKill() } else { try Files.write("kill\n", to: endFile) }
+        if isFault { recordKill() } else { try Files.write("kill\n", to: endFile) }
         let id = processID
         try send(SIGKILL)
         Interruption.poll(for: nil) { id == nil || processID != id }
@@ -219,8 +219,8 @@ package struct ClusterNode: Sendable {
     /// Returns nil if the node is ready, and otherwise why it is not.
     package func notReadyReason(timeout seconds: Int) async -> String? {
         do {
-            let verdict = try await client(timeout: seconds).check(["ready-to-serve-clients"])
-            return verdict.isOk ? nil : verdict.reason
+            let healthCheck = try await client(timeout: seconds).check(["ready-to-serve-clients"])
+            return healthCheck.isOk ? nil : healthCheck.reason
         } catch {
             return error.description
         }
@@ -243,7 +243,7 @@ package struct ClusterNode: Sendable {
                 deadline = Instant.current + limit
                 progress = reason
             }
-            if reason.contains(ClusterNode.votelessReason) { return "node \(number) serves clients, but \(reason)" }
+            if reason.contains(ClusterNode.nonVoterReason) { return "node \(number) serves clients, but \(reason)" }
             guard Instant.current < deadline else {
                 throw .notReady("node \(number) is not ready: \(reason); see \(log)", log: Files.tail(log, lines: 5))
             }

@@ -36,18 +36,19 @@ struct ClusterSecrets {
 
     private func createCertificate() throws(LocalFailure) {
         let failure = LocalFailure.failed("libcrypto could not create a certificate")
-        var pair: OpaquePointer?
+        var keyPair: OpaquePointer?
         let generator = EVP_PKEY_CTX_new_id(EVP_PKEY_EC, nil)
         let x509 = X509_new()
         defer {
             EVP_PKEY_CTX_free(generator)
-            EVP_PKEY_free(pair)
+            EVP_PKEY_free(keyPair)
             X509_free(x509)
         }
         guard let generator, let x509, EVP_PKEY_keygen_init(generator) == 1,
             EVP_PKEY_CTX_ctrl_str(generator, "ec_paramgen_curve", "prime256v1") == 1,
-            EVP_PKEY_keygen(generator, &pair) == 1, describe(x509, key: pair), X509_sign(x509, pair, EVP_sha256()) > 0,
-            let keyText = pem({ PEM_write_bio_PrivateKey($0, pair, nil, nil, 0, nil, nil) }),
+            EVP_PKEY_keygen(generator, &keyPair) == 1, fillCertificate(x509, key: keyPair),
+            X509_sign(x509, keyPair, EVP_sha256()) > 0,
+            let keyText = pem({ PEM_write_bio_PrivateKey($0, keyPair, nil, nil, 0, nil, nil) }),
             let certificateText = pem({ PEM_write_bio_X509($0, x509) })
         else { throw failure }
         try Files.write(keyText, to: key, mode: 0o600)
@@ -55,7 +56,7 @@ struct ClusterSecrets {
     }
 
     /// Fills in the fields of a self-signed certificate for `localhost`.
-    private func describe(_ x509: OpaquePointer, key: OpaquePointer?) -> Bool {
+    private func fillCertificate(_ x509: OpaquePointer, key: OpaquePointer?) -> Bool {
         let name = X509_get_subject_name(x509)
         guard X509_set_version(x509, 2) == 1,
             ASN1_INTEGER_set(X509_get_serialNumber(x509), .random(in: 1 ... .max)) == 1,

@@ -111,12 +111,12 @@ extension ClusterNode {
     func awaitNotQuorumCritical() async throws(LocalFailure) -> String? {
         let deadline = Instant.current + .seconds(60)
         while true {
-            let verdict: (isOk: Bool, reason: String)
-            do { verdict = try await client(timeout: 60).check(["node-is-quorum-critical"]) } catch {
+            let healthCheck: (isOk: Bool, reason: String)
+            do { healthCheck = try await client(timeout: 60).check(["node-is-quorum-critical"]) } catch {
                 return error.description
             }
-            if verdict.isOk { return nil }
-            guard Instant.current < deadline else { return verdict.reason }
+            if healthCheck.isOk { return nil }
+            guard Instant.current < deadline else { return healthCheck.reason }
             try Interruption.wait(.milliseconds(100))
         }
     }

@@ -85,15 +85,15 @@ struct NodeConfiguration {
 
     /// Fails if the server would refuse the user's lines, before they can keep a node from restarting.
     func checkExtra(from file: String, for node: ClusterNode, members: [Int]) throws(LocalFailure) {
-        let draft = cluster.directory + "/checked.conf"
+        let draftFile = cluster.directory + "/checked.conf"
         let contents = contents(for: node, members: members)
         // Skip the check on a full disk, so that it cannot prevent the deletion that frees the space.
-        guard (try? Files.write(contents, to: draft, mode: 0o600)) != nil else { return }
-        defer { try? Files.remove(draft) }
-        var check = Subprocess([cluster.executable, "config", "check", "--config", draft])
+        guard (try? Files.write(contents, to: draftFile, mode: 0o600)) != nil else { return }
+        defer { try? Files.remove(draftFile) }
+        var check = Subprocess([cluster.executable, "config", "check", "--config", draftFile])
         check.environment = cluster.environmentOfNodes
         let result = try check.run()
-        let location = "error: \(draft):"
+        let location = "error: \(draftFile):"
         let offset = contents.dropLast(extra.count).count { $0 == UInt8(ascii: "\n") }
         for line in result.output.split(separator: "\n") where result.status != 0 && line.hasPrefix(location) {
             let rest = line.dropFirst(location.count)
@@ -120,10 +120,12 @@ struct NodeConfiguration {
     /// Replaces the zone in a node's file, which the user may have edited.
     func set(zone: String, of node: ClusterNode) throws(LocalFailure) {
         let newline = UInt8(ascii: "\n")
-        let kept = (Files.bytes(node.configuration) ?? []).split(separator: newline, omittingEmptySubsequences: false)
-            .filter { NodeConfiguration.value(Zone.key, in: Array($0)) == nil }
+        let keptLines = (Files.bytes(node.configuration) ?? []).split(
+            separator: newline, omittingEmptySubsequences: false
+        )
+        .filter { NodeConfiguration.value(Zone.key, in: Array($0)) == nil }
         let line = Array("\(Zone.key) = \(zone)\n".utf8)
-        try Files.write(line + Array(kept.joined(separator: [newline])), to: node.configuration)
+        try Files.write(line + Array(keptLines.joined(separator: [newline])), to: node.configuration)
     }
 
     /// The keys that the user has added, which follow the list of members. Their values may be secrets.

@@ -41,9 +41,9 @@ package struct PortCheck {
     /// Checks the ports that only the relay makes necessary.
     func runForRelay(of node: ClusterNode) throws(LocalFailure) {
         guard usesRelay else { return }
-        let behind = size > 1 ? [(node.number, cluster.ports[.behindRelay, node.number])] : []
+        let behindRelayAddresses = size > 1 ? [(node.number, cluster.ports[.behindRelay, node.number])] : []
         // Do not bind as a test, because the relay may be starting for another node.
-        for (host, port) in [(1, cluster.ports.relayControl)] + behind
+        for (host, port) in [(1, cluster.ports.relayControl)] + behindRelayAddresses
         where isTaken(host: host, port: port, for: node, mayBind: false) {
             throw .failed(
                 "port \(port) of the relay is taken on 127.0.0.\(host); free it, or do without the relay "
@@ -63,13 +63,14 @@ package struct PortCheck {
 
     /// A hint that ends a message about a port in use.
     var advice: String {
-        guard let free = Ports.findFree(nodes: max(1, size), keepsClaim: false) else { return "" }
-        let fresh = cluster.members.isEmpty ? "" : " with \(Invocation.local("up --fresh")), which deletes this cluster"
-        return "; to use free ports, export WARREN_PORT_OFFSET=\(free.offset)\(fresh)"
+        guard let freePorts = Ports.findFree(nodes: max(1, size), keepsLock: false) else { return "" }
+        let freshHint =
+            cluster.members.isEmpty ? "" : " with \(Invocation.local("up --fresh")), which deletes this cluster"
+        return "; to use free ports, export WARREN_PORT_OFFSET=\(freePorts.offset)\(freshHint)"
     }
 
     /// The cluster's processes whose ports do not conflict with the node's start.
-    private func predecessors(of node: ClusterNode) -> [ProcessStatus] {
+    private func expectedPortOwners(of node: ClusterNode) -> [ProcessStatus] {
         let helpers = [RelayControl(cluster).process, ClientRelayControl(cluster).process]
         let all = replacesCluster ? cluster.configuredNodes.map(\.process) + [cluster.ui.process] : [node.process]
         return (all + helpers.map(\.process)).compactMap(\.self)
@@ -85,12 +86,12 @@ package struct PortCheck {
             let listeners = sockets.names(onPort: port, host: host)
             if listeners.isEmpty && !mayBind { return true }
             // A process without visible sockets may be another user's, or a wrapper around the server.
-            let isOwn = predecessors(of: node).contains { process in
+            let isOwnedByCluster = expectedPortOwners(of: node).contains { process in
                 guard !listeners.isEmpty else { return true }
                 let files = ListeningSockets.openFiles(of: process.id)
                 return !files.contains { $0.hasPrefix("socket:") } || !files.isDisjoint(with: listeners)
             }
-            return isOwn || !LoopbackSocket.isTaken(host: host, port: port)
+            return isOwnedByCluster || !LoopbackSocket.isTaken(host: host, port: port)
         }
         return !isFree(sockets) && !Interruption.poll(for: timeout) { isFree(ListeningSockets()) }
     }

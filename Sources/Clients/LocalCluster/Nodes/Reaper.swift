@@ -10,16 +10,16 @@ package struct Reaper {
 
     /// Starts the reaper with a pipe that only this process keeps open, so that the reaper sees EOF when it exits.
     package init(of cluster: Cluster, keepsData: Bool) throws(LocalFailure) {
-        var ends: [Int32] = [-1, -1]
-        let nowhere = open("/dev/null", O_WRONLY | O_CLOEXEC)
-        defer { close(nowhere) }
-        guard nowhere >= 0, pipe(&ends) == 0 else { throw .system("create a pipe") }
-        defer { close(ends[0]) }
-        _ = fcntl(ends[1], F_SETFD, FD_CLOEXEC)
+        var pipeEnds: [Int32] = [-1, -1]
+        let devNull = open("/dev/null", O_WRONLY | O_CLOEXEC)
+        defer { close(devNull) }
+        guard devNull >= 0, pipe(&pipeEnds) == 0 else { throw .system("create a pipe") }
+        defer { close(pipeEnds[0]) }
+        _ = fcntl(pipeEnds[1], F_SETFD, FD_CLOEXEC)
         var command = Subprocess([Invocation.executable, "local", "reap"] + (keepsData ? ["--keep"] : []))
         command.keepsRoot = true
         command.environment.merge(cluster.variables) { $1 }
-        id = try command.start(.daemon, input: ends[0], output: nowhere)
+        id = try command.start(.daemon, input: pipeEnds[0], output: devNull)
     }
 
     package func dismiss() {

@@ -37,7 +37,7 @@ package struct Shutdown {
 
     /// The cluster-wide state files, which a new cluster must not inherit.
     private var stateFiles: [String] {
-        let switches = LoadSwitches(cluster)
+        let switches = LoadControlFiles(cluster)
         return [cluster.loadTotals, cluster.loadCheckpoint, switches.pauseFile, switches.viewerFile]
     }
 
@@ -50,7 +50,7 @@ package struct Shutdown {
             $0.isConfigured || Cluster.sizes.prefix(nextSize).contains($0.number)
         }
         for node in nodes { try node.disk.checkDeletion() }
-        guard cluster.exists else { return try vacate(nodes) }
+        guard cluster.exists else { return try prepareEmptyDirectories(nodes) }
         try cluster.ui.stop()
         try cluster.load.stop()
         try Healing(cluster).endFaults()
@@ -66,8 +66,8 @@ package struct Shutdown {
     }
 
     /// Prepares a directory without a cluster for new nodes. Fails instead of deleting files of the user.
-    private func vacate(_ nodes: [ClusterNode]) throws(LocalFailure) {
-        let files = nodes.compactMap { NodeDirectory(node: $0).firstOwnFile } + stateFiles.filter(Files.exists)
+    private func prepareEmptyDirectories(_ nodes: [ClusterNode]) throws(LocalFailure) {
+        let files = nodes.compactMap { NodeDirectory(node: $0).firstNodeFile } + stateFiles.filter(Files.exists)
         if let path = files.first {
             throw .failed(
                 "\(path) does not belong to a local cluster, so Warren does not delete it; move it, or name another "

@@ -35,7 +35,7 @@ package struct Startup {
         let configuration = NodeConfiguration(cluster, extra: extra)
         if relay?.latency != nil { try RelayControl(cluster).requireSupport(configuration) }
         if isFresh {
-            try checkSuccessor(cluster, configuration)
+            try checkReplacement(cluster, configuration)
             try await Shutdown(existing).delete(nextSize: size ?? Startup.defaultSize)
         }
         try await start(cluster, configuration)
@@ -43,7 +43,7 @@ package struct Startup {
     }
 
     /// Fails before the existing cluster is deleted if the new one could not start.
-    private func checkSuccessor(_ cluster: Cluster, _ configuration: NodeConfiguration) throws(LocalFailure) {
+    private func checkReplacement(_ cluster: Cluster, _ configuration: NodeConfiguration) throws(LocalFailure) {
         var check = PortCheck(cluster)
         check.size = size ?? Startup.defaultSize
         check.usesRelay = relay?.latency != nil
@@ -78,16 +78,16 @@ package struct Startup {
 
     private func start(_ cluster: Cluster, _ configuration: NodeConfiguration) async throws(LocalFailure) {
         try await cluster.refreshMembership()
-        var former = Set(cluster.members.map(\.number))
-        if let size, former.count > size {
+        var oldMembers = Set(cluster.members.map(\.number))
+        if let size, oldMembers.count > size {
             throw .failed(
-                "the cluster has \(former.count) nodes; start it without --nodes and remove one with 'warren cluster "
-                    + "forget N', or use --fresh to delete it and create one with \(size)")
+                "the cluster has \(oldMembers.count) nodes; start it without --nodes and remove one with 'warren "
+                    + "cluster forget N', or use --fresh to delete it and create one with \(size)")
         }
         if let requested = try Cluster.requestedPorts(), requested.offset != cluster.ports.offset {
             Output.warn("the cluster keeps its port offset of \(cluster.ports.offset); --fresh replaces the cluster")
         }
-        let target = size ?? (former.isEmpty ? Startup.defaultSize : 0)
+        let target = size ?? (oldMembers.isEmpty ? Startup.defaultSize : 0)
         for node in newNumbers(in: cluster, size: target).map(cluster.node) where node.isRemoved {
             try node.disk.checkDeletion()
         }
@@ -100,7 +100,7 @@ package struct Startup {
         if let relay { try RelayControl(cluster).setMode(relay) }
         if let relaysClients { try ClientRelayControl(cluster).setMode(isOn: relaysClients) }
         try assignZones(in: cluster, configuration)
-        former.subtract(try grow(cluster, to: target, configuration))
+        oldMembers.subtract(try grow(cluster, to: target, configuration))
         if let extraFile {
             for node in cluster.members {
                 try configuration.write(for: node, members: cluster.members.map(\.number))
@@ -108,8 +108,10 @@ package struct Startup {
                 Output.warn("node \(node.number) is running; \(extraFile) takes effect when it restarts")
             }
         }
-        try await startMembers(of: cluster, former: former)
-        if !(try grow(cluster, to: target, configuration)).isEmpty { try await startMembers(of: cluster, former: []) }
+        try await startMembers(of: cluster, oldMembers: oldMembers)
+        if !(try grow(cluster, to: target, configuration)).isEmpty {
+            try await startMembers(of: cluster, oldMembers: [])
+        }
         try await RelayControl(cluster).restartNodesForMode()
     }
 
@@ -142,8 +144,8 @@ package struct Startup {
 
     /// Starts all members before waiting for any, because each needs a majority to become ready.
     ///
-    /// - Parameter former: the nodes that may have been removed while they were down. Any other exit is a failure.
-    private func startMembers(of cluster: Cluster, former: Set<Int>) async throws(LocalFailure) {
+    /// - Parameter oldMembers: the nodes that may have been removed while they were down. Any other exit is a failure.
+    private func startMembers(of cluster: Cluster, oldMembers: Set<Int>) async throws(LocalFailure) {
         let members = cluster.members
         // If all nodes are down, any recorded faults are left over from before a reboot.
         if !members.contains(where: \.isRunning) {
@@ -160,7 +162,7 @@ package struct Startup {
             do {
                 if let remark = try await node.waitUntilReady() { Output.warn(remark) }
             } catch {
-                guard node.isRunning || !former.contains(node.number) else {
+                guard node.isRunning || !oldMembers.contains(node.number) else {
                     exited.append((node, error))
                     continue
                 }
@@ -177,23 +179,25 @@ package struct Startup {
     private func checkPorts(of cluster: Cluster, size: Int, _ configuration: NodeConfiguration) throws(LocalFailure) {
         let members = cluster.members
         let added = newNumbers(in: cluster, size: size)
-        let starting = members.filter { !$0.isRunning } + added.map(cluster.node)
-        for node in starting { try node.awaitRelease() }
+        let nodesToStart = members.filter { !$0.isRunning } + added.map(cluster.node)
+        for node in nodesToStart { try node.awaitRelease() }
         var check = PortCheck(cluster)
         check.size = members.count + added.count
         if let relay { check.usesRelay = relay != .off }
         if let relaysClients { check.usesClientRelay = relaysClients }
-        let restarting = RelayControl(cluster).nodesToRestart(isOn: check.usesRelay, forClients: check.usesClientRelay)
-        var missing: [String] = []
-        for node in starting + restarting {
-            let isKept = extraFile == nil && !added.contains(node.number)
+        let restartingNodes = RelayControl(cluster).nodesToRestart(
+            isOn: check.usesRelay, forClients: check.usesClientRelay)
+        var takenPorts: [String] = []
+        for node in nodesToStart + restartingNodes {
+            let keepsConfiguration = extraFile == nil && !added.contains(node.number)
             let contents =
-                isKept ? Files.bytes(node.configuration) ?? [] : configuration.contents(for: node, members: [])
+                keepsConfiguration
+                ? Files.bytes(node.configuration) ?? [] : configuration.contents(for: node, members: [])
             try check.run(for: node, contents: contents)
-            missing += check.missingProtocols(of: node, contents: contents)
+            takenPorts += check.missingProtocols(of: node, contents: contents)
         }
-        guard !missing.isEmpty else { return }
-        Output.warn("starting without the ports that are taken: \(missing.joined(separator: ", "))\(check.advice)")
+        guard !takenPorts.isEmpty else { return }
+        Output.warn("starting without the ports that are taken: \(takenPorts.joined(separator: ", "))\(check.advice)")
     }
 }
 
@@ -233,10 +237,10 @@ extension Cluster {
         if ClientRelayControl(self).isOn {
             lines.append("Clients connect through the client relay, which slows them down.")
         }
-        let own = members.first.map { NodeConfiguration.ownKeys(in: Files.bytes($0.configuration) ?? []) } ?? []
-        if !own.isEmpty {
+        let userKeys = members.first.map { NodeConfiguration.ownKeys(in: Files.bytes($0.configuration) ?? []) } ?? []
+        if !userKeys.isEmpty {
             lines.append(
-                "Settings from --config stay until --fresh or another --config: \(own.joined(separator: ", ")).")
+                "Settings from --config stay until --fresh or another --config: \(userKeys.joined(separator: ", ")).")
         }
         return lines + ["The cluster is ready."]
     }

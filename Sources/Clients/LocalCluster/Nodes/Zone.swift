@@ -8,9 +8,9 @@ package struct Zone {
     package let nodes: [ClusterNode]
 
     /// Returns a closure that kills the running nodes together and waits for their exit. Healing restarts them.
-    package func armKill() -> () throws(LocalFailure) -> Void {
+    package func prepareKill() -> () throws(LocalFailure) -> Void {
         let running = nodes.compactMap { node in node.process.map { (node: node, process: $0) } }
-        for node in nodes { node.noteKill() }
+        for node in nodes { node.recordKill() }
         return { () throws(LocalFailure) in
             for (node, process) in running { try process.send(SIGKILL, as: "node \(node.number)") }
             for (node, process) in running { Interruption.poll(for: nil) { node.processID != process.id } }
@@ -44,15 +44,17 @@ extension Cluster {
     }
 
     /// The zone that an argument names. `2` is short for `zone-2`.
-    package func zone(named word: String) throws(LocalFailure) -> Zone {
+    package func zone(named argument: String) throws(LocalFailure) -> Zone {
         _ = try requireMembers()
         let zones = zones
         guard !zones.isEmpty else {
             throw .failed("the cluster has no zones; assign them with \(Invocation.local("up --zones 3"))")
         }
-        guard let found = zones.first(where: { $0.name == word }) ?? zones.first(where: { $0.name == "zone-\(word)" })
+        guard
+            let found = zones.first(where: { $0.name == argument })
+                ?? zones.first(where: { $0.name == "zone-\(argument)" })
         else {
-            throw .failed("there is no zone '\(word)'; the cluster has \(zones.map(\.name).joined(separator: " "))")
+            throw .failed("there is no zone '\(argument)'; the cluster has \(zones.map(\.name).joined(separator: " "))")
         }
         return found
     }

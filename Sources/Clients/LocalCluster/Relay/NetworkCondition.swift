@@ -32,9 +32,9 @@ package struct NetworkCondition: Equatable, Sendable {
 
     /// Draws a random transit time. TCP retransmits, so each loss adds a delay that doubles each time.
     package func drawDelay(using random: inout SeededRandom) -> Interval {
-        let spread = UInt64(jitter) * 1_000
-        let drawn = UInt64(delay) * 1_000 + random.next(below: 2 * spread + 1)
-        var result = Interval.microseconds(drawn - min(drawn, spread))
+        let jitterMicroseconds = UInt64(jitter) * 1_000
+        let randomDelay = UInt64(delay) * 1_000 + random.next(below: 2 * jitterMicroseconds + 1)
+        var result = Interval.microseconds(randomDelay - min(randomDelay, jitterMicroseconds))
         for attempt in 0..<NetworkCondition.maximumRetransmissions {
             guard loss > 0, Double.random(in: 0..<1, using: &random) < loss else { break }
             result = result + .milliseconds(NetworkCondition.retransmissionTimeout << attempt)

@@ -32,9 +32,9 @@ package struct Relay {
     }
 
     private mutating func poll(_ requests: Int32) {
-        let listening = Array(listeners)
+        let listenerList = Array(listeners)
         var events = connections.flatMap(\.interests)
-        events += (listening.map(\.value) + [requests]).map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
+        events += (listenerList.map(\.value) + [requests]).map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
         let now = Instant.current
         let due = connections.compactMap { $0.nextDue(network) }.min() ?? now + .seconds(1)
         let milliseconds = due > now ? ((due - now).nanoseconds + 999_999) / 1_000_000 : 0
@@ -43,7 +43,7 @@ package struct Relay {
         for index in 0..<count where events[index].revents != 0 {
             connections[index / 2].receive(from: index % 2, into: &buffer, &network)
         }
-        for (index, (node, listener)) in listening.enumerated() where events[count + index].revents != 0 {
+        for (index, (node, listener)) in listenerList.enumerated() where events[count + index].revents != 0 {
             guard let (file, peer) = LoopbackSocket.accept(from: listener) else { continue }
             let port = cluster.ports[.behindRelay, node]
             connections.append(RelayedConnection(accepted: file, Direction(from: peer, to: node), targetPort: port))
@@ -62,12 +62,12 @@ package struct Relay {
     private mutating func reload() -> String? {
         network.base.delay = control.mode.latency ?? 0
         network.faults = control.faults
-        let wanted = control.relayedNodes
-        for (node, listener) in listeners where !wanted.contains(node) {
+        let relayedNodeNumbers = control.relayedNodes
+        for (node, listener) in listeners where !relayedNodeNumbers.contains(node) {
             close(listener)
             listeners[node] = nil
         }
-        for node in wanted where listeners[node] == nil {
+        for node in relayedNodeNumbers where listeners[node] == nil {
             let port = cluster.ports[.peer, node]
             listeners[node] = LoopbackSocket.listen(host: node, port: port)
             if listeners[node] == nil {

@@ -33,7 +33,7 @@ package struct RelayControl {
         }
         var answer: String?
         Interruption.poll(for: .seconds(10)) {
-            answer = ask()
+            answer = requestReload()
             return answer != nil || !process.isRunning
         }
         guard answer != acknowledgement else { return }
@@ -41,7 +41,7 @@ package struct RelayControl {
         throw .failed("the relay has failed: \(reason)")
     }
 
-    private func ask() -> String? {
+    private func requestReload() -> String? {
         let file = LoopbackSocket.make(blocks: true)
         defer { close(file) }
         LoopbackSocket.set(SO_RCVTIMEO, timeval(tv_sec: 5, tv_usec: 0), of: file)
@@ -111,12 +111,12 @@ package struct RelayControl {
         let nodes = nodesToRestart(isOn: isOn, forClients: clients.isOn)
         guard !nodes.isEmpty else { return }
         try requireNonePaused()
-        var purpose = "\(clients.isOn ? "with" : "without") the client relay"
+        var modeDescription = "\(clients.isOn ? "with" : "without") the client relay"
         if nodes.contains(where: { hasPort(of: $0) != isOn }) {
-            purpose =
+            modeDescription =
                 isOn ? "with the relay, which stays until \(Invocation.local("up --no-relay"))" : "without the relay"
         }
-        if !isQuiet { Output.warn("restarting the nodes one at a time \(purpose)") }
+        if !isQuiet { Output.warn("restarting the nodes one at a time \(modeDescription)") }
         let toleratesRestart = cluster.members.count > 2 && cluster.members.allSatisfy(\.isRunning)
         for node in nodes {
             try node.stop()

@@ -8,7 +8,7 @@ final class RelayedConnection {
         /// Negative until the relay has connected to the node.
         var file: Int32 = -1
         let direction: Direction
-        var sent: DelayLine
+        var inFlight: DelayLine
         /// Whether the socket's send buffer is full.
         var isFull = false
     }
@@ -22,7 +22,9 @@ final class RelayedConnection {
 
     init(accepted file: Int32, _ direction: Direction, targetPort: Int, capacity: Int = DelayLine.capacity) {
         let line = DelayLine(capacity: capacity)
-        sides = [Side(file: file, direction: direction, sent: line), Side(direction: direction.reversed, sent: line)]
+        sides = [
+            Side(file: file, direction: direction, inFlight: line), Side(direction: direction.reversed, inFlight: line),
+        ]
         self.targetPort = targetPort
         LoopbackSocket.set(TCP_NODELAY, Int32(1), of: file, level: Int32(IPPROTO_TCP))
     }
@@ -47,7 +49,7 @@ final class RelayedConnection {
     /// The events to poll for on each side. A socket without any is omitted, because poll always reports a hang-up.
     var interests: [pollfd] {
         sides.map { side in
-            let events = Int16((side.sent.acceptsInput ? POLLIN : 0) | (side.isFull ? POLLOUT : 0))
+            let events = Int16((side.inFlight.acceptsInput ? POLLIN : 0) | (side.isFull ? POLLOUT : 0))
             return pollfd(fd: events == 0 || isClosed ? -1 : side.file, events: events, revents: 0)
         }
     }
@@ -55,7 +57,7 @@ final class RelayedConnection {
     func nextDue(_ network: RelayNetwork) -> Instant? {
         guard sides[1].file >= 0 else { return nil }
         return [0, 1].filter { !network[sides[$0].direction].isCut && !sides[1 - $0].isFull }
-            .compactMap { sides[$0].sent.nextDue }.min()
+            .compactMap { sides[$0].inFlight.nextDue }.min()
     }
 
     /// The source port that the node sees.
@@ -64,7 +66,7 @@ final class RelayedConnection {
     /// The initiator's port.
     var originPort: Int { LoopbackSocket.port(of: sides[0].file, getpeername) }
 
-    func hasEnded(_ index: Int) -> Bool { sides[index].sent.hasEnded }
+    func hasEnded(_ index: Int) -> Bool { sides[index].inFlight.hasEnded }
 
     /// Call when a side's socket may be writable again.
     func resumeOutput(to index: Int) { sides[index].isFull = false }
@@ -72,7 +74,7 @@ final class RelayedConnection {
     /// Passes on bytes as if this side had sent them.
     func insert(_ bytes: [UInt8], from index: Int, _ network: inout RelayNetwork) {
         guard !bytes.isEmpty, !isClosed else { return }
-        sides[index].sent.append(.bytes(bytes[...]), due: network.arrival(of: sides[index].direction))
+        sides[index].inFlight.append(.bytes(bytes[...]), due: network.arrival(of: sides[index].direction))
         forward(&network)
     }
 
@@ -84,18 +86,18 @@ final class RelayedConnection {
         filter: (ArraySlice<UInt8>) -> ArraySlice<UInt8> = { Array($0)[...] }
     ) {
         resumeOutput(to: index)
-        guard sides[index].sent.acceptsInput else { return }
+        guard sides[index].inFlight.acceptsInput else { return }
         let count = recv(sides[index].file, &buffer, min(limit, buffer.count), 0)
         guard count >= 0 else { return errno == EAGAIN || errno == EINTR ? () : fail(index, &network) }
         let item = count == 0 ? DelayLine.Item.end : .bytes(filter(buffer[..<count]))
         guard item != .bytes([]) else { return }
-        sides[index].sent.append(item, due: network.arrival(of: sides[index].direction))
+        sides[index].inFlight.append(item, due: network.arrival(of: sides[index].direction))
     }
 
     private func fail(_ index: Int, _ network: inout RelayNetwork) {
-        sides[index].sent.append(.reset, due: network.arrival(of: sides[index].direction))
+        sides[index].inFlight.append(.reset, due: network.arrival(of: sides[index].direction))
         sides[index].isFull = false
-        sides[1 - index].sent.discard()
+        sides[1 - index].inFlight.discard()
     }
 
     /// Forwards the data that is due. A cut holds data back instead of dropping it, because TCP would retransmit it.
@@ -103,16 +105,16 @@ final class RelayedConnection {
         let isCut = sides.contains { network[$0.direction].isCut }
         if sides[1].file < 0 {
             // A TCP handshake needs both directions, so do not connect during a cut.
-            guard !isCut else { return sides[0].sent.hasEnded ? close(resets: true) : () }
+            guard !isCut else { return sides[0].inFlight.hasEnded ? close(resets: true) : () }
             connect(&network)
         }
         let now = Instant.current
         for index in 0...1 where !network[sides[index].direction].isCut {
-            while !isClosed, !sides[1 - index].isFull, let item = sides[index].sent.first(at: now) {
+            while !isClosed, !sides[1 - index].isFull, let item = sides[index].inFlight.first(at: now) {
                 deliver(item, from: index, &network)
             }
         }
-        if sides.allSatisfy({ isCut ? $0.sent.hasEnded : $0.sent.isFinished }) { close(resets: false) }
+        if sides.allSatisfy({ isCut ? $0.inFlight.hasEnded : $0.inFlight.isFinished }) { close(resets: false) }
     }
 
     /// Connects from the initiator's address, so that the node sees the same peer address as without the relay.
@@ -137,7 +139,7 @@ final class RelayedConnection {
         case .bytes(let bytes):
             let count = bytes.withUnsafeBytes { send(receiver, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL)) }
             if count >= 0 {
-                sides[index].sent.removeFirst(count: count)
+                sides[index].inFlight.removeFirst(count: count)
             } else if errno == EAGAIN || errno == EINTR {
                 sides[1 - index].isFull = true
             } else {
@@ -145,7 +147,7 @@ final class RelayedConnection {
             }
         case .end:
             shutdown(receiver, Int32(SHUT_WR))
-            sides[index].sent.removeFirst()
+            sides[index].inFlight.removeFirst()
         case .reset: close(resets: true)
         }
     }

@@ -31,14 +31,14 @@ package struct ListeningSockets {
     /// The connections of a process and its descendants: for each local port, the processes that have it open.
     package static func connections(ofFamily process: Int32) -> [Int: [Int32]] {
         let sockets = ListeningSockets(state: "01").sockets
-        var holders: [Int: [Int32]] = [:]
+        var processesByPort: [Int: [Int32]] = [:]
         for member in ProcessStatus.family(of: process, orWith: nil) {
             let files = openFiles(of: member.id)
             for port in sockets.filter({ files.contains($0.name) }).compactMap(\.port) {
-                holders[port, default: []].append(member.id)
+                processesByPort[port, default: []].append(member.id)
             }
         }
-        return holders
+        return processesByPort
     }
 
     /// The files and sockets that a process has open. It is empty if this user may not see them.

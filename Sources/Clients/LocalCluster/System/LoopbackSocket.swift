@@ -66,12 +66,12 @@ package enum LoopbackSocket {
 
     static func port(
         of file: Int32,
-        _ name: (Int32, UnsafeMutablePointer<sockaddr>?, UnsafeMutablePointer<socklen_t>?) -> Int32 = getsockname
+        _ getAddress: (Int32, UnsafeMutablePointer<sockaddr>?, UnsafeMutablePointer<socklen_t>?) -> Int32 = getsockname
     ) -> Int {
         var address = sockaddr_in()
         var length = socklen_t(MemoryLayout<sockaddr_in>.size)
         _ = withUnsafeMutableBytes(of: &address) {
-            name(file, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), &length)
+            getAddress(file, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), &length)
         }
         return Int(UInt16(bigEndian: address.sin_port))
     }

@@ -2,7 +2,7 @@
 struct MountTable {
     private struct Mount {
         let device: Substring
-        let isWhole: Bool
+        let isFileSystemRoot: Bool
         let path: String
     }
 
@@ -18,7 +18,7 @@ struct MountTable {
             let path = MountTable.escapes.reduce(String(fields[4])) {
                 $0.contains("\\") ? $0.replacing($1.0, with: $1.1) : $0
             }
-            return Mount(device: fields[2], isWhole: fields[3] == "/", path: path)
+            return Mount(device: fields[2], isFileSystemRoot: fields[3] == "/", path: path)
         }
     }
 
@@ -28,8 +28,9 @@ struct MountTable {
     /// Whether the file system at this mount point is mounted elsewhere too. A container sees only the directory that
     /// it was given as a volume, so a mount of one directory counts as well.
     func isShared(_ path: String) -> Bool {
-        guard let own = mount(at: path) else { return false }
-        return !own.isWhole || mounts.contains { $0.device == own.device && $0.path != own.path }
+        guard let mountAtPath = mount(at: path) else { return false }
+        return !mountAtPath.isFileSystemRoot
+            || mounts.contains { $0.device == mountAtPath.device && $0.path != mountAtPath.path }
     }
 
     /// The device that is mounted at this mount point, as `major:minor`.
@@ -37,9 +38,9 @@ struct MountTable {
 
     /// The mount points at and below a path, where a recursive change would cross into another file system.
     func points(within path: String, except allowed: [String] = []) -> [String] {
-        guard let top = MountTable.canonical(path) else { return [] }
+        guard let rootPath = MountTable.canonical(path) else { return [] }
         let allowed = allowed.compactMap(MountTable.canonical)
-        return mounts.map(\.path).filter { ($0 + "/").hasPrefix(top + "/") && !allowed.contains($0) }
+        return mounts.map(\.path).filter { ($0 + "/").hasPrefix(rootPath + "/") && !allowed.contains($0) }
     }
 
     static func requireNone(_ points: [String]) throws(LocalFailure) {

@@ -48,10 +48,10 @@ package enum Privileges {
     /// Changes the owner of those files that belong to root, without descending into directories. Skips a path with a
     /// symbolic link, which could lead out of the cluster.
     static func reclaim(_ paths: [String]) throws(LocalFailure) {
-        let owned = paths.filter { Files.status($0)?.st_uid == 0 && Files.resolved($0) == $0 }
-        guard runsAsOwner, !owned.isEmpty else { return }
-        try rootTool("chown", ["-h", "--from=0", "\(geteuid()):\(getegid())"] + owned, package: "coreutils")
-            .run(to: "return \(owned[0]) to its owner")
+        let rootOwnedPaths = paths.filter { Files.status($0)?.st_uid == 0 && Files.resolved($0) == $0 }
+        guard runsAsOwner, !rootOwnedPaths.isEmpty else { return }
+        try rootTool("chown", ["-h", "--from=0", "\(geteuid()):\(getegid())"] + rootOwnedPaths, package: "coreutils")
+            .run(to: "return \(rootOwnedPaths[0]) to its owner")
     }
 
     /// Returns a command that starts as root, drops root permanently, and runs `arguments`.
@@ -65,9 +65,9 @@ package enum Privileges {
         guard !arguments.isEmpty else { throw .failed("there is no command to run") }
         guard setgid(group) == 0, setuid(user) == 0 else { throw .system("act as user \(user)") }
         // The concurrency runtime blocks signals on its threads, and the program would inherit that.
-        var none = sigset_t()
-        sigemptyset(&none)
-        pthread_sigmask(SIG_SETMASK, &none, nil)
+        var emptySignalSet = sigset_t()
+        sigemptyset(&emptySignalSet)
+        pthread_sigmask(SIG_SETMASK, &emptySignalSet, nil)
         execvp(arguments[0], arguments.map { strdup($0) } + [nil])
         throw .system("run \(arguments[0])")
     }
@@ -116,8 +116,8 @@ package enum Privileges {
         try asRoot(tool(name, arguments, package: package).arguments)
     }
 
-    static func asRoot(_ plain: [String]) throws(LocalFailure) -> Subprocess {
-        var command = getuid() == 0 ? Subprocess(plain) : try tool("sudo", ["-n"] + plain, package: "sudo")
+    static func asRoot(_ commandLine: [String]) throws(LocalFailure) -> Subprocess {
+        var command = getuid() == 0 ? Subprocess(commandLine) : try tool("sudo", ["-n"] + commandLine, package: "sudo")
         command.keepsRoot = true
         return command
     }

@@ -92,10 +92,10 @@ package struct BackupFile {
     }
 
     /// Raises the file's version: to 2 for `chunks` and `mqtt` sections, and to 3 for `history` sections and gaps.
-    mutating func require(version needed: UInt32) throws(BackupFailure) {
-        guard needed > version else { return }
-        version = needed
-        var field = needed.littleEndian
+    mutating func require(version requiredVersion: UInt32) throws(BackupFailure) {
+        guard requiredVersion > version else { return }
+        version = requiredVersion
+        var field = requiredVersion.littleEndian
         guard pwrite(handle.fileDescriptor, &field, 4, off_t(BackupFile.magic.count)) == 4 else {
             throw BackupFailure(path, "cannot be written: \(String(cString: strerror(errno)))")
         }
@@ -127,14 +127,14 @@ package struct BackupFile {
 
     /// Reads the next section. Returns nil at the end of the file.
     package mutating func next() throws(BackupFailure) -> BackupSection? {
-        let head = try read(9, mayEnd: true)
-        guard !head.isEmpty else { return nil }
-        let (kind, length, checksum) = try decode(head) {
+        let header = try read(9, mayEnd: true)
+        guard !header.isEmpty else { return nil }
+        let (kind, length, checksum) = try decode(header) {
             (try $0.read(UInt8.self), Int(try $0.read(UInt32.self)), try $0.read(UInt32.self))
         }
-        guard length <= BackupFile.sectionLimit else { throw damaged }
+        guard length <= BackupFile.sectionLimit else { throw damageError }
         let content = try read(length)
-        guard CRC32C.checksum(content) == checksum else { throw damaged }
+        guard CRC32C.checksum(content) == checksum else { throw damageError }
         self.checksum = (self.checksum << 1 | self.checksum >> 31) ^ checksum
         return try decode(content) { reader in
             switch kind {
@@ -165,7 +165,7 @@ package struct BackupFile {
                 return try body(&reader)
             }
         } catch {
-            throw damaged
+            throw damageError
         }
     }
 
@@ -180,9 +180,9 @@ package struct BackupFile {
 
     /// Renames a finished file durably, replacing any file at `path`.
     static func move(_ partial: String, to path: String) throws(BackupFailure) {
-        let folder = open(URL(fileURLWithPath: path).deletingLastPathComponent().path, O_RDONLY)
-        defer { if folder >= 0 { close(folder) } }
-        guard folder >= 0, rename(partial, path) == 0, fsync(folder) == 0 else {
+        let directoryDescriptor = open(URL(fileURLWithPath: path).deletingLastPathComponent().path, O_RDONLY)
+        defer { if directoryDescriptor >= 0 { close(directoryDescriptor) } }
+        guard directoryDescriptor >= 0, rename(partial, path) == 0, fsync(directoryDescriptor) == 0 else {
             throw BackupFailure(path, "cannot be written: \(String(cString: strerror(errno)))")
         }
     }
@@ -197,7 +197,7 @@ package struct BackupFile {
         }
     }
 
-    private var damaged: BackupFailure { BackupFailure(path, "is damaged after byte \(offset)") }
+    private var damageError: BackupFailure { BackupFailure(path, "is damaged after byte \(offset)") }
 
     private mutating func write(_ bytes: Bytes) throws(BackupFailure) {
         do {

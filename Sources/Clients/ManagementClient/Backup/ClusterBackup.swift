@@ -51,8 +51,8 @@ package struct ClusterBackup: Sendable {
     /// - Parameter client: must log in as an administrator, at any node.
     package init(_ client: ManagementClient) { self.client = client }
 
-    /// How often a queue's image may be lost during a backup, usually because its leader changed.
-    private static let imageLimit = 5
+    /// How often a queue's image (its snapshot on the leader) may be lost during a backup, usually to a leader change.
+    private static let snapshotAttemptLimit = 5
 
     // MARK: Backup
 
@@ -64,10 +64,12 @@ package struct ClusterBackup: Sendable {
         do {
             var summary = try await writeAll(to: &file)
             // The earlier backup may have the last copy of the lost messages.
-            let keepsEarlier = summary.lacksMessages && access(path, F_OK) == 0
-            let destination = keepsEarlier ? path + ".incomplete" : path
+            let keepsEarlierBackup = summary.lacksMessages && access(path, F_OK) == 0
+            let destination = keepsEarlierBackup ? path + ".incomplete" : path
             try BackupFile.move(file.path, to: destination)
-            if keepsEarlier { summary.omissions.append("\(path) is unchanged, and this backup is in \(destination)") }
+            if keepsEarlierBackup {
+                summary.omissions.append("\(path) is unchanged, and this backup is in \(destination)")
+            }
             return summary
         } catch {
             unlink(file.path)
@@ -80,10 +82,12 @@ package struct ClusterBackup: Sendable {
         try file.append(.definitions(Bytes("\(definitions)")))
         let links = try await LinkBackup(client: client).read()
         // Server-named queues are not restored, because their clients declare new ones.
-        let hosts = (definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string }
-        let named = (definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) }
-        let queues = try await listed(named + hosts.map { QualifiedQueue(vhost: $0, name: QueueRecord.delayQueueName) })
-            .filter { QueueSummary(json: $0).isReplicated }
+        let vhosts = (definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string }
+        let definedQueues = (definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) }
+        let queues = try await fetchQueueDetails(
+            definedQueues + vhosts.map { QualifiedQueue(vhost: $0, name: QueueRecord.delayQueueName) }
+        )
+        .filter { QueueSummary(json: $0).isReplicated }
         var summary = BackupSummary()
         var nodes = NodeClients(client)
         var pauses = PauseBackup()
@@ -92,26 +96,26 @@ package struct ClusterBackup: Sendable {
         // Delay queues are not in the definitions. They forward their messages, so they come first too.
         let delayQueues = queues.compactMap { QualifiedQueue($0) }.filter(\.isDelayQueue)
         for queue in delayQueues + DeadLetterOrder(definitions).sort(queues).filter({ !$0.isDelayQueue }) {
-            let log = StreamBackup(queue, client: client)
+            let streamBackup = StreamBackup(queue, client: client)
             let count =
                 streams.contains(queue)
-                ? try await log.writeStream(to: &file, &summary)
+                ? try await streamBackup.writeStream(to: &file, &summary)
                 : try await write(queue, to: &file, asking: &nodes, &pauses)
             guard let count else { continue }
             // In this order, a message that is acknowledged in between is in the backup twice instead of missing.
-            if histories.contains(queue) { try await log.writeHistory(to: &file, &summary) }
+            if histories.contains(queue) { try await streamBackup.writeHistory(to: &file, &summary) }
             summary.queues += 1
             summary.messages += count
         }
         // A release without MQTT does not have the route.
-        let defined = Set(hosts)
+        let defined = Set(vhosts)
         let stores = try await client.retrying { try await client.getIfPresent(["warren", "mqtt"])?.array ?? [] }
         for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
             summary.mqtt = total ?? summary.mqtt
         }
         var notes: [String: JSON] = ["omissions": .array(summary.omissions.map { .string($0) })]
-        if let links { notes["links"] = .array(try await LinkBackup(client: client).verified(links)) }
+        if let links { notes["links"] = .array(try await LinkBackup(client: client).droppingStalePositions(links)) }
         if !pauses.entries.isEmpty { notes["pauses"] = .array(pauses.entries) }
         try file.append(.end(messages: summary.messages, notes: Bytes("\(JSON.object(notes))")))
         try file.finish()
@@ -119,7 +123,7 @@ package struct ClusterBackup: Sendable {
     }
 
     /// Returns the API's description of each of these queues that still exists.
-    private func listed(_ defined: [QualifiedQueue]) async throws -> [JSON] {
+    private func fetchQueueDetails(_ defined: [QualifiedQueue]) async throws -> [JSON] {
         var missing = Set(defined)
         var queues = try await client.list(["queues"]).filter { queue in
             QualifiedQueue(queue).map { missing.remove($0) != nil } ?? false
@@ -139,7 +143,7 @@ package struct ClusterBackup: Sendable {
     ) async throws -> UInt64? {
         let start = file.offset
         var deadline = ContinuousClock.now + ManagementClient.retryTimeout
-        var images = 0
+        var snapshotAttempts = 0
         while true {
             do {
                 guard let leader = try await nodes.leader(of: queue) else { return nil }
@@ -147,21 +151,23 @@ package struct ClusterBackup: Sendable {
                 guard let id = image["image"]?.text, let count = image["messages"]?.integer else {
                     throw ManagementFailure.malformed("no image")
                 }
-                images += 1
+                snapshotAttempts += 1
                 try file.append(.queue(vhost: queue.vhost, name: queue.name))
                 try await copy(queue.path + ["image", id], from: leader, to: &file)
-                pauses.note(image, of: queue)
+                pauses.recordPause(image, of: queue)
                 return UInt64(clamping: count)
             } catch let failure as ManagementFailure {
                 if file.offset > start { deadline = ContinuousClock.now + ManagementClient.retryTimeout }
                 try file.truncate(to: start)
                 if case .unauthorized = failure { throw failure }
-                nodes.forget()
+                nodes.clearCache()
                 await client.preferNextNode()
-                guard ContinuousClock.now < deadline, images < ClusterBackup.imageLimit else { throw failure }
+                guard ContinuousClock.now < deadline, snapshotAttempts < ClusterBackup.snapshotAttemptLimit else {
+                    throw failure
+                }
             }
             // Jitter keeps two concurrent backups from repeatedly evicting each other's images.
-            try await Task.sleep(for: ManagementClient.retryDelay * Int.random(in: 1...1 + images * 5))
+            try await Task.sleep(for: ManagementClient.retryDelay * Int.random(in: 1...1 + snapshotAttempts * 5))
         }
     }
 
@@ -177,20 +183,20 @@ package struct ClusterBackup: Sendable {
 
     /// - Returns: the totals including this store; nil if it was deleted.
     private func write(
-        mqttStoreOf vhost: String, to file: inout BackupFile, after earlier: MQTTContents
+        mqttStoreOf vhost: String, to file: inout BackupFile, after earlierTotals: MQTTContents
     ) async throws -> MQTTContents? {
         let start = file.offset
         var cursor = ""
-        var total = earlier
+        var total = earlierTotals
         do {
             repeat {
                 let answer = try await client.retrying { try await client.mqttBackupPage(of: vhost, from: cursor) }
                 guard let end = answer.firstIndex(of: UInt8(ascii: "\n")) else {
                     throw ManagementFailure.malformed("a page of an MQTT store has no cursor")
                 }
-                let head = try ManagementClient.decode(Array(answer[..<end]))
-                cursor = head["next"]?.string ?? ""
-                total = total.adding(head["contents"])
+                let header = try ManagementClient.decode(Array(answer[..<end]))
+                cursor = header["next"]?.string ?? ""
+                total = total.adding(header["contents"])
                 try file.require(version: 2)
                 try file.append(.mqtt(vhost: vhost, page: Bytes(Array(answer[(end + 1)...]))))
             } while !cursor.isEmpty
@@ -231,7 +237,8 @@ package struct ClusterBackup: Sendable {
         }
     }
 
-    private func restoreAll(from path: String, _ attempt: UInt64, _ content: Content) async throws -> BackupSummary {
+    private func restoreAll(from path: String, _ attempt: UInt64, _ content: CheckedFile) async throws -> BackupSummary
+    {
         var file = try BackupFile(reading: path)
         var summary = BackupSummary()
         var queue = QualifiedQueue(vhost: "", name: "")
@@ -249,7 +256,7 @@ package struct ClusterBackup: Sendable {
                 definitions["users"] = .array(users.filter { $0["name"]?.string != client.user })
                 parameters = definitions["parameters"]?.array ?? []
                 definitions["parameters"] = .array(parameters.map(\.pausedIfLink))
-                _ = try await client.take(Array("\(JSON.object(definitions))".utf8), into: nil)
+                _ = try await client.importDefinitions(Array("\(JSON.object(definitions))".utf8), into: nil)
                 try await content.pauses.restore(through: client, &summary)
                 summary.pausedLinks = try await countPaused(parameters.filter(\.isLink))
                 // Histories come first. Otherwise a consumer's acknowledgements could start a new history, which would
@@ -293,7 +300,7 @@ package struct ClusterBackup: Sendable {
         }
         // Import the restoring user last, because that may change the password in use.
         if let restoringUser {
-            _ = try await client.take(Array("\(["users": [restoringUser]] as JSON)".utf8), into: nil)
+            _ = try await client.importDefinitions(Array("\(["users": [restoringUser]] as JSON)".utf8), into: nil)
         }
         return summary
     }
@@ -302,13 +309,15 @@ package struct ClusterBackup: Sendable {
     private func countPaused(_ links: [JSON]) async throws -> Int {
         guard !links.isEmpty else { return 0 }
         func name(_ link: JSON) -> [JSON?] { [link["component"], link["vhost"], link["name"]] }
-        let restored = Set(links.map(name))
-        let stored = try await client.retrying { try await client.get(["parameters"], query: Queries.current) }
-        return (stored.array ?? []).count { $0["paused"]?.bool == true && restored.contains(name($0)) }
+        let restoredNames = Set(links.map(name))
+        let currentParameters = try await client.retrying {
+            try await client.get(["parameters"], query: Queries.current)
+        }
+        return (currentParameters.array ?? []).count { $0["paused"]?.bool == true && restoredNames.contains(name($0)) }
     }
 
     /// The result of checking a file before a restore.
-    private struct Content {
+    private struct CheckedFile {
         /// The arguments of each queue.
         let queues: [QualifiedQueue: JSON]
         let checksum: UInt32
@@ -319,7 +328,7 @@ package struct ClusterBackup: Sendable {
     }
 
     /// Reads the whole file, so that damage is found before anything is changed.
-    private func check(_ path: String) throws -> Content {
+    private func check(_ path: String) throws -> CheckedFile {
         var file = try BackupFile(reading: path)
         var arguments: [QualifiedQueue: JSON] = [:]
         var queues: [QualifiedQueue: JSON] = [:]
@@ -341,7 +350,7 @@ package struct ClusterBackup: Sendable {
             }
         }
         guard let notes else { throw BackupFailure(path, "is incomplete: the backup was interrupted") }
-        return Content(queues: queues, checksum: file.checksum, hasHistories: hasHistories, notes: notes)
+        return CheckedFile(queues: queues, checksum: file.checksum, hasHistories: hasHistories, notes: notes)
     }
 
     private func checkQueues(_ queues: [QualifiedQueue: JSON]) async throws {
@@ -349,17 +358,18 @@ package struct ClusterBackup: Sendable {
         var nonEmptyStreams: [QualifiedQueue] = []
         var mismatched: [QualifiedQueue] = []
         var nodes = NodeClients(client)
-        for listed in try await client.list(["queues"]) {
-            guard let queue = QualifiedQueue(listed), let arguments = queues[queue] else { continue }
-            if listed["arguments"] != arguments && !queue.isDelayQueue { mismatched.append(queue) }
+        for queueInfo in try await client.list(["queues"]) {
+            guard let queue = QualifiedQueue(queueInfo), let arguments = queues[queue] else { continue }
+            if queueInfo["arguments"] != arguments && !queue.isDelayQueue { mismatched.append(queue) }
             // A node without a replica of the queue does not know its messages.
             guard let state = try await client.retrying({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
                 continue
             }
-            let held = QueueSummary(json: state)
-            if listed.isStreamType {
-                if held.messages != 0 { nonEmptyStreams.append(queue) }
-            } else if held.messages != 0 || held.messages_delayed != 0 || held.messages_dlx != 0 {
+            let queueSummary = QueueSummary(json: state)
+            if queueInfo.isStreamType {
+                if queueSummary.messages != 0 { nonEmptyStreams.append(queue) }
+            } else if queueSummary.messages != 0 || queueSummary.messages_delayed != 0 || queueSummary.messages_dlx != 0
+            {
                 nonEmpty.append(queue)
             }
         }

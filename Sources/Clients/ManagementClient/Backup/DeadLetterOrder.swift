@@ -35,10 +35,10 @@ package struct DeadLetterOrder {
         for exchange in definitions["exchanges"]?.array ?? [] {
             guard let vhost = exchange["vhost"]?.string, let name = exchange["name"]?.string else { continue }
             // Policy priorities are ignored, because an extra edge is harmless.
-            let named = policies.filter { policy in
+            let policyAlternates = policies.filter { policy in
                 policy["vhost"]?.string == vhost && PermissionPattern(policy["pattern"]?.string ?? "").matches(name)
             }.map { $0["definition"]?["alternate-exchange"] }
-            for alternate in [exchange["arguments"]?["alternate-exchange"]] + named {
+            for alternate in [exchange["arguments"]?["alternate-exchange"]] + policyAlternates {
                 guard let alternate = alternate?.string else { continue }
                 routes[.exchange(name, vhost: vhost), default: []].append(.exchange(alternate, vhost: vhost))
             }
@@ -61,19 +61,19 @@ package struct DeadLetterOrder {
     /// - Parameter queues: elements of `/api/queues`.
     package func sort(_ queues: [JSON]) -> [QualifiedQueue] {
         var routes = routes
-        var wanted: [QualifiedQueue] = []
+        var queuesToSort: [QualifiedQueue] = []
         for queue in queues {
             guard let id = QualifiedQueue(queue) else { continue }
-            wanted.append(id)
+            queuesToSort.append(id)
             if let target = DeadLetterOrder.target(of: queue, at: id) { routes[id.resource] = [target] }
         }
         // A depth-first post-order traversal. It runs backwards, so that queues without dead-letter targets keep their
         // order.
         var postOrder: [TopologyResource] = []
-        var seen: Set<TopologyResource> = []
-        for queue in wanted.reversed() {
-            var path = [(place: queue.resource, next: 0)]
-            guard seen.insert(queue.resource).inserted else { continue }
+        var visited: Set<TopologyResource> = []
+        for queue in queuesToSort.reversed() {
+            var path = [(resource: queue.resource, next: 0)]
+            guard visited.insert(queue.resource).inserted else { continue }
             while let (id, next) = path.last {
                 let targets = routes[id] ?? []
                 guard next < targets.count else {
@@ -82,11 +82,11 @@ package struct DeadLetterOrder {
                     continue
                 }
                 path[path.count - 1].next += 1
-                if seen.insert(targets[next]).inserted { path.append((targets[next], 0)) }
+                if visited.insert(targets[next]).inserted { path.append((targets[next], 0)) }
             }
         }
-        let known = Dictionary(wanted.map { ($0.resource, $0) }) { first, _ in first }
-        return postOrder.reversed().compactMap { known[$0] }
+        let queuesByResource = Dictionary(queuesToSort.map { ($0.resource, $0) }) { first, _ in first }
+        return postOrder.reversed().compactMap { queuesByResource[$0] }
     }
 
     private static func target(of queue: JSON, at id: QualifiedQueue) -> TopologyResource? {

@@ -4,11 +4,11 @@ extension ManagementClient {
     static let retryDelay = Duration.milliseconds(200)
 
     /// Retries a request on the next node while it fails with a transient error.
-    nonisolated func retrying<Answer>(_ ask: () async throws -> Answer) async throws -> Answer {
+    nonisolated func retrying<Answer>(_ request: () async throws -> Answer) async throws -> Answer {
         let deadline = ContinuousClock.now + ManagementClient.retryTimeout
         while true {
             do {
-                return try await ask()
+                return try await request()
             } catch let failure as ManagementFailure {
                 guard case .refused(status: 503, _) = failure, ContinuousClock.now < deadline else { throw failure }
                 await preferNextNode()

@@ -10,7 +10,7 @@ struct NodeClients {
     init(_ client: ManagementClient) { self.client = client }
 
     /// Clears the cache after a failed request, because the node's address may have changed.
-    mutating func forget() { clients = [:] }
+    mutating func clearCache() { clients = [:] }
 
     /// A client of the node that leads a queue; nil when the queue was deleted.
     mutating func leader(of queue: QualifiedQueue) async throws(ManagementFailure) -> ManagementClient? {
@@ -34,8 +34,8 @@ struct NodeClients {
         for node in try await client.listNodes() {
             clients[node.name] = await client.client(for: node.management_address, silenceLimit: Self.silenceLimit)
         }
-        for known in await client.clients(silenceLimit: NodeClients.silenceLimit) {
-            if let name = try? await known.overview().node { clients[name] = known }
+        for givenClient in await client.clients(silenceLimit: NodeClients.silenceLimit) {
+            if let name = try? await givenClient.overview().node { clients[name] = givenClient }
         }
     }
 }

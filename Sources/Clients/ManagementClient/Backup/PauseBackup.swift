@@ -2,10 +2,10 @@ import ManagementFormat
 
 /// The paused queues of a backup. They are stored in its notes, which earlier releases ignore.
 struct PauseBackup {
-    /// One object for each queue, with its `vhost`, its `name` and the `pause` of its image.
+    /// One object for each queue, with its `vhost`, its `name` and the `pause` from its backup snapshot.
     var entries: [JSON] = []
 
-    mutating func note(_ image: JSON, of queue: QualifiedQueue) {
+    mutating func recordPause(_ image: JSON, of queue: QualifiedQueue) {
         guard let pause = image["pause"], pause != .null else { return }
         entries.append(["vhost": .string(queue.vhost), "name": .string(queue.name), "pause": pause])
     }

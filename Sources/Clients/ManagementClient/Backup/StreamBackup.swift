@@ -7,7 +7,7 @@ struct StreamBackup {
     private let queue: QualifiedQueue
     private let client: ManagementClient
 
-    private struct Written {
+    private struct WriteProgress {
         var end: UInt64 = 0
         var messages: UInt64 = 0
         /// The time of the newest chunk; nil before the first.
@@ -27,10 +27,10 @@ struct StreamBackup {
         let start = file.offset
         do {
             try file.append(.queue(vhost: queue.vhost, name: queue.name))
-            let written = try await write(to: &file, as: BackupSection.chunks)
+            let progress = try await write(to: &file, as: BackupSection.chunks)
             try file.require(version: 2)
-            report(written, of: "\(queue)", in: &summary)
-            return written.messages
+            report(progress, of: "\(queue)", in: &summary)
+            return progress.messages
         } catch ManagementFailure.refused(status: 404, _) {
             try file.truncate(to: start)
             return nil
@@ -41,51 +41,53 @@ struct StreamBackup {
     func writeHistory(to file: inout BackupFile, _ summary: inout BackupSummary) async throws {
         let start = file.offset
         do {
-            let written = try await write(to: &file, as: BackupSection.history)
+            let progress = try await write(to: &file, as: BackupSection.history)
             try file.require(version: 3)
-            report(written, of: "the history of \(queue)", in: &summary)
-            summary.historyMessages += written.messages
+            report(progress, of: "the history of \(queue)", in: &summary)
+            summary.historyMessages += progress.messages
         } catch ManagementFailure.refused(let status, _) where status == 400 || status == 404 {
             try file.truncate(to: start)
-            if status == 400 { summary.omissions.append("the history of \(queue) was not saved: \(Self.unavailable)") }
+            if status == 400 {
+                summary.omissions.append("the history of \(queue) was not saved: \(Self.historyUnavailableReason)")
+            }
         }
     }
 
-    private static let unavailable = "its policy no longer applies, or not all nodes are upgraded"
+    private static let historyUnavailableReason = "its policy no longer applies, or not all nodes are upgraded"
 
     /// Writes the messages that the stream has now, and then its stored offsets and publisher sequences.
-    private func write(to file: inout BackupFile, as section: (Bytes) -> BackupSection) async throws -> Written {
+    private func write(to file: inout BackupFile, as section: (Bytes) -> BackupSection) async throws -> WriteProgress {
         let last = try await part(from: nil)
         let start = file.offset
         let end = last.offsets.upperBound
-        var written = Written()
-        while written.end < end {
-            let part = try await part(from: written.end)
-            guard part.offsets.upperBound > written.end else {
+        var progress = WriteProgress()
+        while progress.end < end {
+            let part = try await part(from: progress.end)
+            guard part.offsets.upperBound > progress.end else {
                 throw BackupFailure(description: "\(queue) was declared again during the backup")
             }
-            if part.offsets.lowerBound != written.end {
+            if part.offsets.lowerBound != progress.end {
                 // Retention has removed messages that were not yet copied. Start again, so that the backup has no gap.
                 try file.truncate(to: start)
-                written = Written()
+                progress = WriteProgress()
             }
-            written.end = part.offsets.upperBound
+            progress.end = part.offsets.upperBound
             // Later chunks are omitted, because the saved publisher sequences do not cover them.
             var chunks = Array(part.chunks.prefix { $0.firstOffset < end })
             if let kind = part.loss, !chunks.isEmpty {
                 let offsets = part.offsets.clamped(to: 0..<end)
-                written.losses.append((offsets, kind))
-                chunks = written.time.map { [StreamChunk(gap: offsets, time: $0)] } ?? []
+                progress.losses.append((offsets, kind))
+                chunks = progress.time.map { [StreamChunk(gap: offsets, time: $0)] } ?? []
             }
-            guard let newest = chunks.last else { continue }
-            let kept = StreamBackupPart(chunks, orAt: end)
-            if kept.hasGaps { try file.require(version: 3) }
-            try file.append(section(kept.encoded))
-            written.messages += UInt64(kept.messageCount)
-            written.time = newest.time
+            guard let newestChunk = chunks.last else { continue }
+            let partToWrite = StreamBackupPart(chunks, orAt: end)
+            if partToWrite.hasGaps { try file.require(version: 3) }
+            try file.append(section(partToWrite.encoded))
+            progress.messages += UInt64(partToWrite.messageCount)
+            progress.time = newestChunk.time
         }
         try file.append(section(last.encoded))
-        return written
+        return progress
     }
 
     private func part(from offset: UInt64?) async throws -> StreamBackupPart {
@@ -96,8 +98,8 @@ struct StreamBackup {
         return part
     }
 
-    private func report(_ written: Written, of subject: String, in summary: inout BackupSummary) {
-        for (offsets, kind) in written.losses {
+    private func report(_ progress: WriteProgress, of subject: String, in summary: inout BackupSummary) {
+        for (offsets, kind) in progress.losses {
             let reason = kind == .missing ? "no running replica had them" : "they were given up"
             summary.omissions.append(
                 "the backup lacks offsets \(offsets.lowerBound) to \(offsets.upperBound - 1) of \(subject): \(reason)")
@@ -114,14 +116,14 @@ struct StreamBackup {
     ) async throws {
         var file = try BackupFile(reading: path)
         // Nil after the queue has refused its history.
-        var current: StreamBackup?
+        var currentHistory: StreamBackup?
         var isFirst = true
         while let section = try file.next() {
             if case .queue(let vhost, let name) = section {
-                current = StreamBackup(QualifiedQueue(vhost: vhost, name: name), client: client)
+                currentHistory = StreamBackup(QualifiedQueue(vhost: vhost, name: name), client: client)
                 isFirst = true
             }
-            guard case .history(let bytes) = section, let history = current else { continue }
+            guard case .history(let bytes) = section, let history = currentHistory else { continue }
             let part = try StreamBackupPart(decoding: bytes)
             do {
                 if isFirst { try await history.beginCopy(at: part.offsets.lowerBound) }
@@ -129,9 +131,9 @@ struct StreamBackup {
                 isFirst = false
                 summary.historyMessages += UInt64(part.messageCount)
             } catch ManagementFailure.refused(let status, let reason) where [400, 404, 405, 409].contains(status) {
-                let reason = status == 409 ? "it has other messages" : status == 400 ? reason : unavailable
+                let reason = status == 409 ? "it has other messages" : status == 400 ? reason : historyUnavailableReason
                 summary.omissions.append("the history of \(history.queue) was not restored: \(reason)")
-                current = nil
+                currentHistory = nil
             }
         }
     }

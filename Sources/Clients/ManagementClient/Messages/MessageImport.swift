@@ -37,7 +37,7 @@ package struct MessageImport: Sendable {
     /// Validates every message on the node without storing it. Returns their number, and notes about ignored fields.
     package func check(_ queue: QueueMessages, progress: (Int) -> Void) async throws -> (count: Int, notes: [String]) {
         var notes: Set<String> = []
-        let count = try await forEachBatch { batch, before in
+        let count = try await forEachBatch { batch, precedingCount in
             for record in batch {
                 do throws(JSONProblem) {
                     _ = try JSONText.strictValue(in: record.text)
@@ -46,7 +46,7 @@ package struct MessageImport: Sendable {
                 }
             }
             for note in try await check(batch, queue) where notes.count < Self.noteLimit { notes.insert(note.text) }
-            progress(before + batch.count)
+            progress(precedingCount + batch.count)
         }
         return (count, notes.sorted())
     }
@@ -54,25 +54,25 @@ package struct MessageImport: Sendable {
     /// Stores the messages, and returns their number.
     package func store(_ queue: QueueMessages, progress: (Int) -> Void) async throws -> Int {
         let id = try idForContents()
-        return try await forEachBatch { batch, before in
-            let answer = try await queue.importBatch(request(batch, id: id, first: before + 1, isDryRun: false))
+        return try await forEachBatch { batch, precedingCount in
+            let answer = try await queue.importBatch(request(batch, id: id, first: precedingCount + 1, isDryRun: false))
             guard answer["messages"]?.integer == Int64(batch.count) else {
                 throw ManagementFailure.malformed("\(answer) for \(batch.count) messages")
             }
-            progress(before + batch.count)
+            progress(precedingCount + batch.count)
         }
     }
 
     /// Mixes a hash of the file into the ID. Otherwise the queue would discard another file's messages as repeats.
     private func idForContents() throws -> UInt64 {
         try input.seek(toOffset: 0)
-        var mixed = id
+        var combinedHash = id
         while let part = try input.read(upToCount: Self.readSize), !part.isEmpty {
             try Task.checkCancellation()
             let hash = part.withUnsafeBytes { StableHash.hash($0) }
-            mixed = [mixed.littleEndian, hash.littleEndian].withUnsafeBytes { StableHash.hash($0) }
+            combinedHash = [combinedHash.littleEndian, hash.littleEndian].withUnsafeBytes { StableHash.hash($0) }
         }
-        return mixed
+        return combinedHash
     }
 
     /// Bisects a refused batch to find the invalid message, because the node knows only the first message's line.
@@ -109,7 +109,7 @@ package struct MessageImport: Sendable {
     /// Calls `body` with each batch and the number of messages before it, and returns the number of all messages.
     private func forEachBatch(_ body: (ArraySlice<MessageRecord>, Int) async throws -> Void) async throws -> Int {
         try input.seek(toOffset: 0)
-        var splitter = MessageSplitter(sizeLimit: HTTPExchange.answerLimit)
+        var splitter = MessageSplitter(sizeLimit: HTTPExchange.responseSizeLimit)
         var count = 0
         while let part = try input.read(upToCount: Self.readSize), !part.isEmpty {
             try Task.checkCancellation()

@@ -25,7 +25,7 @@ package struct MessageSplitter {
     /// The bytes of an incomplete UTF-16 character, or too few to tell the encoding.
     private var undecoded: [UInt8] = []
     private var line = 1
-    private var previous: UInt8 = 0
+    private var previousByte: UInt8 = 0
     private var isInArray = false
 
     private var record: [UInt8] = []
@@ -52,31 +52,31 @@ package struct MessageSplitter {
                 try readBetweenRecords(byte)
                 start = index - 1
             } else if try readInRecord(byte) {
-                try keep(bytes[start..<index])
+                try appendToRecord(bytes[start..<index])
                 records.append(MessageRecord(line: recordLine, text: record))
                 record = []
             }
-            if byte == 0x0D || (byte == 0x0A && previous != 0x0D) { line += 1 }
-            previous = byte
+            if byte == 0x0D || (byte == 0x0A && previousByte != 0x0D) { line += 1 }
+            previousByte = byte
             if isInString && !isEscaped { index = JSONText.endOfPlainText(in: bytes, from: index) }
         }
-        if depth > 0 { try keep(bytes[start...]) }
+        if depth > 0 { try appendToRecord(bytes[start...]) }
         return records
     }
 
     /// Checks that the input does not end in the middle.
     package func finish() throws(MessageFileFailure) {
-        guard depth == 0 else { throw unclosed }
+        guard depth == 0 else { throw incompleteRecordError }
         guard !isInArray, undecoded.isEmpty || (encoding == nil && undecoded == [0x0A]) else {
             throw MessageFileFailure(line: line, "the file is truncated")
         }
     }
 
-    private var unclosed: MessageFileFailure {
+    private var incompleteRecordError: MessageFileFailure {
         MessageFileFailure(line: recordLine, "the message is incomplete: a closing quote or brace is missing")
     }
 
-    private mutating func keep(_ bytes: ArraySlice<UInt8>) throws(MessageFileFailure) {
+    private mutating func appendToRecord(_ bytes: ArraySlice<UInt8>) throws(MessageFileFailure) {
         guard record.count + bytes.count <= sizeLimit else {
             throw MessageFileFailure(line: recordLine, "the message's JSON is longer than \(sizeLimit) bytes")
         }
@@ -99,7 +99,7 @@ package struct MessageSplitter {
     /// - Returns: whether the byte ends the record.
     private mutating func readInRecord(_ byte: UInt8) throws(MessageFileFailure) -> Bool {
         if isInString {
-            if byte == 0x0A || byte == 0x0D { throw unclosed }
+            if byte == 0x0A || byte == 0x0D { throw incompleteRecordError }
             if byte == 0x22 && !isEscaped { isInString = false }
             isEscaped = byte == 0x5C && !isEscaped
             return false
@@ -107,7 +107,7 @@ package struct MessageSplitter {
         guard byte > 0x20 else { return false }
         let scalar = Unicode.Scalar(byte)
         if scalar == "{" {
-            guard expectsValue else { throw unclosed }
+            guard expectsValue else { throw incompleteRecordError }
             depth += 1
         }
         if scalar == "}" { depth -= 1 }
@@ -128,9 +128,9 @@ package struct MessageSplitter {
         }
         undecoded = []
         if encoding == .utf8 { return bytes }
-        let high = encoding == .utf16BigEndian ? 0 : 1
+        let highByteOffset = encoding == .utf16BigEndian ? 0 : 1
         var units = stride(from: 0, to: bytes.count - 1, by: 2).map { (index: Int) -> UInt16 in
-            let (upper, lower) = (bytes[index + high], bytes[index + 1 - high])
+            let (upper, lower) = (bytes[index + highByteOffset], bytes[index + 1 - highByteOffset])
             return UInt16(upper) << 8 | UInt16(lower)
         }
         if let last = units.last, UTF16.isLeadSurrogate(last) { units.removeLast() }

@@ -34,9 +34,12 @@ package struct MessageText {
         if hasDeaths { headers["x-death"] = nil }
         let fields = Self.members(message).keys.filter { !["id", "properties", "payload"].contains($0) }
         let sections: [(title: String, text: String)] = [
-            ("Message \(text("id", of: message))", Self.pairs(fields.map { [$0, text($0, of: message)] })),
-            ("Properties", Self.pairs(properties.filter { $0.key != "headers" }.map { [$0.key, $0.value.text] })),
-            ("Headers", Self.pairs(headers.map { [$0.key, $0.value.text] })),
+            ("Message \(text("id", of: message))", Self.keyValueTable(fields.map { [$0, text($0, of: message)] })),
+            (
+                "Properties",
+                Self.keyValueTable(properties.filter { $0.key != "headers" }.map { [$0.key, $0.value.text] })
+            ),
+            ("Headers", Self.keyValueTable(headers.map { [$0.key, $0.value.text] })),
             ("x-death", hasDeaths ? deathTable(deaths) : ""),
             ("Body", text("payload", of: message)),
         ]
@@ -49,8 +52,8 @@ package struct MessageText {
     }
 
     private func deathTable(_ deaths: [JSON]) -> String {
-        let usual = ["queue", "reason", "count", "time", "exchange", "routing-keys"]
-        let columns = usual + ["original-expiration"].filter { name in deaths.contains { $0[name] != nil } }
+        let standardColumns = ["queue", "reason", "count", "time", "exchange", "routing-keys"]
+        let columns = standardColumns + ["original-expiration"].filter { name in deaths.contains { $0[name] != nil } }
         var table = TextTable(columns)
         for death in deaths { table.append(columns.map { text($0, of: death) }) }
         return table.text
@@ -65,7 +68,7 @@ package struct MessageText {
         return clock.text(time * unit)
     }
 
-    private static func pairs(_ rows: [[String]]) -> String {
+    private static func keyValueTable(_ rows: [[String]]) -> String {
         var table = TextTable([])
         for row in rows.sorted(by: { $0[0] < $1[0] }) { table.append(row) }
         // The first line is the empty heading.

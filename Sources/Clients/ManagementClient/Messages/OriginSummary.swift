@@ -9,8 +9,8 @@ package struct OriginSummary: Sendable {
     package mutating func add(_ origins: [JSON]) {
         for origin in origins {
             let key = [origin["queue"] ?? .null, origin["reason"] ?? .null]
-            let earlier = groups[key]?.messages ?? 0
-            groups[key] = (earlier &+ (origin["messages"]?.integer ?? 0), origin["exists"] ?? false)
+            let previousCount = groups[key]?.messages ?? 0
+            groups[key] = (previousCount &+ (origin["messages"]?.integer ?? 0), origin["exists"] ?? false)
         }
     }
 

@@ -35,7 +35,7 @@ package struct QueueMessages: Sendable {
     /// Whether the node supports `order=place`, which lists a replacement at the position of the message it replaced.
     package func supportsPlaceOrder() async -> Bool {
         do {
-            _ = try await client.repeatable(.GET, queue + ["messages"], query: "order=place&end=0")
+            _ = try await client.sendIdempotent(.GET, queue + ["messages"], query: "order=place&end=0")
         } catch {
             if case .refused(400, _) = error { return false }
         }
@@ -44,8 +44,8 @@ package struct QueueMessages: Sendable {
 
     /// Reads a route below the queue.
     package func get(_ route: [String], _ parameters: [String: JSON]) async throws(ManagementFailure) -> JSON {
-        try await repeating { () throws(ManagementFailure) in
-            try await client.repeatable(.GET, queue + route, query: MessageQuery.encoded(parameters))
+        try await withRetries { () throws(ManagementFailure) in
+            try await client.sendIdempotent(.GET, queue + route, query: MessageQuery.encoded(parameters))
         }
     }
 
@@ -57,27 +57,29 @@ package struct QueueMessages: Sendable {
 
     func change(_ action: MessageChange.Action, _ request: [String: JSON]) async throws(ManagementFailure) -> JSON {
         let body = Array(JSON.object(request).description.utf8)
-        return try await repeating { () throws(ManagementFailure) in
+        return try await withRetries { () throws(ManagementFailure) in
             switch action {
-            case .remove: try await client.repeatable(.DELETE, queue + ["messages"], body: body)
-            case .requeue: try await client.repeatable(.POST, queue + ["messages", "requeue"], body: body)
-            case .move, .redrive: try await client.repeatable(.POST, queue + ["messages", "move"], body: body)
+            case .remove: try await client.sendIdempotent(.DELETE, queue + ["messages"], body: body)
+            case .requeue: try await client.sendIdempotent(.POST, queue + ["messages", "requeue"], body: body)
+            case .move, .redrive: try await client.sendIdempotent(.POST, queue + ["messages", "move"], body: body)
             }
         }
     }
 
     func importBatch(_ body: [UInt8]) async throws(ManagementFailure) -> JSON {
-        try await repeating { () throws(ManagementFailure) in
-            try await client.repeatable(.POST, queue + ["messages", "import"], body: body)
+        try await withRetries { () throws(ManagementFailure) in
+            try await client.sendIdempotent(.POST, queue + ["messages", "import"], body: body)
         }
     }
 
-    private func repeating(_ ask: () async throws(ManagementFailure) -> JSON) async throws(ManagementFailure) -> JSON {
+    private func withRetries(_ request: () async throws(ManagementFailure) -> JSON) async throws(ManagementFailure)
+        -> JSON
+    {
         let deadline = ContinuousClock.now + ManagementClient.retryTimeout
         var isReported = false
         while true {
             do {
-                return try await ask()
+                return try await request()
             } catch {
                 switch error {
                 case .refused(503, _), .unreachable: break

@@ -53,7 +53,7 @@ package struct Listeners: Sendable {
             SourceAddress(
                 host: $0.host, port: $0.port, isEncrypted: isEncrypted, user: user, password: password,
                 query: isEncrypted && !verifiesPeer ? "verify=verify_none" : "")
-        }.withoutRepeats
+        }.withoutDuplicates
     }
 
     /// The likely stream protocol addresses of all running nodes. TLS is chosen as for AMQP.
@@ -61,7 +61,7 @@ package struct Listeners: Sendable {
         let isEncrypted = has("stream/ssl") && (management.isEncrypted || !has("stream"))
         return endpoints(isEncrypted ? "stream/ssl" : "stream", isEncrypted: isEncrypted, management: management).map {
             StreamAddress(host: $0.host, port: $0.port, isEncrypted: isEncrypted, node: $0.node)
-        }.withoutRepeats
+        }.withoutDuplicates
     }
 
     /// The likely management addresses of the other nodes, each with the name of the node that should answer there.
@@ -80,14 +80,14 @@ package struct Listeners: Sendable {
         _ name: String, isEncrypted: Bool, management: NodeAddress
     ) -> [(node: String, host: String, port: Int)] {
         // Behind a proxy or a port mapping, the host of the management address need not forward the other ports.
-        let isDirect = listeners.contains { $0.node == respondingNode && $0.port == management.port }
+        let isReachedDirectly = listeners.contains { $0.node == respondingNode && $0.port == management.port }
         var found: [(node: String, host: String, port: Int)] = []
         for listener in listeners where listener.name == name {
             var host = listener.nodeHost
             if !listener.isWildcard && !isEncrypted {
                 // A certificate rarely names an IP address, so TLS keeps the host name.
                 host = listener.address
-            } else if listener.node == respondingNode && isDirect {
+            } else if listener.node == respondingNode && isReachedDirectly {
                 host = management.host
             }
             // Skip a remote node's loopback address, which would lead to the wrong machine.

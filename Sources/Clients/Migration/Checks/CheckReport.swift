@@ -43,9 +43,9 @@ package struct CheckReport: Sendable {
         self.findings = MigrationFinding.Severity.allCases.flatMap { severity in
             findings.filter { $0.severity == severity && !$0.objects.isEmpty }
         }
-        let moved = source.queues.filter { options.selection.contains($0.id) && $0.exclusion == nil }
-        queues = moved.count
-        messages = moved.reduce(0) { $0 &+ ($1.messages ?? 0) }
+        let movedQueues = source.queues.filter { options.selection.contains($0.id) && $0.exclusion == nil }
+        queues = movedQueues.count
+        messages = movedQueues.reduce(0) { $0 &+ ($1.messages ?? 0) }
         version = source.version
         sources = options.sources.map(\.description)
         skipsUnsupported = options.skipsUnsupported
@@ -71,9 +71,9 @@ package struct CheckReport: Sendable {
 
     /// A table of the findings, then the explanation of each, then the verdict.
     package var text: String {
-        let origin = sources.isEmpty ? "" : " through \(sources.joined(separator: ", "))"
+        let sourcesText = sources.isEmpty ? "" : " through \(sources.joined(separator: ", "))"
         let size = "\(queues.counting("queue")) with \(messages.counting("message"))"
-        var blocks = ["RabbitMQ \(version): \(size) to move\(origin).".printable]
+        var blocks = ["RabbitMQ \(version): \(size) to move\(sourcesText).".printable]
         var table = TextTable(["SEVERITY", "FINDING", "OBJECTS"])
         for finding in findings { table.append([finding.severity.rawValue, finding.code, "\(finding.objects.count)"]) }
         if !findings.isEmpty { blocks.append(table.text) }

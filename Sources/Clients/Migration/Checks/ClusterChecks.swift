@@ -45,7 +45,7 @@ package struct ClusterChecks {
         "auth_backend_cache", "auth_backend_http", "auth_backend_ldap", "auth_backend_oauth2", "trust_store",
     ].map { "rabbitmq_\($0)" }
 
-    package var findings: [MigrationFinding] { access + definitions + clients }
+    package var findings: [MigrationFinding] { accessFindings + definitions + clientFindings }
 
     private func items(_ section: String) -> [JSON] {
         source.definitions.items(section).filter { options.selection.contains(vhost: $0.string("vhost")) }
@@ -56,25 +56,26 @@ package struct ClusterChecks {
     }
 
     /// Whether the shovels can reach and read the queues.
-    private var access: [MigrationFinding] {
-        let known = source.definitions.items("vhosts").map { $0.string("name") }
+    private var accessFindings: [MigrationFinding] {
+        let sourceVirtualHosts = source.definitions.items("vhosts").map { $0.string("name") }
         let sources = options.sources
-        let own = target.listeners
+        let targetListeners = target.listeners
         let limits = items("parameters").filter {
             $0["component"] == "vhost-limits" && $0["value"]?["max-connections"]?.integer ?? -1 >= 0
         }
         return [
             MigrationFinding(
-                .blocker, "unknown-vhosts", options.selection.vhosts.filter { !known.contains($0) },
+                .blocker, "unknown-vhosts", options.selection.vhosts.filter { !sourceVirtualHosts.contains($0) },
                 "RabbitMQ does not have these virtual hosts."),
             MigrationFinding(
                 .blocker, "no-amqp-address", sources.isEmpty ? ["RabbitMQ's listeners"] : [],
                 "No AMQP address that Warren's nodes could reach was found. Give the addresses with --from-amqp."),
             MigrationFinding(
-                .blocker, "own-amqp-address", sources.filter { own.accepts($0, hosts: targetHosts) }.map(\.description),
+                .blocker, "own-amqp-address",
+                sources.filter { targetListeners.accepts($0, hosts: targetHosts) }.map(\.description),
                 "From Warren's nodes, these addresses lead to Warren itself. Give RabbitMQ's with --from-amqp."),
             MigrationFinding(
-                .blocker, "permissions", unreadable,
+                .blocker, "permissions", unreadableQueues,
                 "The shovels' user needs the read permission for these queues on RabbitMQ."),
             MigrationFinding(
                 .warning, "guest-user",
@@ -95,7 +96,7 @@ package struct ClusterChecks {
 
     /// The queues that the shovels' user cannot read. The definitions are searched too, because RabbitMQ may hide a
     /// virtual host's queues from such a user.
-    private var unreadable: [String] {
+    private var unreadableQueues: [String] {
         let queues = (source.queues + items("queues").map(QueueSnapshot.init)).filter {
             options.selection.contains($0.id) && $0.exclusion == nil
         }
@@ -103,22 +104,22 @@ package struct ClusterChecks {
         let permissions = items("permissions")
         let users = Set(source.definitions.items("users").map { $0.string("name") })
         // A user of an external backend has permissions that the definitions do not show.
-        return options.sources.map(\.user).withoutRepeats.filter(users.contains).flatMap { user in
+        return options.sources.map(\.user).withoutDuplicates.filter(users.contains).flatMap { user in
             byVirtualHost.sorted { $0.key < $1.key }.flatMap { vhost, queues -> [String] in
-                let granted = permissions.first { $0.string("user") == user && $0.string("vhost") == vhost }
-                guard let granted else { return ["user '\(user)': all queues in vhost '\(vhost)'"] }
-                let pattern = PermissionPattern(granted.string("read"))
+                let permission = permissions.first { $0.string("user") == user && $0.string("vhost") == vhost }
+                guard let permission else { return ["user '\(user)': all queues in vhost '\(vhost)'"] }
+                let pattern = PermissionPattern(permission.string("read"))
                 return queues.filter { !pattern.matches($0.name) }.map { "user '\(user)': \($0)" }
             }
         }
     }
 
     private var definitions: [MigrationFinding] {
-        let mirrored = items("policies").filter {
+        let mirroringPolicies = items("policies").filter {
             $0["definition"]?.members.keys.contains(where: DefinitionsTransfer.isMirroring) ?? false
         }
         let links = items("parameters").filter(DefinitionsTransfer.isLink)
-        let plugins = source.nodes.flatMap { $0.items("enabled_plugins") }.compactMap(\.string).withoutRepeats
+        let plugins = source.nodes.flatMap { $0.items("enabled_plugins") }.compactMap(\.string).withoutDuplicates
         return [
             MigrationFinding(
                 .unsupported, "definitions", skippedItems, "Warren cannot import these definitions."),
@@ -148,7 +149,7 @@ package struct ClusterChecks {
                 "Messages that wait in these exchanges are in no queue yet, so RabbitMQ can count as drained before "
                     + "they are due. Do not finish the migration until the longest delay has passed."),
             MigrationFinding(
-                .note, "mirroring", titles("policy", mirrored),
+                .note, "mirroring", titles("policy", mirroringPolicies),
                 "These policies lose their keys for mirrored queues, because Warren replicates every durable queue."),
             MigrationFinding(
                 .note, "default-queue-types", transfer.newDefaults,
@@ -175,14 +176,14 @@ package struct ClusterChecks {
         return name.isEmpty || name.hasPrefix("AMQP ") || name.hasPrefix("Direct") ? [] : nil
     }
 
-    private var clients: [MigrationFinding] {
+    private var clientFindings: [MigrationFinding] {
         let connections = source.connections.filter { options.selection.contains(vhost: $0.vhost) && !$0.isFromWarren }
         func lines(where predicate: (ClientConnection) -> Bool) -> [String] {
             ClientConnection.summary(of: connections.filter(predicate))
         }
         let users = Set(
             (source.definitions.items("users") + target.definitions.items("users")).map { $0.string("name") })
-        let own = target.listeners
+        let targetListeners = target.listeners
         return [
             MigrationFinding(
                 .unsupported, "protocols", lines { ClusterChecks.listeners(for: $0.protocolName) == nil },
@@ -196,8 +197,8 @@ package struct ClusterChecks {
             MigrationFinding(
                 .warning, "listeners",
                 lines { client in
-                    let needed = ClusterChecks.listeners(for: client.protocolName) ?? []
-                    return !needed.isEmpty && !needed.contains(where: own.has)
+                    let neededListeners = ClusterChecks.listeners(for: client.protocolName) ?? []
+                    return !neededListeners.isEmpty && !neededListeners.contains(where: targetListeners.has)
                 }, "Warren speaks the protocol of these clients, but its configuration opens no port for it."),
             MigrationFinding(
                 .warning, "amqp10-messages", lines { $0.protocolName.hasSuffix("AMQP 1-0") },

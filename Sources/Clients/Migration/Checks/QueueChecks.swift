@@ -5,28 +5,28 @@ package struct QueueChecks {
     private let source: ClusterSnapshot
     private let target: ClusterSnapshot
     private let options: MigrationOptions
-    private let selected: [QueueSnapshot]
-    private let moved: [QueueSnapshot]
+    private let selectedQueues: [QueueSnapshot]
+    private let movedQueues: [QueueSnapshot]
 
     package init(source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions) {
         self.source = source
         self.target = target
         self.options = options
-        selected = source.queues.filter { options.selection.contains($0.id) }.sorted { $0.id < $1.id }
-        moved = selected.filter { $0.exclusion == nil }
+        selectedQueues = source.queues.filter { options.selection.contains($0.id) }.sorted { $0.id < $1.id }
+        movedQueues = selectedQueues.filter { $0.exclusion == nil }
     }
 
-    package var findings: [MigrationFinding] { exclusions + conflicts + transit + behaviour }
+    package var findings: [MigrationFinding] { exclusions + conflictFindings + transitFindings + behaviourFindings }
 
     private func names(where predicate: (QueueSnapshot) -> Bool) -> [String] {
-        moved.filter(predicate).map(\.id.description)
+        movedQueues.filter(predicate).map(\.id.description)
     }
 
     private var exclusions: [MigrationFinding] {
         func names(_ exclusions: QueueSnapshot.Exclusion...) -> [String] {
-            selected.filter { $0.exclusion.map(exclusions.contains) ?? false }.map(\.id.description)
+            selectedQueues.filter { $0.exclusion.map(exclusions.contains) ?? false }.map(\.id.description)
         }
-        let unselected = source.queues.filter {
+        let unselectedQueues = source.queues.filter {
             options.selection.contains(vhost: $0.id.vhost) && !options.selection.contains($0.id) && $0.isImported
         }
         return [
@@ -46,19 +46,19 @@ package struct QueueChecks {
                 "These queues hold MQTT sessions and wills, which are not moved. Their clients must subscribe again "
                     + "on Warren, and do not get the messages that wait for them on RabbitMQ."),
             MigrationFinding(
-                .warning, "unselected-queues", unselected.map(\.id).sorted().map(\.description),
+                .warning, "unselected-queues", unselectedQueues.map(\.id).sorted().map(\.description),
                 "These queues do not match --queue, so they are not created. They miss the messages of publishers "
                     + "that you switch to Warren, and the dead letters of queues on Warren."),
         ]
     }
 
-    private var conflicts: [MigrationFinding] {
+    private var conflictFindings: [MigrationFinding] {
         let existing = target.queuesByName
         let shovels = target.definitions.items("parameters").filter { $0["component"] == "shovel" }
-        let started = Set(shovels.compactMap(MigrationShovel.queue(of:)))
-        let queues = Set(moved.map(\.id))
+        let queuesWithShovels = Set(shovels.compactMap(MigrationShovel.queue(of:)))
+        let queues = Set(movedQueues.map(\.id))
         // A host can have many names, so count any shovel to a queue of the same name on a likely port.
-        let returning = shovels.filter { shovel in
+        let shovelsBackToSource = shovels.filter { shovel in
             guard shovel["paused"] != true, let value = shovel["value"], let name = value["src-queue"]?.string
             else { return false }
             return queues.contains(QueueName(vhost: shovel.string("vhost"), name: name))
@@ -71,11 +71,12 @@ package struct QueueChecks {
                 "Warren has a stream or a temporary queue with the name of each of these queues. Delete it, or leave "
                     + "the queue out with --queue."),
             MigrationFinding(
-                .blocker, "shovel-loops", returning,
+                .blocker, "shovel-loops", shovelsBackToSource,
                 "These shovels on Warren seem to move queues back to RabbitMQ, so their messages would go round in a "
                     + "loop. Pause or delete them."),
             MigrationFinding(
-                .note, "queues-in-use", names { existing[$0.id]?.messages ?? 0 > 0 && !started.contains($0.id) },
+                .note, "queues-in-use",
+                names { existing[$0.id]?.messages ?? 0 > 0 && !queuesWithShovels.contains($0.id) },
                 "These queues already hold messages on Warren. RabbitMQ's messages are added behind them."),
         ]
     }
@@ -93,8 +94,9 @@ package struct QueueChecks {
     }
 
     /// Findings about risks to messages while they are moved.
-    private var transit: [MigrationFinding] {
-        let surplus = moved.count > options.maxShovels ? ["\(moved.count) queues, \(options.maxShovels) shovels"] : []
+    private var transitFindings: [MigrationFinding] {
+        let shovelShortage =
+            movedQueues.count > options.maxShovels ? ["\(movedQueues.count) queues, \(options.maxShovels) shovels"] : []
         return [
             MigrationFinding(
                 .warning, "expiring-queues", names { $0.setting("expires") != nil },
@@ -115,16 +117,16 @@ package struct QueueChecks {
                 "These queues serve one consumer at a time. The shovel moves messages only after that consumer has "
                     + "left RabbitMQ, and then keeps other consumers there from receiving any."),
             MigrationFinding(
-                .note, "many-queues", surplus,
+                .note, "many-queues", shovelShortage,
                 "There are more queues than --max-shovels. They take turns, so the command must keep running."),
         ]
     }
 
     /// Findings about differences that applications notice after the migration.
-    private var behaviour: [MigrationFinding] {
+    private var behaviourFindings: [MigrationFinding] {
         let isVersion3 = source.version.hasPrefix("3.")
         let quorumArguments = ["x-delivery-limit", "x-dead-letter-strategy", "x-delayed-retry-type"]
-        let workArguments = ["x-group-by", "x-delivery-rate", "x-max-unacknowledged"]
+        let warrenOnlyArguments = ["x-group-by", "x-delivery-rate", "x-max-unacknowledged"]
         return [
             MigrationFinding(
                 .warning, "default-delivery-limit",
@@ -137,7 +139,7 @@ package struct QueueChecks {
                 "These classic queues have arguments of quorum queues, which RabbitMQ ignores and Warren applies."),
             MigrationFinding(
                 .warning, "work-queue-arguments",
-                names { queue in workArguments.contains { queue.arguments[$0] != nil } },
+                names { queue in warrenOnlyArguments.contains { queue.arguments[$0] != nil } },
                 "These queues have arguments for message groups or delivery limits, which RabbitMQ ignores and Warren "
                     + "applies."),
             MigrationFinding(

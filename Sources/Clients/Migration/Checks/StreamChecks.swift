@@ -13,22 +13,22 @@ package struct StreamChecks {
     }
 
     package var findings: [MigrationFinding] {
-        let reasons = streams.filter { $0.progress.state != .inUse }.compactMap(\.progress.exclusion).withoutRepeats
-        let uncopied = reasons.map { reason in
+        let reasons = streams.filter { $0.progress.state != .inUse }.compactMap(\.progress.exclusion).withoutDuplicates
+        let uncopiedFindings = reasons.map { reason in
             MigrationFinding(
                 .warning, "streams", names { $0.state == .notCopied(reason) },
                 "The messages of these streams are not copied, because \(reason.withoutCredentials). Let their "
                     + "consumers finish on RabbitMQ. On Warren, their first message gets an offset of at least "
                     + "\(StreamCopy.reserve), so a consumer that resumes at an offset of RabbitMQ skips nothing.")
         }
-        return uncopied + [
+        return uncopiedFindings + [
             MigrationFinding(
                 .warning, "streams-in-use", names { $0.state == .inUse },
                 "These streams already have messages on Warren, so they are not copied. A consumer that resumes at an "
                     + "offset of RabbitMQ SKIPS MESSAGES there. Start such consumers at 'first', or save the messages "
                     + "that only Warren has, delete the stream there and run the command again."),
             MigrationFinding(
-                .warning, "stream-offsets", names(where: \.hasUnlistedNames), StreamChecks.unlistedNames),
+                .warning, "stream-offsets", names(where: \.mayHaveUnlistedOffsets), StreamChecks.unlistedNames),
             MigrationFinding(
                 .note, "copied-streams", names { $0.exclusion == nil },
                 "These streams are copied with their offsets, but only while the command runs."),

@@ -31,7 +31,7 @@ package struct DefinitionsTransfer: Sendable {
 
     /// - Parameter user: the user that the command runs as on Warren.
     package init(from source: ClusterSnapshot, to target: ClusterSnapshot, selection: Selection, user: String) {
-        let wanted = DefinitionsTransfer.wanted(source, selection: selection, user: user)
+        let wantedItems = DefinitionsTransfer.wantedItems(source, selection: selection, user: user)
         for section in DefinitionsTransfer.sections {
             func key(_ item: JSON) -> [UInt8] {
                 let values = section.key.map { name -> JSON in
@@ -41,19 +41,19 @@ package struct DefinitionsTransfer: Sendable {
             }
             let existing = Dictionary(target.definitions.items(section.name).map { (key($0), $0) }) { a, _ in a }
             var seen: Set<[UInt8]> = []
-            for item in wanted[section.name] ?? [] where seen.insert(key(item)).inserted {
-                let isOwn = section.name == "permissions" && item.string("user") == user
-                guard let present = existing[key(item)] else {
+            for item in wantedItems[section.name] ?? [] where seen.insert(key(item)).inserted {
+                let isCommandUser = section.name == "permissions" && item.string("user") == user
+                guard let existingItem = existing[key(item)] else {
                     missing[section.name, default: []].append(item)
-                    if isOwn { grants.append("vhost '\(item.string("vhost"))'") }
+                    if isCommandUser { grants.append("vhost '\(item.string("vhost"))'") }
                     continue
                 }
-                if section.name == "vhosts", present["default_queue_type"] == nil {
+                if section.name == "vhosts", existingItem["default_queue_type"] == nil {
                     // Without a default of its own, the virtual host would follow Warren's configuration.
                     let type = item["default_queue_type"] ?? .null
                     missing["vhosts", default: []].append(["name": item["name"] ?? .null, "default_queue_type": type])
                     newDefaults.append("vhost '\(item.string("name"))': \(type.string ?? "")")
-                } else if !isOwn, let member = DefinitionsTransfer.difference(item, present) {
+                } else if !isCommandUser, let member = DefinitionsTransfer.difference(item, existingItem) {
                     let location = item["vhost"]?.string.map { " in vhost '\($0)'" } ?? ""
                     conflicts.append("\(section.noun) '\(item.string(section.key[0]))'\(location): \(member)")
                 }
@@ -73,7 +73,7 @@ package struct DefinitionsTransfer: Sendable {
     }
 
     /// The first member in which two items of the same identity differ.
-    private static func difference(_ item: JSON, _ present: JSON) -> String? {
+    private static func difference(_ item: JSON, _ existingItem: JSON) -> String? {
         func comparable(_ item: JSON, _ name: String) -> JSON? {
             guard name == "arguments" || name == "definition" else { return item[name]?.withWholeNumbers }
             // Ignore the type, which is compared separately, and the mirroring keys, which an import removes.
@@ -83,23 +83,23 @@ package struct DefinitionsTransfer: Sendable {
         return [
             "password_hash", "default_queue_type", "configure", "write", "read", "type", "durable", "arguments",
             "pattern", "definition", "priority", "apply-to",
-        ].first { item[$0] != nil && comparable(item, $0) != comparable(present, $0) }
+        ].first { item[$0] != nil && comparable(item, $0) != comparable(existingItem, $0) }
     }
 
     /// Whether a policy key configures RabbitMQ 3's mirrored queues.
     static func isMirroring(_ key: String) -> Bool { key.hasPrefix("ha-") || key == "queue-master-locator" }
 
     /// All items that Warren should have, by section.
-    private static func wanted(_ source: ClusterSnapshot, selection: Selection, user: String) -> [String: [JSON]] {
+    private static func wantedItems(_ source: ClusterSnapshot, selection: Selection, user: String) -> [String: [JSON]] {
         func items(_ section: String) -> [JSON] {
             source.definitions.items(section).filter { selection.contains(vhost: $0.string("vhost")) }
         }
         let vhosts = source.definitions.items("vhosts").filter { selection.contains(vhost: $0.string("name")) }
         // Creating a shovel needs access to its virtual host.
-        let own = vhosts.map { vhost -> JSON in
+        let commandUserPermissions = vhosts.map { vhost -> JSON in
             ["user": .string(user), "vhost": vhost["name"] ?? .null, "configure": ".*", "write": ".*", "read": ".*"]
         }
-        let permitted = Set((items("permissions") + items("topic_permissions")).map { $0.string("user") })
+        let permittedUsers = Set((items("permissions") + items("topic_permissions")).map { $0.string("user") })
         let queues = source.queues.filter { selection.contains($0.id) && $0.isImported }
         let queueNames = Set(queues.map(\.id))
         let federationExchanges = Set(
@@ -108,26 +108,26 @@ package struct DefinitionsTransfer: Sendable {
             })
         let globals = selection.vhosts.isEmpty ? source.definitions.items("global_parameters") : []
 
-        var wanted: [String: [JSON]] = [:]
-        wanted["users"] = source.definitions.items("users").filter {
-            selection.vhosts.isEmpty || permitted.contains($0.string("name"))
+        var wantedItems: [String: [JSON]] = [:]
+        wantedItems["users"] = source.definitions.items("users").filter {
+            selection.vhosts.isEmpty || permittedUsers.contains($0.string("name"))
         }
-        wanted["vhosts"] = vhosts.map { vhost in
+        wantedItems["vhosts"] = vhosts.map { vhost in
             vhost.setting("default_queue_type", to: .string(source.defaultQueueType(of: vhost.string("name"))))
         }
-        wanted["permissions"] = own + items("permissions")
-        wanted["topic_permissions"] = items("topic_permissions")
-        wanted["global_parameters"] = globals.filter {
+        wantedItems["permissions"] = commandUserPermissions + items("permissions")
+        wantedItems["topic_permissions"] = items("topic_permissions")
+        wantedItems["global_parameters"] = globals.filter {
             $0["name"] != "cluster_name" && !$0.string("name").hasPrefix("internal_")
                 && $0["name"] != "imported_definition_hash_value"
         }
-        wanted["parameters"] = items("parameters").map { isLink($0) ? $0.setting("paused", to: true) : $0 }
-        wanted["policies"] = items("policies")
-        wanted["exchanges"] = items("exchanges").filter {
+        wantedItems["parameters"] = items("parameters").map { isLink($0) ? $0.setting("paused", to: true) : $0 }
+        wantedItems["policies"] = items("policies")
+        wantedItems["exchanges"] = items("exchanges").filter {
             !$0.string("name").hasPrefix("amq.") && $0["arguments"]?["x-internal-purpose"] == nil
         }
-        wanted["queues"] = queues.map(definition)
-        wanted["bindings"] = items("bindings").filter { binding in
+        wantedItems["queues"] = queues.map(definition)
+        wantedItems["bindings"] = items("bindings").filter { binding in
             let vhost = binding.string("vhost")
             let destination = binding.string("destination")
             guard !federationExchanges.contains([vhost, binding.string("source")]) else { return false }
@@ -138,7 +138,7 @@ package struct DefinitionsTransfer: Sendable {
             }
             return queueNames.contains(QueueName(vhost: vhost, name: destination))
         }
-        return wanted
+        return wantedItems
     }
 
     /// Whether a parameter is a shovel or a federation upstream, which would start moving messages once imported.

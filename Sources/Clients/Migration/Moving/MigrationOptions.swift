@@ -9,7 +9,6 @@ package struct MigrationOptions: Sendable {
     package var streamClients: [String] = []
     /// The maximum number of concurrent shovels. Each has one connection to RabbitMQ.
     package var maxShovels = 100
-    /// The prefetch count of each shovel.
     package var prefetch = 1_000
     /// How long RabbitMQ must be empty and without publishes to count as drained. Its statistics are collected
     /// every five seconds by default, and then cached.

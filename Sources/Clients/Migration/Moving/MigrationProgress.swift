@@ -17,9 +17,9 @@ package struct MigrationProgress: Sendable {
     private let completeStreams: Int
     private let remainingOffsets: Int64
     /// The streams whose consumers may find no stored offset on Warren.
-    private let unlisted: [String]
+    private let streamsWithUnlistedOffsets: [String]
     /// The queues that are not moved and hold messages.
-    private let leftBehind: [String]
+    private let unmovedQueues: [String]
     /// The clients that are connected to RabbitMQ. They are read only when the queues are empty.
     var clients: [String] = []
 
@@ -29,25 +29,25 @@ package struct MigrationProgress: Sendable {
         _ state: MigrationState, streams: [QueueName: StreamProgress] = [:], phase: DrainWatch.Phase, moved: Int64,
         needsShovels: Bool
     ) {
-        let isBroken = state.rows.contains { ["starting", "failed"].contains($0.shovel?.state ?? "") }
-        self.phase = phase == .drained && needsShovels && (isBroken || !state.starts.isEmpty) ? .settling : phase
+        let hasBrokenShovel = state.rows.contains { ["starting", "failed"].contains($0.shovel?.state ?? "") }
+        self.phase = phase == .drained && needsShovels && (hasBrokenShovel || !state.starts.isEmpty) ? .settling : phase
         self.moved = moved
         remaining = state.rows.reduce(0) { $0 &+ ($1.source.messages ?? 0) }
         queues = state.rows.count
         emptyQueues = state.rows.count { $0.isEmpty }
         shovels = state.rows.count { $0.shovel?.state == "running" }
         let sorted = streams.sorted { $0.key < $1.key }
-        let copied = streams.values.filter { $0.exclusion == nil }
-        streamCount = copied.count
-        completeStreams = copied.count { !$0.isPending }
-        remainingOffsets = copied.reduce(0) { $0 &+ Int64(clamping: $1.remaining ?? 0) }
-        unlisted = sorted.filter(\.value.hasUnlistedNames).map(\.key.description)
+        let copiedStreams = streams.values.filter { $0.exclusion == nil }
+        streamCount = copiedStreams.count
+        completeStreams = copiedStreams.count { !$0.isPending }
+        remainingOffsets = copiedStreams.reduce(0) { $0 &+ Int64(clamping: $1.remaining ?? 0) }
+        streamsWithUnlistedOffsets = sorted.filter(\.value.mayHaveUnlistedOffsets).map(\.key.description)
         problems =
             state.rows.compactMap { row in MigrationProgress.problem(row).map { "\(row.id): \($0)" } }
             + sorted.compactMap { name, stream in
                 stream.failure.map { "\(name): its copy is interrupted: \($0.withoutCredentials)" }
             }
-        leftBehind = state.excluded.compactMap { queue in
+        unmovedQueues = state.excluded.compactMap { queue in
             if let stream = streams[queue.id] {
                 // RabbitMQ's count of a stream's messages lags, so list the stream even if that count is 0.
                 return stream.exclusion.map { "\(queue.id) (stream, not copied: \($0.withoutCredentials))" }
@@ -75,10 +75,10 @@ package struct MigrationProgress: Sendable {
         return [
             "phase": .string(phase.rawValue), "remaining": .integer(remaining), "moved": .integer(moved),
             "queues": .integer(Int64(queues)), "empty_queues": .integer(Int64(emptyQueues)),
-            "running_shovels": .integer(Int64(shovels)), "problems": list(problems), "not_moved": list(leftBehind),
+            "running_shovels": .integer(Int64(shovels)), "problems": list(problems), "not_moved": list(unmovedQueues),
             "clients": list(clients), "streams": .integer(Int64(streamCount)),
             "copied_streams": .integer(Int64(completeStreams)), "remaining_in_streams": .integer(remainingOffsets),
-            "unlisted_offsets": list(unlisted),
+            "unlisted_offsets": list(streamsWithUnlistedOffsets),
         ]
     }
 
@@ -107,12 +107,12 @@ package struct MigrationProgress: Sendable {
             lines += ["Clients that are still connected to RabbitMQ:"]
             lines += clients.indented(limit: isDrained ? .max : MigrationProgress.listLimit)
         }
-        if isDrained && !leftBehind.isEmpty {
-            lines += ["Queues that are not moved and still hold messages:"] + leftBehind.indented(limit: .max)
+        if isDrained && !unmovedQueues.isEmpty {
+            lines += ["Queues that are not moved and still hold messages:"] + unmovedQueues.indented(limit: .max)
         }
-        if isDrained && !unlisted.isEmpty {
+        if isDrained && !streamsWithUnlistedOffsets.isEmpty {
             lines += ["Streams whose stored offsets were copied only for the names in --stream-client:"]
-            lines += unlisted.indented(limit: .max)
+            lines += streamsWithUnlistedOffsets.indented(limit: .max)
         }
         return lines
     }

@@ -64,8 +64,8 @@ package struct MigrationShovel: Sendable {
 
     /// Whether the shovel lacks an address or has another prefetch count. Additional addresses are no reason to
     /// restart it: they may belong to a RabbitMQ node that is down at the moment.
-    package func isOutdated(by wanted: JSON) -> Bool {
-        !Set(wanted.items("src-uri")).isSubset(of: value.items("src-uri"))
-            || value["src-prefetch-count"] != wanted["src-prefetch-count"]
+    package func isOutdated(by wantedValue: JSON) -> Bool {
+        !Set(wantedValue.items("src-uri")).isSubset(of: value.items("src-uri"))
+            || value["src-prefetch-count"] != wantedValue["src-prefetch-count"]
     }
 }

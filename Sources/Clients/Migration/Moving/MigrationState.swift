@@ -70,18 +70,18 @@ package struct MigrationState: Sendable {
 
     /// Gives the free slots to the queues with messages first, and takes slots from idle queues if more are needed.
     private mutating func schedule(limit: Int, idle: Set<QueueName>) {
-        var free = limit - rows.count { $0.shovel?.isPaused == false }
-        var spare = rows.filter { $0.shovel?.isPaused == false && $0.isEmpty && idle.contains($0.id) }.map(\.id)
+        var freeSlots = limit - rows.count { $0.shovel?.isPaused == false }
+        var idleShovels = rows.filter { $0.shovel?.isPaused == false && $0.isEmpty && idle.contains($0.id) }.map(\.id)
         let waiting = rows.indices.filter { rows[$0].shovel == nil && rows[$0].hold == nil }
-        let urgent = waiting.filter { rows[$0].source.messages ?? 0 > 0 }
-        for index in urgent + waiting.filter({ rows[$0].source.messages ?? 0 <= 0 }) {
-            while free <= 0, rows[index].source.messages ?? 0 > 0, let retired = spare.popLast() {
-                stops.append(retired)
-                free += 1
+        let waitingWithMessages = waiting.filter { rows[$0].source.messages ?? 0 > 0 }
+        for index in waitingWithMessages + waiting.filter({ rows[$0].source.messages ?? 0 <= 0 }) {
+            while freeSlots <= 0, rows[index].source.messages ?? 0 > 0, let stoppedQueue = idleShovels.popLast() {
+                stops.append(stoppedQueue)
+                freeSlots += 1
             }
-            if free > 0 {
+            if freeSlots > 0 {
                 starts.append(rows[index].id)
-                free -= 1
+                freeSlots -= 1
             } else {
                 rows[index].hold = .slot
             }

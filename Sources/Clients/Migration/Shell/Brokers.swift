@@ -51,7 +51,7 @@ struct SourceBroker: Sendable {
             let answer = try? await login.client(for: [address], timeout: .seconds(3)).get(["overview"])
             if answer?["node"]?.string == node { nodes.append(address) }
         }
-        client = login.client(for: nodes.withoutRepeats)
+        client = login.client(for: nodes.withoutDuplicates)
     }
 
     private static func get(
@@ -83,10 +83,12 @@ struct SourceBroker: Sendable {
         snapshot.nodes = try await list("nodes", query: "columns=name,running,enabled_plugins")
         snapshot.connections = try await connections()
         let columns = "columns=vhost,name,type,durable,auto_delete,internal,arguments"
-        let hidden = try await list("exchanges", query: columns).filter {
+        let internalExchanges = try await list("exchanges", query: columns).filter {
             $0["internal"] == true && !$0.string("name").hasPrefix("amq.")
         }
-        if !hidden.isEmpty { snapshot.addInternal(exchanges: hidden, bindings: try await list("bindings")) }
+        if !internalExchanges.isEmpty {
+            snapshot.addInternal(exchanges: internalExchanges, bindings: try await list("bindings"))
+        }
         return snapshot
     }
 

@@ -14,7 +14,7 @@ package struct Migrator: Sendable {
     private let report: @Sendable (Event) -> Void
     private let start = ContinuousClock.now
     private let copier: StreamCopier
-    private var watch: DrainWatch
+    private var drainWatch: DrainWatch
     private var streamWatch: StreamWatch
     /// When the import of each queue that Warren lacks was last attempted.
     private var importAttempts: [QueueName: Duration] = [:]
@@ -35,7 +35,7 @@ package struct Migrator: Sendable {
         self.target = target
         self.options = options
         self.report = report
-        watch = DrainWatch(quietPeriod: options.quietPeriod)
+        drainWatch = DrainWatch(quietPeriod: options.quietPeriod)
         streamWatch = StreamWatch(quietPeriod: options.quietPeriod)
         copier = StreamCopier(from: source, login, to: target, options: options)
     }
@@ -44,16 +44,20 @@ package struct Migrator: Sendable {
 
     /// Lists what blocks the migration or would differ after it. Nothing is changed on either broker.
     package func check() async throws(ManagementFailure) -> CheckReport {
-        let old = try await source.snapshot()
-        let new = try await target.snapshot()
-        let transfer = DefinitionsTransfer(from: old, to: new, selection: options.selection, user: target.client.user)
+        let sourceSnapshot = try await source.snapshot()
+        let targetSnapshot = try await target.snapshot()
+        let transfer = DefinitionsTransfer(
+            from: sourceSnapshot, to: targetSnapshot, selection: options.selection, user: target.client.user)
         let dryRun = try await target.dryRunImport(transfer.document)
         let hosts = await target.client.addresses.map(\.host)
         let cluster = ClusterChecks(
-            source: old, target: new, options: options, transfer: transfer, dryRun: dryRun, targetHosts: hosts)
-        let queues = QueueChecks(source: old, target: new, options: options)
-        let streams = StreamChecks(try await copier.visit(old.queues, existing: new.queues, .check))
-        return CheckReport(cluster.findings + queues.findings + streams.findings, source: old, options: options)
+            source: sourceSnapshot, target: targetSnapshot, options: options, transfer: transfer, dryRun: dryRun,
+            targetHosts: hosts)
+        let queues = QueueChecks(source: sourceSnapshot, target: targetSnapshot, options: options)
+        let streams = StreamChecks(
+            try await copier.visit(sourceSnapshot.queues, existing: targetSnapshot.queues, .check))
+        return CheckReport(
+            cluster.findings + queues.findings + streams.findings, source: sourceSnapshot, options: options)
     }
 
     /// Imports the definitions that Warren lacks, and prepares its streams for RabbitMQ's consumers.
@@ -65,17 +69,18 @@ package struct Migrator: Sendable {
     /// - Returns: whether Warren lacked any definitions.
     @discardableResult
     private func importDefinitions(skipsUnsupported: Bool) async throws(ManagementFailure) -> Bool {
-        let old = try await source.snapshot()
-        let new = try await target.snapshot()
-        let transfer = DefinitionsTransfer(from: old, to: new, selection: options.selection, user: target.client.user)
+        let sourceSnapshot = try await source.snapshot()
+        let targetSnapshot = try await target.snapshot()
+        let transfer = DefinitionsTransfer(
+            from: sourceSnapshot, to: targetSnapshot, selection: options.selection, user: target.client.user)
         if !transfer.isEmpty {
-            let result = try await target.client.take(
+            let result = try await target.client.importDefinitions(
                 Array(transfer.document.description.utf8), into: nil, skipsUnsupported: skipsUnsupported)
             report(.notice("Imported definitions (\(transfer.summary))."))
             for line in result.skipped { report(.notice("Skipped \(line.withoutCredentials.printable)")) }
-            await copier.noteImport(of: old.queues, beside: new.queues)
+            await copier.recordImport(of: sourceSnapshot.queues, beside: targetSnapshot.queues)
         }
-        try await prepareStreams(old.queues)
+        try await prepareStreams(sourceSnapshot.queues)
         return !transfer.isEmpty
     }
 
@@ -110,7 +115,7 @@ package struct Migrator: Sendable {
                 let (state, streams) = try await observe(.copy)
                 let progress = try await progress(of: state, streams, needsShovels: true)
                 isCopying = streams.values.contains { $0.remaining != nil }
-                try await adjust(to: state)
+                try await reconcileShovels(to: state)
                 lastFailure = nil
                 if progress.isDrained && !follows {
                     // Applications may have declared bindings or exchanges since the last import.
@@ -122,7 +127,7 @@ package struct Migrator: Sendable {
                 report(.progress(progress))
             } catch {
                 guard error.isTemporary else { throw error }
-                watch.interrupt()
+                drainWatch.interrupt()
                 let text = error.description.withoutCredentials.printable
                 if text != lastFailure { report(.notice("Retrying, while the shovels keep running: \(text)")) }
                 lastFailure = text
@@ -138,7 +143,7 @@ package struct Migrator: Sendable {
     package mutating func finish() async throws(ManagementFailure) -> Bool {
         while !Task.isCancelled {
             let began = now
-            let moved = watch.moved
+            let moved = drainWatch.moved
             let (state, streams) = try await observe(.finish)
             let progress = try await progress(of: state, streams, needsShovels: false)
             report(.progress(progress))
@@ -147,7 +152,7 @@ package struct Migrator: Sendable {
                 try await Migrator.removeShovels(of: options.selection, at: target.client, report: report)
                 return true
             }
-            guard progress.phase == .settling, watch.moved == moved else { break }
+            guard progress.phase == .settling, drainWatch.moved == moved else { break }
             await pause(after: now - began)
         }
         return false
@@ -178,7 +183,7 @@ package struct Migrator: Sendable {
         let existing = try await target.queues()
         let shovels = try await target.shovels()
         let state = MigrationState(
-            source: queues, vhosts: vhosts, target: existing, shovels: shovels, idle: watch.idleQueues(at: now),
+            source: queues, vhosts: vhosts, target: existing, shovels: shovels, idle: drainWatch.idleQueues(at: now),
             options: options)
         return (state, try await copier.visit(queues, existing: existing, step))
     }
@@ -187,9 +192,9 @@ package struct Migrator: Sendable {
         of state: MigrationState, _ streams: [QueueName: StreamProgress], needsShovels: Bool
     ) async throws(ManagementFailure) -> MigrationProgress {
         let time = now
-        let phase = streamWatch.observe(streams, queues: watch.observe(state, at: time), at: time)
+        let phase = streamWatch.observe(streams, queues: drainWatch.observe(state, at: time), at: time)
         var progress = MigrationProgress(
-            state, streams: streams, phase: phase, moved: watch.moved, needsShovels: needsShovels)
+            state, streams: streams, phase: phase, moved: drainWatch.moved, needsShovels: needsShovels)
         guard phase != .moving else { return progress }
         let selection = options.selection
         let clients = try await source.connections().filter { selection.contains(vhost: $0.vhost) && !$0.isFromWarren }
@@ -197,7 +202,7 @@ package struct Migrator: Sendable {
         return progress
     }
 
-    private mutating func adjust(to state: MigrationState) async throws(ManagementFailure) {
+    private mutating func reconcileShovels(to state: MigrationState) async throws(ManagementFailure) {
         for queue in state.stops { try await target.deleteShovel(for: queue) }
         let options = options
         func value(_ queue: QueueName) -> JSON {

@@ -58,7 +58,7 @@ actor SourceStreams {
         return try await withSubscription(to: stream, at: offset == 0 ? .first : .offset(offset), credit: 2) {
             connection in
             var chunks = CopiedChunks(from: offset)
-            var largest = 1
+            var largestChunkSize = 1
             var isAtEnd = false
             while true {
                 isAtEnd = true
@@ -66,13 +66,13 @@ actor SourceStreams {
                     guard chunks.add(chunk) else {
                         throw StreamFailure("the chunk at offset \(chunk.firstOffset) is damaged")
                     }
-                    largest = max(largest, chunk.data.count)
+                    largestChunkSize = max(largestChunkSize, chunk.data.count)
                     isAtEnd = false
                     if chunks.isFull, let part = chunks.take() { try await sink(part) }
                 }
                 guard !isAtEnd, ContinuousClock.now < deadline else { break }
                 await connection.grant(
-                    UInt16(max(2, min(SourceStreams.batchSize / largest, 4_096))), for: stream.id.name)
+                    UInt16(max(2, min(SourceStreams.batchSize / largestChunkSize, 4_096))), for: stream.id.name)
             }
             if let part = chunks.take() { try await sink(part) }
             return (chunks.nextOffset, isAtEnd)
@@ -130,7 +130,7 @@ actor SourceStreams {
     }
 
     private func connect(to key: ConnectionKey) async throws -> StreamConnection {
-        if let known = connections[key] { return known }
+        if let existingConnection = connections[key] { return existingConnection }
         if let failure = failures[key], ContinuousClock.now < failure.until { throw StreamFailure(failure.reason) }
         do {
             let tls = key.address.isEncrypted ? try TLSClient(login.trust.options) : nil

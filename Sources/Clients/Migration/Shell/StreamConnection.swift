@@ -54,7 +54,7 @@ actor StreamConnection {
         send(login.greeting)
         while true {
             guard case .frame(let frame) = try await receive() else { continue }
-            if case .response(let response) = frame, try checked(response).key == .open { return }
+            if case .response(let response) = frame, try requireSuccess(response).key == .open { return }
             for reply in login.replies(to: frame) { send(reply) }
         }
     }
@@ -112,11 +112,11 @@ actor StreamConnection {
         while true {
             guard case .frame(.response(let response)) = try await receive(), response.correlation == correlation
             else { continue }
-            return response.code == accepted ? response : try checked(response)
+            return response.code == accepted ? response : try requireSuccess(response)
         }
     }
 
-    private func checked(_ response: StreamResponse) throws -> StreamResponse {
+    private func requireSuccess(_ response: StreamResponse) throws -> StreamResponse {
         switch response.code {
         case .ok: return response
         case .authenticationFailure: throw StreamFailure("it refuses the user or the password")
@@ -194,11 +194,11 @@ private final class DemandReader: ChannelInboundHandler {
         }
         promise.futureResult.whenComplete { _ in timer.cancel() }
         waiter = promise
-        serve()
+        fulfillPendingRead()
         return promise.futureResult
     }
 
-    private func serve() {
+    private func fulfillPendingRead() {
         guard waiter != nil else { return }
         if received.readableBytes > 0 {
             let bytes = received
@@ -213,7 +213,7 @@ private final class DemandReader: ChannelInboundHandler {
 
     private func fail(_ reason: NetworkFailure) {
         failure = failure ?? reason
-        serve()
+        fulfillPendingRead()
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
@@ -229,7 +229,7 @@ private final class DemandReader: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         received.writeImmutableBuffer(unwrapInboundIn(data))
     }
-    func channelReadComplete(context: ChannelHandlerContext) { serve() }
+    func channelReadComplete(context: ChannelHandlerContext) { fulfillPendingRead() }
     func channelInactive(context: ChannelHandlerContext) { fail(.closed) }
     func errorCaught(context: ChannelHandlerContext, error: any Error) { fail(NetworkFailure(error)) }
 }

@@ -26,14 +26,14 @@ actor StreamCopier {
         var sent = StreamTracking()
     }
 
-    private static let redeclared =
+    private static let recreatedReason =
         "it was declared again; save the copy's messages, which only Warren has, and then delete it there"
 
     private let source: SourceBroker
     private let reader: SourceStreams
     private let target: TargetBroker
     private let options: MigrationOptions
-    private var known: [QueueName: CopyState] = [:]
+    private var copyStates: [QueueName: CopyState] = [:]
     private var hasCopies = false
 
     init(from source: SourceBroker, _ login: SourceLogin, to target: TargetBroker, options: MigrationOptions) {
@@ -44,9 +44,9 @@ actor StreamCopier {
     }
 
     /// Notes that an import has created the streams that `existing` lacks.
-    func noteImport(of queues: [QueueSnapshot], beside existing: [QueueSnapshot]) {
+    func recordImport(of queues: [QueueSnapshot], beside existing: [QueueSnapshot]) {
         for name in Set(selected(queues).map(\.id)).subtracting(existing.map(\.id)) {
-            known[name] = CopyState(isNew: true)
+            copyStates[name] = CopyState(isNew: true)
         }
     }
 
@@ -66,7 +66,7 @@ actor StreamCopier {
             do {
                 result[stream.id] = try await visit(stream, targetType: types[stream.id], step)
             } catch {
-                known[stream.id]?.sourceEnd = nil
+                copyStates[stream.id]?.sourceEnd = nil
                 result[stream.id] = StreamProgress(.failing("\(error)"))
             }
         }
@@ -90,24 +90,24 @@ actor StreamCopier {
         let state = targetType == nil ? .null : try await target.client.get(stream.id.path + ["copy"])
         let copied = state["copied_offset"]?.integer.map { UInt64(clamping: $0) }
         guard copied != nil || state["first_offset"] == state["next_offset"] else { return StreamProgress(.inUse) }
-        if known[stream.id] == nil || copied == nil && known[stream.id]?.hasBegun == true {
-            known[stream.id] = CopyState()
+        if copyStates[stream.id] == nil || copied == nil && copyStates[stream.id]?.hasBegun == true {
+            copyStates[stream.id] = CopyState()
         }
-        if step == .prepare || step == .copy, known[stream.id]?.hasBegun == false {
-            let freezes = copied == nil && known[stream.id]?.isNew == false
+        if step == .prepare || step == .copy, copyStates[stream.id]?.hasBegun == false {
+            let freezes = copied == nil && copyStates[stream.id]?.isNew == false
             try await send(StreamBackupPart([], orAt: 0), to: stream.id, query: freezes ? "&sequences=false" : "")
-            known[stream.id]?.hasBegun = true
+            copyStates[stream.id]?.hasBegun = true
         }
         let start = copied ?? 0
         if start > 0 && options.copiesStreams {
             let time = WallTime(milliseconds: UInt64(clamping: state["copied_time"]?.integer ?? .max))
-            try await compare(stream, copied: start, until: time)
+            try await checkNotRecreated(stream, copied: start, until: time)
         }
         let reason = try await blockingReason(for: stream, copied: start)
         // Read the sequences before the messages, so that no sequence covers a message that has not been read.
-        let listed = try await source.names(in: stream.id)
-        var names = listed ?? StreamTracking()
-        if listed == nil, known[stream.id]?.wasRead == true {
+        let listedTracking = try await source.names(in: stream.id)
+        var names = listedTracking ?? StreamTracking()
+        if listedTracking == nil, copyStates[stream.id]?.wasRead == true {
             names = try await reader.query(for: options.streamClients, in: stream)
         }
         // Store the offsets early, because a consumer may switch to Warren at any time.
@@ -118,34 +118,34 @@ actor StreamCopier {
         if isStored, progress == .complete(end: start) {
             try await update(StreamTracking(sequences: names.sequences), of: stream.id, at: start)
         }
-        return StreamProgress(progress, hasUnlistedNames: listed == nil && source.hasStreamPlugin)
+        return StreamProgress(progress, mayHaveUnlistedOffsets: listedTracking == nil && source.hasStreamPlugin)
     }
 
     /// Fails if RabbitMQ's stream was recreated since the copy began, because continuing would skip its first messages.
     ///
     /// RabbitMQ's streams have no unique ID, but all chunks of a recreated stream are newer than the copied ones.
-    private func compare(_ stream: QueueSnapshot, copied: UInt64, until time: WallTime) async throws {
+    private func checkNotRecreated(_ stream: QueueSnapshot, copied: UInt64, until time: WallTime) async throws {
         guard let first = try await reader.firstChunk(of: stream) else {
-            known[stream.id]?.sourceEnd = nil
+            copyStates[stream.id]?.sourceEnd = nil
             return
         }
         if first.firstOffset < copied && first.time > time {
-            throw StreamFailure("it is newer than its copy, so \(StreamCopier.redeclared)")
+            throw StreamFailure("it is newer than its copy, so \(StreamCopier.recreatedReason)")
         }
     }
 
     /// Returns why a stream's messages stay on RabbitMQ, if they do. Once a copy has begun, it throws instead.
     private func blockingReason(for stream: QueueSnapshot, copied: UInt64) async throws -> String? {
-        if known[stream.id]?.sourceEnd == nil, options.copiesStreams || !options.streamClients.isEmpty {
+        if copyStates[stream.id]?.sourceEnd == nil, options.copiesStreams || !options.streamClients.isEmpty {
             do {
                 let end = try await reader.end(of: stream)
                 guard end ?? copied >= copied else {
-                    throw StreamFailure("it ends before its copy, so \(StreamCopier.redeclared)")
+                    throw StreamFailure("it ends before its copy, so \(StreamCopier.recreatedReason)")
                 }
-                known[stream.id]?.sourceEnd = end ?? 0
-                known[stream.id]?.wasRead = true
+                copyStates[stream.id]?.sourceEnd = end ?? 0
+                copyStates[stream.id]?.wasRead = true
             } catch {
-                guard copied == 0, known[stream.id]?.wasRead == false else { throw error }
+                guard copied == 0, copyStates[stream.id]?.wasRead == false else { throw error }
                 return "\(error)"
             }
         }
@@ -154,20 +154,20 @@ actor StreamCopier {
 
     private func copy(_ stream: QueueSnapshot, from start: UInt64, _ step: Step) async throws -> StreamProgress.State {
         guard step == .copy else {
-            let end = step == .finish ? try await reader.end(of: stream) : known[stream.id]?.sourceEnd
+            let end = step == .finish ? try await reader.end(of: stream) : copyStates[stream.id]?.sourceEnd
             return end ?? 0 > start ? .behind((end ?? 0) - start) : .complete(end: start)
         }
         let (offset, isAtEnd) = try await reader.read(stream, from: start) { try await self.send($0, to: stream.id) }
-        let end = known[stream.id]?.sourceEnd ?? 0
+        let end = copyStates[stream.id]?.sourceEnd ?? 0
         return isAtEnd && offset >= end ? .complete(end: offset) : .behind(end - min(end, offset))
     }
 
     private func update(_ names: StreamTracking, of stream: QueueName, at offset: UInt64) async throws {
-        let changes = names.changes(since: known[stream]?.sent ?? StreamTracking())
+        let changes = names.changes(since: copyStates[stream]?.sent ?? StreamTracking())
         guard changes != StreamTracking() else { return }
         try await send(changes.part(at: offset), to: stream)
-        known[stream]?.sent.offsets.merge(changes.offsets) { $1 }
-        known[stream]?.sent.sequences.merge(changes.sequences) { $1 }
+        copyStates[stream]?.sent.offsets.merge(changes.offsets) { $1 }
+        copyStates[stream]?.sent.sequences.merge(changes.sequences) { $1 }
     }
 
     private func send(_ part: StreamBackupPart, to stream: QueueName, query: String = "") async throws {
@@ -177,22 +177,22 @@ actor StreamCopier {
     /// For a cluster that does not support copies yet: moves an empty stream's start far beyond RabbitMQ's offsets.
     private func moveStart(of stream: QueueSnapshot, exists: Bool, _ step: Step) async throws -> StreamProgress {
         let path = stream.id.path + ["chunks"]
-        let listed = try await source.names(in: stream.id)
-        var named = listed
-        if named == nil { named = try? await reader.query(for: options.streamClients, in: stream) }
+        let listedTracking = try await source.names(in: stream.id)
+        var tracking = listedTracking
+        if tracking == nil { tracking = try? await reader.query(for: options.streamClients, in: stream) }
         let result = StreamProgress(
             .notCopied("not all nodes of Warren are upgraded"),
-            hasUnlistedNames: listed == nil && source.hasStreamPlugin)
+            mayHaveUnlistedOffsets: listedTracking == nil && source.hasStreamPlugin)
         guard exists else { return result }
-        let initial = UInt64(clamping: stream.arguments["x-stream-initial-offset"]?.integer ?? 0)
-        let start = initial + StreamCopy.reserve
+        let initialOffset = UInt64(clamping: stream.arguments["x-stream-initial-offset"]?.integer ?? 0)
+        let start = initialOffset + StreamCopy.reserve
         let state = try await target.client.get(["warren", "streams", stream.id.vhost, stream.id.name, "offsets"])
         let hasMoved = UInt64(clamping: state["next_offset"]?.integer ?? 0) >= start
         guard hasMoved || state["first_offset"] == state["next_offset"] else { return StreamProgress(.inUse) }
         guard step == .prepare || step == .copy else { return result }
         // Any offset from RabbitMQ now maps to the first message. Do not overwrite offsets stored on Warren.
-        let stored = Set(state.items("offsets").map { $0.string("name") })
-        let offsets = (named?.offsets ?? [:]).filter { !stored.contains($0.key) }
+        let storedNames = Set(state.items("offsets").map { $0.string("name") })
+        let offsets = (tracking?.offsets ?? [:]).filter { !storedNames.contains($0.key) }
         if !hasMoved { try await target.client.send(StreamBackupPart([], orAt: start), to: path) }
         for (name, offset) in offsets where (1...StreamCommand.nameLimit).contains(name.utf8.count) {
             try await target.client.put(

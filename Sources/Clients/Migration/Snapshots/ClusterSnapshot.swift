@@ -30,19 +30,19 @@ package struct ClusterSnapshot: Sendable {
     /// The type that RabbitMQ gives to a queue that is declared without one.
     func defaultQueueType(of vhost: String) -> String {
         let item = vhosts.first { $0.string("name") == vhost } ?? [:]
-        let stated = [item, item["metadata"] ?? .null, overview].map { $0.string("default_queue_type") }
-        return stated.first { ["classic", "quorum", "stream"].contains($0) } ?? "classic"
+        let declaredTypes = [item, item["metadata"] ?? .null, overview].map { $0.string("default_queue_type") }
+        return declaredTypes.first { ["classic", "quorum", "stream"].contains($0) } ?? "classic"
     }
 
     /// Adds the internal exchanges and their bindings, which RabbitMQ leaves out of its export.
     package mutating func addInternal(exchanges: [JSON], bindings: [JSON]) {
         let names = Set(exchanges.map { [$0.string("vhost"), $0.string("name")] })
-        let attached = bindings.filter { binding in
-            let ends = binding["destination_type"] == "exchange" ? ["source", "destination"] : ["source"]
-            return ends.contains { names.contains([binding.string("vhost"), binding.string($0)]) }
+        let internalBindings = bindings.filter { binding in
+            let exchangeFields = binding["destination_type"] == "exchange" ? ["source", "destination"] : ["source"]
+            return exchangeFields.contains { names.contains([binding.string("vhost"), binding.string($0)]) }
         }.map { $0.setting("properties_key", to: nil) }
         definitions = definitions.setting("exchanges", to: .array(definitions.items("exchanges") + exchanges))
-            .setting("bindings", to: .array(definitions.items("bindings") + attached))
+            .setting("bindings", to: .array(definitions.items("bindings") + internalBindings))
     }
 }
 

@@ -28,13 +28,13 @@ package struct CopiedChunks {
     /// - Returns: false if the chunk is malformed.
     package mutating func add(_ delivered: StreamChunk) -> Bool {
         guard let smallChunks = CopiedChunks.split(delivered) else { return false }
-        for small in smallChunks where small.endOffset > nextOffset {
-            if small.firstOffset > nextOffset {
-                chunks.append(StreamChunk(gap: nextOffset..<small.firstOffset, time: small.time))
+        for smallChunk in smallChunks where smallChunk.endOffset > nextOffset {
+            if smallChunk.firstOffset > nextOffset {
+                chunks.append(StreamChunk(gap: nextOffset..<smallChunk.firstOffset, time: smallChunk.time))
             }
-            chunks.append(small.dropping(before: nextOffset))
-            nextOffset = small.endOffset
-            size += small.footprint
+            chunks.append(smallChunk.dropping(before: nextOffset))
+            nextOffset = smallChunk.endOffset
+            size += smallChunk.footprint
         }
         return true
     }
@@ -55,26 +55,26 @@ package struct CopiedChunks {
         var end = 0
         var entries = 0
         var records = 0
-        func cut() {
+        func finishChunk() {
             let data = chunk.data[start..<end]
-            var small = StreamChunk(
+            var smallChunk = StreamChunk(
                 entries: data, entryCount: entries, recordCount: records, checksum: CRC32.checksum(data))
-            small.firstOffset = smallChunks.last?.endOffset ?? chunk.firstOffset
-            small.time = chunk.time
-            small.filter = matchAllFilter
-            smallChunks.append(small)
+            smallChunk.firstOffset = smallChunks.last?.endOffset ?? chunk.firstOffset
+            smallChunk.time = chunk.time
+            smallChunk.filter = matchAllFilter
+            smallChunks.append(smallChunk)
             start = end
             entries = 0
             records = 0
         }
         while let entry = chunk.data.withUnsafeBytes({ StreamEntry(in: $0, at: end) }) {
-            if entries > 0, entry.payload.upperBound - start > chunkSize || entries == Int(UInt16.max) { cut() }
+            if entries > 0, entry.payload.upperBound - start > chunkSize || entries == Int(UInt16.max) { finishChunk() }
             end = entry.payload.upperBound
             entries += 1
             records += entry.recordCount
         }
-        if entries > 0 { cut() }
-        let isWhole = end == chunk.data.count && smallChunks.last?.endOffset == chunk.endOffset
-        return isWhole && CRC32.checksum(chunk.data) == chunk.checksum ? smallChunks : nil
+        if entries > 0 { finishChunk() }
+        let isComplete = end == chunk.data.count && smallChunks.last?.endOffset == chunk.endOffset
+        return isComplete && CRC32.checksum(chunk.data) == chunk.checksum ? smallChunks : nil
     }
 }

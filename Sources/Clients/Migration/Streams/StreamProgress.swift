@@ -14,11 +14,11 @@ package struct StreamProgress: Equatable, Sendable {
 
     package var state: State
     /// Whether consumers may have stored offsets whose names RabbitMQ does not list.
-    package var hasUnlistedNames: Bool
+    package var mayHaveUnlistedOffsets: Bool
 
-    package init(_ state: State, hasUnlistedNames: Bool = false) {
+    package init(_ state: State, mayHaveUnlistedOffsets: Bool = false) {
         self.state = state
-        self.hasUnlistedNames = hasUnlistedNames
+        self.mayHaveUnlistedOffsets = mayHaveUnlistedOffsets
     }
 
     /// Whether the migration waits for the stream.
@@ -45,7 +45,7 @@ package struct StreamProgress: Equatable, Sendable {
 /// Decides from a series of observations whether the streams have been copied and have stopped growing.
 package struct StreamWatch: Sendable {
     private let quietPeriod: Duration
-    private var ends: [QueueName: UInt64] = [:]
+    private var endOffsets: [QueueName: UInt64] = [:]
     private var lastChange: Duration?
 
     package init(quietPeriod: Duration) { self.quietPeriod = quietPeriod }
@@ -56,8 +56,8 @@ package struct StreamWatch: Sendable {
     ) -> DrainWatch.Phase {
         let current = streams.mapValues { if case .complete(let end) = $0.state { end } else { UInt64.max } }
         let isPending = streams.values.contains(where: \.isPending)
-        if isPending || current != ends {
-            ends = current
+        if isPending || current != endOffsets {
+            endOffsets = current
             lastChange = now
         }
         if isPending { return .moving }

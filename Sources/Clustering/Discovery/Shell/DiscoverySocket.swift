@@ -15,7 +15,7 @@ final class DiscoverySocket: Sendable {
         var answers: [PeerAddress: DiscoveryReport] = [:]
     }
 
-    private static let codeLength = 32
+    private static let hmacLength = 32
     private let descriptor: Int32
     /// The first key signs, and all are accepted.
     private let keys: [[UInt8]]
@@ -23,26 +23,26 @@ final class DiscoverySocket: Sendable {
 
     /// Binds the port, and answers on a thread of its own until the process ends.
     init(_ options: DiscoveryOptions, secrets: [String], report: DiscoveryReport) throws(DiscoveryFailure) {
-        var bound: Int32?
+        var boundDescriptor: Int32?
         var failure: Int32 = EINVAL
-        for host in options.listenHost.map({ [$0] }) ?? ["::", "0.0.0.0"] where bound == nil {
+        for host in options.listenHost.map({ [$0] }) ?? ["::", "0.0.0.0"] where boundDescriptor == nil {
             DiscoverySocket.withAddress(PeerAddress(host: host, port: options.port)) { address in
                 let descriptor = socket(address.ai_family, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
                 var off: Int32 = 0
                 if address.ai_family == AF_INET6 { setsockopt(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, &off, 4) }
                 if descriptor >= 0 && bind(descriptor, address.ai_addr, address.ai_addrlen) == 0 {
-                    bound = descriptor
+                    boundDescriptor = descriptor
                 } else {
                     failure = errno
                     if descriptor >= 0 { close(descriptor) }
                 }
             }
         }
-        guard let bound else {
+        guard let boundDescriptor else {
             throw DiscoveryFailure(
                 "cannot listen for peer discovery on UDP port \(options.port): \(String(cString: strerror(failure)))")
         }
-        descriptor = bound
+        descriptor = boundDescriptor
         keys = secrets.map { Array("warren-discovery:\($0)".utf8) }
         state = Mutex(State(report: report))
         Thread.detachNewThread { [self] in receive() }
@@ -52,17 +52,17 @@ final class DiscoverySocket: Sendable {
     func publish(_ report: DiscoveryReport) { state.withLock { $0.report = report } }
 
     /// Returns the answers that arrive within half a second.
-    func ask(_ addresses: Set<PeerAddress>) async -> [PeerAddress: DiscoveryReport] {
+    func requestReports(_ addresses: Set<PeerAddress>) async -> [PeerAddress: DiscoveryReport] {
         var requests: [UInt64: PeerAddress] = [:]
         for address in addresses { requests[.random(in: .min ... .max)] = address }
         state.withLock {
             $0.requests = requests
             $0.answers = [:]
         }
-        for turn in 0..<25 {
-            let open = state.withLock { $0.requests }
-            if open.isEmpty { break }
-            for (nonce, address) in open where turn % 10 == 0 {
+        for pollCount in 0..<25 {
+            let unansweredRequests = state.withLock { $0.requests }
+            if unansweredRequests.isEmpty { break }
+            for (nonce, address) in unansweredRequests where pollCount % 10 == 0 {
                 DiscoverySocket.withAddress(address) { send("question \(nonce)\n", to: $0.ai_addr, $0.ai_addrlen) }
             }
             try? await Task.sleep(for: .milliseconds(20))
@@ -77,10 +77,10 @@ final class DiscoverySocket: Sendable {
         while true {
             var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
             let count = recvfrom(descriptor, &buffer, 1 << 16, 0, address, &length)
-            guard count > DiscoverySocket.codeLength else { continue }
-            let body = Array(buffer[DiscoverySocket.codeLength..<count])
+            guard count > DiscoverySocket.hmacLength else { continue }
+            let body = Array(buffer[DiscoverySocket.hmacLength..<count])
             let isAuthentic = keys.contains { key in
-                code(of: body, key: key).map { CRYPTO_memcmp($0, buffer, DiscoverySocket.codeLength) == 0 } ?? false
+                hmac(of: body, key: key).map { CRYPTO_memcmp($0, buffer, DiscoverySocket.hmacLength) == 0 } ?? false
             }
             guard isAuthentic else { continue }
             let text = String(decoding: body, as: UTF8.self)
@@ -91,7 +91,9 @@ final class DiscoverySocket: Sendable {
                 let report = DiscoveryReport(text: text)
             {
                 state.withLock { state in
-                    if let asked = state.requests.removeValue(forKey: nonce) { state.answers[asked] = report }
+                    if let askedAddress = state.requests.removeValue(forKey: nonce) {
+                        state.answers[askedAddress] = report
+                    }
                 }
             }
         }
@@ -100,13 +102,13 @@ final class DiscoverySocket: Sendable {
     /// A datagram that cannot be sent is treated like one that is lost.
     private func send(_ text: String, to address: UnsafePointer<sockaddr>, _ length: socklen_t) {
         let body = Array(text.utf8)
-        guard let key = keys.first, let code = code(of: body, key: key) else { return }
-        _ = sendto(descriptor, code + body, code.count + body.count, Int32(MSG_DONTWAIT), address, length)
+        guard let key = keys.first, let hmac = hmac(of: body, key: key) else { return }
+        _ = sendto(descriptor, hmac + body, hmac.count + body.count, Int32(MSG_DONTWAIT), address, length)
     }
 
-    private func code(of body: [UInt8], key: [UInt8]) -> [UInt8]? {
-        var code = [UInt8](repeating: 0, count: DiscoverySocket.codeLength)
-        return HMAC(EVP_sha256(), key, Int32(key.count), body, body.count, &code, nil) == nil ? nil : code
+    private func hmac(of body: [UInt8], key: [UInt8]) -> [UInt8]? {
+        var hmac = [UInt8](repeating: 0, count: DiscoverySocket.hmacLength)
+        return HMAC(EVP_sha256(), key, Int32(key.count), body, body.count, &hmac, nil) == nil ? nil : hmac
     }
 
     /// Calls `body` unless the host is not a numeric address.

@@ -5,16 +5,16 @@ import PeerLink
 /// Blocking lookups through the system's resolver library.
 enum NameLookup {
     /// An answer with more addresses than this is not used.
-    private static let limit = 64
+    private static let addressLimit = 64
 
     /// Returns the node addresses that DNS lists under the configured host name.
     static func nodes(_ options: DiscoveryOptions) throws(DiscoveryFailure) -> [PeerAddress] {
         guard options.hostName.hasPrefix("_") else {
             return try hosts(options.hostName).map { PeerAddress(host: $0, port: options.port) }
         }
-        let targets = UnsafeMutablePointer<warren_service_target>.allocate(capacity: limit)
+        let targets = UnsafeMutablePointer<warren_service_target>.allocate(capacity: addressLimit)
         defer { targets.deallocate() }
-        let count = Int(warren_look_up_service(options.hostName, targets, Int32(limit)))
+        let count = Int(warren_look_up_service(options.hostName, targets, Int32(addressLimit)))
         guard count >= 0 else { throw DiscoveryFailure("cannot look up the SRV records of \(options.hostName)") }
         var addresses: Set<PeerAddress> = []
         var failure: DiscoveryFailure?
@@ -51,9 +51,11 @@ enum NameLookup {
             }
             hosts.insert(String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self))
         }
-        guard hosts.count <= limit else { throw DiscoveryFailure("\(name) has more than \(limit) addresses") }
-        let version4 = hosts.filter { !$0.utf8.contains(UInt8(ascii: ":")) }
-        return (version4.isEmpty ? hosts : version4).sorted()
+        guard hosts.count <= addressLimit else {
+            throw DiscoveryFailure("\(name) has more than \(addressLimit) addresses")
+        }
+        let ipv4Hosts = hosts.filter { !$0.utf8.contains(UInt8(ascii: ":")) }
+        return (ipv4Hosts.isEmpty ? hosts : ipv4Hosts).sorted()
     }
 }
 

@@ -14,7 +14,7 @@ package final class PeerDiscovery: Sendable {
     private let file: RecordFile
     private let socket: DiscoverySocket
     private let logger: Logger
-    private let published: Mutex<DiscoveryReport>
+    private let publishedReport: Mutex<DiscoveryReport>
     private let lookup = Mutex(Lookup())
 
     /// Reads the record in the data directory, and begins to answer other nodes.
@@ -23,7 +23,7 @@ package final class PeerDiscovery: Sendable {
         let file = RecordFile(directory: directory)
         let report = DiscoveryReport(name: name, process: .random(in: .min ... .max), record: try file.read())
         socket = try DiscoverySocket(options, secrets: secrets, report: report)
-        published = Mutex(report)
+        publishedReport = Mutex(report)
         self.options = options
         self.file = file
         self.logger = logger
@@ -33,12 +33,12 @@ package final class PeerDiscovery: Sendable {
     ///
     /// - Throws: if the retry limit is reached, or the record cannot be stored.
     package func findCluster(isStopping: () -> Bool) async throws -> DiscoveryRecord? {
-        var search = ClusterSearch(published.withLock { $0 }, size: options.size, founders: options.founders)
-        var logged: (reason: String, at: ContinuousClock.Instant)?
+        var search = ClusterSearch(publishedReport.withLock { $0 }, size: options.size, founders: options.founders)
+        var lastLogLine: (reason: String, at: ContinuousClock.Instant)?
         var retries = 0
         while !isStopping() {
             let (listed, failure) = await lookUp()
-            let answers = await socket.ask(Set(listed + (failure?.partial ?? []) + search.knownAddresses))
+            let answers = await socket.requestReports(Set(listed + (failure?.partial ?? []) + search.knownAddresses))
             let decision = search.decide(listed: listed, answers: answers)
             try publish(search.report)
             switch decision {
@@ -54,9 +54,9 @@ package final class PeerDiscovery: Sendable {
                 if let limit = options.retryLimit, retries >= limit {
                     throw DiscoveryFailure("peer discovery has failed after \(limit) retries: \(reason)")
                 }
-                if logged.map({ $0.reason != reason || $0.at.duration(to: .now) > .seconds(30) }) ?? true {
+                if lastLogLine.map({ $0.reason != reason || $0.at.duration(to: .now) > .seconds(30) }) ?? true {
                     logger.notice("peer discovery is waiting: \(reason)", metadata: ["name": "\(options.hostName)"])
-                    logged = (reason, .now)
+                    lastLogLine = (reason, .now)
                 }
             }
             retries += 1
@@ -74,26 +74,27 @@ package final class PeerDiscovery: Sendable {
     ///   - onForeignNodes: is given the nodes in DNS that belong to another cluster, whenever they change.
     package func trackMembers(
         cluster: () async throws -> (members: Set<UInt16>, connected: Set<UInt16>), follow: (DiscoveryRecord) -> Void,
-        onForeignNodes: ([String]) async -> Void
+        onNodesOfOtherCluster: ([String]) async -> Void
     ) async {
-        var tracker = MemberTracker(published.withLock { $0 })
+        var tracker = MemberTracker(publishedReport.withLock { $0 })
         var isFailing = false
         var foreignNodes: [String] = []
         while !Task.isCancelled {
             let (listed, failure) = await lookUp()
-            let known = tracker.report.record?.members ?? [:]
-            let answers = await socket.ask(Set(listed + (failure?.partial ?? []) + known.values))
+            let knownMembers = tracker.report.record?.members ?? [:]
+            let answers = await socket.requestReports(Set(listed + (failure?.partial ?? []) + knownMembers.values))
             guard !Task.isCancelled, let state = try? await cluster() else { break }
             tracker.update(answers: answers, members: state.members)
-            let found = tracker.foreignNodes(among: (listed + (failure?.partial ?? [])).compactMap { answers[$0] })
+            let currentForeignNodes = tracker.foreignNodes(
+                among: (listed + (failure?.partial ?? [])).compactMap { answers[$0] })
             // A failed lookup does not show that the other cluster is gone.
-            if found != foreignNodes && (failure == nil || !found.isEmpty) {
-                foreignNodes = found
-                log(foreignNodes: found)
-                await onForeignNodes(found)
+            if currentForeignNodes != foreignNodes && (failure == nil || !currentForeignNodes.isEmpty) {
+                foreignNodes = currentForeignNodes
+                log(foreignNodes: currentForeignNodes)
+                await onNodesOfOtherCluster(currentForeignNodes)
             }
             if let record = tracker.report.record {
-                for (name, address) in record.members where known[name, default: address] != address {
+                for (name, address) in record.members where knownMembers[name, default: address] != address {
                     logger.info("\(name) has a new address", metadata: ["address": "\(address)"])
                 }
                 follow(record)
@@ -105,8 +106,8 @@ package final class PeerDiscovery: Sendable {
                 if !isFailing { logger.warning("\(error)") }
                 isFailing = true
             }
-            let isSettled = !state.members.isEmpty && state.members == state.connected
-            try? await Task.sleep(for: .seconds(isSettled ? 5 : 1))
+            let areAllConnected = !state.members.isEmpty && state.members == state.connected
+            try? await Task.sleep(for: .seconds(areAllConnected ? 5 : 1))
         }
     }
 
@@ -118,8 +119,8 @@ package final class PeerDiscovery: Sendable {
     }
 
     private func publish(_ report: DiscoveryReport) throws(DiscoveryFailure) {
-        if let record = report.record, record != published.withLock({ $0.record }) { try file.write(record) }
-        published.withLock { $0 = report }
+        if let record = report.record, record != publishedReport.withLock({ $0.record }) { try file.write(record) }
+        publishedReport.withLock { $0 = report }
         socket.publish(report)
     }
 

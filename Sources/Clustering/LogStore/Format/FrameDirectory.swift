@@ -43,7 +43,7 @@ struct DirectoryEncoder: ~Copyable {
     private var runCount: UInt32 = 0
     private var runGroup = GroupID.topology
     private var runTerm = Term.zero
-    private var runNext = LogIndex.zero
+    private var runNextIndex = LogIndex.zero
     private var runNextSequence: UInt64 = 0
     private var isRunRelocated = false
 
@@ -72,7 +72,7 @@ struct DirectoryEncoder: ~Copyable {
         _ group: GroupID, _ index: LogIndex, _ term: Term, sequence: UInt64, length: UInt32, checksum: UInt32,
         isRelocated: Bool
     ) {
-        if runCount > 0, group == runGroup, term == runTerm, index == runNext, sequence == runNextSequence,
+        if runCount > 0, group == runGroup, term == runTerm, index == runNextIndex, sequence == runNextSequence,
             isRelocated == isRunRelocated
         {
             runCount += 1
@@ -83,10 +83,10 @@ struct DirectoryEncoder: ~Copyable {
             runGroup = group
             runTerm = term
             isRunRelocated = isRelocated
-            head(
+            writeItemHeader(
                 .entries, sequence: sequence, group: group, index: index.rawValue, term: term, isRelocated: isRelocated)
         }
-        runNext = index.next
+        runNextIndex = index.next
         runNextSequence = sequence + 1
         writer.write(length)
         writer.write(checksum)
@@ -97,14 +97,14 @@ struct DirectoryEncoder: ~Copyable {
         length: Int = 0, checksum: UInt32 = 0, isRelocated: Bool = false, replacesLog: Bool = false
     ) {
         runCount = 0
-        head(
+        writeItemHeader(
             kind, sequence: sequence, group: group, index: index, term: term, isRelocated: isRelocated,
             replacesLog: replacesLog)
         writer.write(UInt32(length))
         writer.write(checksum)
     }
 
-    private mutating func head(
+    private mutating func writeItemHeader(
         _ kind: RecordKind, sequence: UInt64, group: GroupID, index: UInt64, term: Term, isRelocated: Bool,
         replacesLog: Bool = false
     ) {

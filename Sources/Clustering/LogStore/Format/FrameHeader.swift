@@ -12,8 +12,8 @@ import Primitives
 ///     12  u32 segment
 ///     16  u32 generation
 ///     20  u32 offset                     of this header in the file
-///     24  u64 number                     of the frame, from 1, without gaps over the whole store
-///     32  u32 previousChecksum           the previous frame's `checksum`; 0 in the store's first frame
+///     24  u64 number                     of the frame, from 1, without gaps over the whole log
+///     32  u32 previousChecksum           the previous frame's `checksum`; 0 in the log's first frame
 ///     36  u32 directoryLength
 ///     40  u32 directoryChecksum          CRC32C of the directory
 ///     44  u32 previousDirectoryLength

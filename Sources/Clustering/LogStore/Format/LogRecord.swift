@@ -19,7 +19,7 @@ package enum LogRecord: Sendable {
     /// A part of a snapshot. Recovery ignores it unless a `snapshotCurrent` record commits the snapshot.
     case snapshotChunk(SnapshotChunk)
     /// Commits a snapshot whose chunks were written before this record. Earlier snapshots become obsolete.
-    case snapshotCurrent(SnapshotMark)
+    case snapshotCurrent(SnapshotCommit)
 }
 
 /// A log record's type code. The values are part of the on-disk format and must not change.

@@ -33,7 +33,7 @@ extension ByteWriter {
 
 extension ReadableDisk {
     /// Opens a file and returns it with its length. The caller must close it.
-    func openMeasured(_ name: String) throws(LogStoreFailure) -> (file: File, length: Int) {
+    func openWithLength(_ name: String) throws(LogStoreFailure) -> (file: File, length: Int) {
         let file = try withDiskFailure { () throws(DiskFailure) in try open(name) }
         do throws(DiskFailure) {
             return (file, try length(of: file))

@@ -10,8 +10,8 @@ import Primitives
 ///     12  u32 alignment    frames begin at multiples of it: 512
 ///     16  u32 segment      number, from 1, never reused
 ///     20  u32 generation   how often the file was recycled
-///     24  u64 store id, high half
-///     32  u64 store id, low half
+///     24  u64 directory ID, high half
+///     32  u64 directory ID, low half
 ///     40  u64 salt         random
 ///     48  u32 incarnation  of the start that prepared it
 ///     52  zero, up to 64
@@ -22,7 +22,7 @@ import Primitives
 struct SegmentHeader: Hashable, Sendable {
     var segment: UInt32
     var generation: UInt32
-    var storeID: StoreID
+    var directoryID: StoreID
     var salt: UInt64
     var incarnation: Incarnation
     var seed: UInt32
@@ -39,10 +39,10 @@ struct SegmentHeader: Hashable, Sendable {
     static let copyStride = 4_096
     private static let magic: UInt32 = 0x4745_5357
 
-    init(segment: UInt32, generation: UInt32, storeID: StoreID, salt: UInt64, incarnation: Incarnation) {
+    init(segment: UInt32, generation: UInt32, directoryID: StoreID, salt: UInt64, incarnation: Incarnation) {
         self.segment = segment
         self.generation = generation
-        self.storeID = storeID
+        self.directoryID = directoryID
         self.salt = salt
         self.incarnation = incarnation
         seed = 0
@@ -69,8 +69,8 @@ struct SegmentHeader: Hashable, Sendable {
         writer.write(UInt32(SegmentHeader.alignment))
         writer.write(segment)
         writer.write(generation)
-        writer.write(storeID.high)
-        writer.write(storeID.low)
+        writer.write(directoryID.high)
+        writer.write(directoryID.low)
         writer.write(salt)
         writer.write(incarnation.rawValue)
         writer.writeZeros(SegmentHeader.encodedSize - writer.count)
@@ -106,7 +106,7 @@ struct SegmentHeader: Hashable, Sendable {
         }
         segment = buffer.littleEndian(UInt32.self, at: 16)
         generation = buffer.littleEndian(UInt32.self, at: 20)
-        storeID = StoreID(
+        directoryID = StoreID(
             high: buffer.littleEndian(UInt64.self, at: 24), low: buffer.littleEndian(UInt64.self, at: 32))
         salt = buffer.littleEndian(UInt64.self, at: 40)
         incarnation = Incarnation(buffer.littleEndian(UInt32.self, at: 48))

@@ -42,7 +42,7 @@ package struct SnapshotChunk: Sendable {
 
 /// The record that commits a snapshot after its chunks have been written. Raft entries up to its index are dropped,
 /// except for those that the state machine still references.
-package struct SnapshotMark: Sendable {
+package struct SnapshotCommit: Sendable {
     package var group: GroupID
     /// The index of the last Raft entry that the snapshot includes.
     package var index: LogIndex

@@ -45,7 +45,7 @@ struct RelocatedRecord: Sendable {
 struct RelocationBatch: Sendable {
     var records: [RelocatedRecord]
     /// The log's newest segment at the time when compaction chose these records for copying.
-    var checkSegment: UInt32
+    var selectionSegment: UInt32
 }
 
 extension RecoveredItem {

@@ -14,11 +14,11 @@ package enum ReclaimProgress: Hashable, Sendable {
 // Reclamation (log compaction) copies a segment's live records to the end of the log, then retires (removes) it.
 extension NodeLog {
     /// The size and live data of each segment in use, sorted by number. The last one is the active segment.
-    package var segmentAccounts: [SegmentAccount] { accounts.accounts }
+    package var segmentUsages: [SegmentUsage] { accounts.accounts }
 
     /// Whether compaction must ignore its rate limit: garbage exceeds the tolerated amount and twice the live data.
     package var isReclamationUrgent: Bool {
-        accounts.sealedDeadBytes > max(reclamationTolerance, 2 * accounts.sealedPackedBytes)
+        accounts.sealedDeadBytes > max(reclamationTolerance, 2 * accounts.sealedCompactedBytes)
     }
 
     /// The bytes of garbage that are allowed to remain in sealed segments, however little data is live.
@@ -83,32 +83,32 @@ extension NodeLog {
                 guard let victim else { return nil }
                 if !reclaimer.begin(victim) { return work(.survey(victim)) }
             case .examining:
-                let group = reclaimer.nextGroup()
-                guard !group.isEmpty else {
+                let recordBatch = reclaimer.nextRecords()
+                guard !recordBatch.isEmpty else {
                     reclaimer.confirm()
                     continue
                 }
-                reclaimer.ask(group, active: activeSegment)
-                if let job = livenessRequest(group) { return job }
-                examined(group, answers: [])
+                reclaimer.ask(recordBatch, active: activeSegment)
+                if let job = livenessRequest(recordBatch) { return job }
+                copyLiveRecords(recordBatch, answers: [])
             case .copying:
                 guard stagedCopies == nil, !isCopyUnderWay else { return nil }
                 let batch = reclaimer.nextBatch(limit: copyLimit)
                 if !batch.isEmpty { return work(.load(batch)) }
             case .confirming:
-                let group = reclaimer.nextGroup()
-                guard !group.isEmpty, !reclaimer.planted(.trustsLateAnswer) else {
-                    reclaimer.settle(until: stagedCount)
+                let recordBatch = reclaimer.nextRecords()
+                guard !recordBatch.isEmpty, !reclaimer.planted(.trustsLateAnswer) else {
+                    reclaimer.awaitSync(until: stagedCount)
                     continue
                 }
-                guard !group.contains(where: isNeeded) else {
+                guard !recordBatch.contains(where: isNeeded) else {
                     abandonCompaction()
                     continue
                 }
-                reclaimer.askAgain()
-                if let job = livenessRequest(group) { return job }
+                reclaimer.beginLivenessRecheck()
+                if let job = livenessRequest(recordBatch) { return job }
                 reclaimer.continueConfirming()
-            case .settling(let count):
+            case .awaitingSync(let count):
                 guard durableCount >= count else { return nil }
                 guard let job = retirement() else {
                     abandonCompaction()
@@ -116,7 +116,7 @@ extension NodeLog {
                 }
                 reclaimer.retire()
                 return job
-            case .surveying, .asking, .loading, .askingAgain, .retiring:
+            case .readingFooter, .asking, .loading, .recheckingLiveness, .retiring:
                 return nil
             }
         }
@@ -125,20 +125,20 @@ extension NodeLog {
     /// Advances compaction with the result of the job that `nextReclaimJob` returned.
     package mutating func reclaimed(_ outcome: ReclaimOutcome) {
         switch (reclaimer.phase, outcome.kind) {
-        case (.surveying(let segment), .surveyed(let contents)):
-            if !reclaimer.surveyed(contents) { abandonCompaction(segment) }
-        case (.surveying(let segment), .unreadable), (.surveying(let segment), .failed):
+        case (.readingFooter(let segment), .footerRead(let contents)):
+            if !reclaimer.footerRead(contents) { abandonCompaction(segment) }
+        case (.readingFooter(let segment), .unreadable), (.readingFooter(let segment), .failed):
             abandonCompaction(segment)
-        case (.asking(let group), .answers(let answers)):
-            precondition(answers.count == group.count { $0.kind == .entries }, "an answer for each entry")
-            examined(group, answers: answers)
+        case (.asking(let recordBatch), .answers(let answers)):
+            precondition(answers.count == recordBatch.count { $0.kind == .entries }, "an answer for each entry")
+            copyLiveRecords(recordBatch, answers: answers)
         case (.loading, .loaded(let records)):
             precondition(stagedCopies == nil, "one batch of copies at a time")
             reclaimer.loaded()
             if !records.isEmpty {
-                stagedCopies = RelocationBatch(records: records, checkSegment: reclaimer.checkSegment)
+                stagedCopies = RelocationBatch(records: records, selectionSegment: reclaimer.selectionSegment)
             }
-        case (.askingAgain, .answers(let answers)):
+        case (.recheckingLiveness, .answers(let answers)):
             // A live entry left in the segment was too damaged to copy. Keep the segment until it is repaired.
             if answers.contains(true) { abandonCompaction() } else { reclaimer.continueConfirming() }
         case (.retiring, .retired(let identity, let spare)):
@@ -155,14 +155,14 @@ extension NodeLog {
 
     private func work(_ kind: ReclaimWork<D>.Kind) -> ReclaimJob<D> { .work(ReclaimWork(disk: disk, kind: kind)) }
 
-    private func livenessRequest(_ group: [LocatedRecord]) -> ReclaimJob<D>? {
-        let entries = group.filter { $0.kind == .entries }.map(\.location)
+    private func livenessRequest(_ recordBatch: [LocatedRecord]) -> ReclaimJob<D>? {
+        let entries = recordBatch.filter { $0.kind == .entries }.map(\.location)
         return entries.isEmpty ? nil : .ask(entries)
     }
 
-    private mutating func examined(_ group: [LocatedRecord], answers: [Bool]) {
+    private mutating func copyLiveRecords(_ recordBatch: [LocatedRecord], answers: [Bool]) {
         var answers = answers[...]
-        let live = group.filter { record in
+        let live = recordBatch.filter { record in
             record.kind == .entries ? answers.popFirst() ?? true : isNeeded(record)
         }
         reclaimer.copy(live)
@@ -192,7 +192,7 @@ extension NodeLog {
                 identity, SpareSegment(segment: victim.segment, generation: victim.generation), keep: keep))
     }
 
-    private mutating func retired(_ identity: StoreIdentity, _ spare: SpareSegment?) {
+    private mutating func retired(_ identity: DirectoryIdentity, _ spare: SpareSegment?) {
         self.identity = identity
         if let victim = reclaimer.victim {
             accounts.remove(victim.segment)
@@ -221,7 +221,7 @@ extension NodeLog {
             ledger.add(control, accounts: &accounts)
         }
         guard !draft.copies.isEmpty else { return }
-        ledger.copiesArrived(in: segment, checkSegment: draft.copiesCheckSegment)
+        ledger.extendTombstonesForCopies(in: segment, selectionSegment: draft.copiesSelectionSegment)
         for (record, offset) in draft.copies {
             guard record.kind == .entries else {
                 ledger.relocated(record, to: segment, accounts: &accounts)

@@ -15,9 +15,9 @@ package enum ReclaimJob<D: Disk>: Sendable {
 package struct ReclaimOutcome: Sendable {
     enum Kind: Sendable {
         case answers([Bool])
-        case surveyed(SegmentContents)
+        case footerRead(SegmentContents)
         case loaded([RelocatedRecord])
-        case retired(StoreIdentity, SpareSegment?)
+        case retired(DirectoryIdentity, SpareSegment?)
         case discarded
         case failed(LogStoreFailure)
         /// The segment's footer cannot be read.
@@ -42,7 +42,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
         case load([LocatedRecord])
         /// Record in the data directory's identity file that the segment was removed on purpose. Then delete the
         /// segment file, or keep it for reuse if `keep` is set, no stream links to it and all of it is readable.
-        case retire(StoreIdentity, SpareSegment, keep: Bool)
+        case retire(DirectoryIdentity, SpareSegment, keep: Bool)
         /// Delete a file that was kept for recycling.
         case discard(SpareSegment)
     }
@@ -53,7 +53,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
     /// The bytes that the work will add to the log, for rate limiting.
     package var relocatedBytes: Int {
         guard case .load(let records) = kind else { return 0 }
-        return records.reduce(0) { $0 + Int($1.length) + SegmentAccount.directoryOverhead }
+        return records.reduce(0) { $0 + Int($1.length) + SegmentUsage.directoryOverhead }
     }
 
     /// The segment that this work removes from the log, if any.
@@ -66,7 +66,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
                 guard let contents = try SegmentContents.read(segment, from: disk) else {
                     return ReclaimOutcome(kind: .unreadable)
                 }
-                return ReclaimOutcome(kind: .surveyed(contents))
+                return ReclaimOutcome(kind: .footerRead(contents))
             case .load(let records): return ReclaimOutcome(kind: .loaded(try load(records)))
             case .retire(let identity, let segment, let keep):
                 return ReclaimOutcome(kind: try retire(identity, segment, keep: keep))
@@ -83,7 +83,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
     private func load(_ records: [LocatedRecord]) throws(LogStoreFailure) -> [RelocatedRecord] {
         guard let segment = records.first?.segment else { return [] }
         let name = SegmentName.name(of: segment)
-        let (file, length) = try disk.openMeasured(name)
+        let (file, length) = try disk.openWithLength(name)
         defer { disk.close(file) }
         // The read-ahead buffer fetches adjacent records with a single read.
         var scanBuffer = ScanBuffer(disk: disk, file: file, fileLength: length)
@@ -103,7 +103,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
     }
 
     private func retire(
-        _ identity: StoreIdentity, _ segment: SpareSegment, keep: Bool
+        _ identity: DirectoryIdentity, _ segment: SpareSegment, keep: Bool
     ) throws(LogStoreFailure) -> ReclaimOutcome.Kind {
         try identity.write(to: disk)
         let name = SegmentName.name(of: segment.segment)

@@ -31,7 +31,7 @@ struct SegmentContents: Sendable {
     /// Reads the footer of a segment.
     static func read<D: ReadableDisk>(_ segment: UInt32, from disk: D) throws(LogStoreFailure) -> SegmentContents? {
         let name = SegmentName.name(of: segment)
-        let (file, length) = try disk.openMeasured(name)
+        let (file, length) = try disk.openWithLength(name)
         defer { disk.close(file) }
         var scanBuffer = ScanBuffer(disk: disk, file: file, fileLength: length)
         guard length >= SegmentHeader.size + SegmentFooter.trailerSize,

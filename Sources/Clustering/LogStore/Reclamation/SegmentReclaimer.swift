@@ -1,20 +1,20 @@
 import Primitives
 
 /// The state machine that compacts one log segment, the *victim*, at a time. `NodeLog` drives it; the log's caller does
-/// the I/O and says which entries are still needed. A *group* here is a batch of records, not a Raft group.
+/// the I/O and says which entries are still needed.
 ///
-///     idle ─▶ surveying ─▶ examining ⇄ asking
-///                              │ ▲
-///                    something │ │ nothing left of the group
-///                         live ▼ │
-///                           copying ⇄ loading        one batch at a time, until its copies are durable
+///     idle ─▶ readingFooter ─▶ examining ⇄ asking
+///                                  │ ▲
+///                        something │ │ nothing left of the batch
+///                             live ▼ │
+///                               copying ⇄ loading        one batch at a time, until its copies are durable
 ///
-///     examining ─ all seen ─▶ confirming ⇄ askingAgain ─ nothing live ─▶ settling ─▶ retiring ─▶ idle
+///     examining ─ all seen ─▶ confirming ⇄ recheckingLiveness ─ nothing live ─▶ awaitingSync ─▶ retiring ─▶ idle
 struct SegmentReclaimer: Sendable {
     enum Phase: Sendable {
         case idle
         /// The segment's footer is being read, to list its records.
-        case surveying(UInt32)
+        case readingFooter(UInt32)
         /// Ready to check which of the segment's next records are still needed.
         case examining
         /// Waiting for the log's caller to say which Raft entries among these records are still needed.
@@ -25,10 +25,10 @@ struct SegmentReclaimer: Sendable {
         case loading
         /// Copying is done. A second pass confirms that nothing in the old segment is still needed.
         case confirming
-        case askingAgain
+        case recheckingLiveness
         /// Waiting until this many queued batches are durable. They may hold the truncations or snapshots that made the
         /// old segment's records obsolete, so deleting the segment sooner could lose data in a crash.
-        case settling(UInt64)
+        case awaitingSync(UInt64)
         case retiring
     }
 
@@ -39,24 +39,24 @@ struct SegmentReclaimer: Sendable {
     private var item = 0
     private var position = 0
     private var start = 0
-    /// The records that compaction must copy next. Copying has begun for the first `copied` of them.
-    private var live: [LocatedRecord] = []
-    private var copied = 0
+    /// The records that compaction must copy next. Copying has begun for the first `copiedCount` of them.
+    private var liveRecords: [LocatedRecord] = []
+    private var copiedCount = 0
     /// The log's newest segment at the time when compaction last chose records for copying.
-    private(set) var checkSegment: UInt32 = 0
+    private(set) var selectionSegment: UInt32 = 0
     /// The record lists of sealed segments whose footers are damaged, rebuilt by scanning the files.
-    private var known: [SegmentContents]
+    private var rebuiltContents: [SegmentContents]
     var planted = BugSwitch<LogBug>()
 
     /// The maximum number of records in one request that asks which records are still needed.
-    static var groupLimit: Int { 4_096 }
+    static var livenessBatchLimit: Int { 4_096 }
 
-    init(contents: [SegmentContents]) { known = contents }
+    init(contents: [SegmentContents]) { rebuiltContents = contents }
 
     /// Stores a segment's record list, rebuilt by a scan, so that it can be compacted despite its damaged footer.
-    mutating func learn(_ contents: SegmentContents) {
-        known.removeAll { $0.segment == contents.segment }
-        known.append(contents)
+    mutating func addRebuiltContents(_ contents: SegmentContents) {
+        rebuiltContents.removeAll { $0.segment == contents.segment }
+        rebuiltContents.append(contents)
     }
 
     var isIdle: Bool { if case .idle = phase { true } else { false } }
@@ -66,13 +66,13 @@ struct SegmentReclaimer: Sendable {
     /// Starts reclaiming a segment. Returns false if its footer must be read first.
     mutating func begin(_ segment: UInt32) -> Bool {
         invariant(isIdle && victim == nil, "one segment is compacted at a time")
-        phase = .surveying(segment)
-        guard let contents = known.first(where: { $0.segment == segment }) else { return false }
-        return surveyed(contents)
+        phase = .readingFooter(segment)
+        guard let contents = rebuiltContents.first(where: { $0.segment == segment }) else { return false }
+        return footerRead(contents)
     }
 
     /// Sets the record list of the segment being compacted. Returns false if the list is invalid.
-    mutating func surveyed(_ contents: SegmentContents) -> Bool {
+    mutating func footerRead(_ contents: SegmentContents) -> Bool {
         guard contents.retirement != nil else { return false }
         do throws(LogStoreFailure) {
             items = try contents.items()
@@ -86,11 +86,11 @@ struct SegmentReclaimer: Sendable {
     }
 
     /// Returns the next records of the segment being compacted, or an empty array at its end.
-    mutating func nextGroup() -> [LocatedRecord] {
-        var group: [LocatedRecord] = []
-        while group.count < SegmentReclaimer.groupLimit && item < items.count {
+    mutating func nextRecords() -> [LocatedRecord] {
+        var recordBatch: [LocatedRecord] = []
+        while recordBatch.count < SegmentReclaimer.livenessBatchLimit && item < items.count {
             let records = items[item].item.records
-            group.append(items[item].located(position, start: start))
+            recordBatch.append(items[item].located(position, start: start))
             start += Int(records[position].length)
             position += 1
             if position == records.count {
@@ -99,19 +99,19 @@ struct SegmentReclaimer: Sendable {
                 start = 0
             }
         }
-        return group
+        return recordBatch
     }
 
-    mutating func ask(_ group: [LocatedRecord], active: UInt32) {
+    mutating func ask(_ recordBatch: [LocatedRecord], active: UInt32) {
         invariant(victim.map { $0.segment < active } ?? false, "the segment being compacted precedes the active one")
-        checkSegment = active
-        phase = .asking(group)
+        selectionSegment = active
+        phase = .asking(recordBatch)
     }
 
     mutating func copy(_ records: [LocatedRecord]) {
-        invariant(copied >= live.count, "all live records of the previous batch were passed on for copying")
-        live = records
-        copied = 0
+        invariant(copiedCount >= liveRecords.count, "all live records of the previous batch were passed on for copying")
+        liveRecords = records
+        copiedCount = 0
         phase = .copying
     }
 
@@ -119,12 +119,12 @@ struct SegmentReclaimer: Sendable {
     mutating func nextBatch(limit: Int) -> [LocatedRecord] {
         var batch: [LocatedRecord] = []
         var bytes = 0
-        while copied < live.count {
-            let cost = Int(live[copied].length) + SegmentAccount.directoryOverhead
+        while copiedCount < liveRecords.count {
+            let cost = Int(liveRecords[copiedCount].length) + SegmentUsage.directoryOverhead
             guard batch.isEmpty || bytes + cost <= limit else { break }
             bytes += cost
-            batch.append(live[copied])
-            copied += 1
+            batch.append(liveRecords[copiedCount])
+            copiedCount += 1
         }
         phase = batch.isEmpty ? .examining : .loading
         return batch
@@ -133,22 +133,24 @@ struct SegmentReclaimer: Sendable {
     mutating func loaded() { phase = .copying }
 
     mutating func confirm() {
-        invariant(item == items.count && copied >= live.count, "the second pass begins after all records were examined")
+        invariant(
+            item == items.count && copiedCount >= liveRecords.count,
+            "the second pass begins after all records were examined")
         rewind()
         phase = .confirming
     }
 
     mutating func continueConfirming() { phase = .confirming }
-    mutating func askAgain() { phase = .askingAgain }
-    mutating func settle(until count: UInt64) { phase = .settling(count) }
+    mutating func beginLivenessRecheck() { phase = .recheckingLiveness }
+    mutating func awaitSync(until count: UInt64) { phase = .awaitingSync(count) }
     mutating func retire() { phase = .retiring }
 
     /// Ends the compaction of the current segment, whether it succeeded or was abandoned.
     mutating func end(isRetired: Bool) {
-        if isRetired, let victim { known.removeAll { $0.segment == victim.segment } }
+        if isRetired, let victim { rebuiltContents.removeAll { $0.segment == victim.segment } }
         victim = nil
         items = []
-        live = []
+        liveRecords = []
         phase = .idle
     }
 

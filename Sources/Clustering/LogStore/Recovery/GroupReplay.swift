@@ -22,26 +22,26 @@ final class GroupReplay {
         case .configuration: GroupReplay.adopt(item, over: &configuration)
         // A replica's creation records are all identical, so any intact one will do.
         case .groupCreated: if created == nil || item.damaged.isEmpty { created = item }
-        case .truncate: truncate(from: max(LogIndex(item.item.index), snapshots.highestMark.next))
+        case .truncate: truncate(from: max(LogIndex(item.item.index), snapshots.highestCommittedIndex.next))
         case .entries: applyEntries(item)
         case .snapshotChunk: snapshots.addChunk(item)
         case .snapshotCurrent:
             highestIndex = max(highestIndex, LogIndex(item.item.index))
-            snapshots.addMark(item)
+            snapshots.addCommitRecord(item)
         case .groupRemoved: break
         }
     }
 
     /// Replaces `old` with `item`, unless `item` is a damaged copy of the same record.
     private static func adopt(_ item: RecoveredItem, over old: inout RecoveredItem?) {
-        if let known = old, known.item.sequence == item.item.sequence, !item.damaged.isEmpty { return }
+        if let previous = old, previous.item.sequence == item.item.sequence, !item.damaged.isEmpty { return }
         old = item
     }
 
     private func applyHardState(_ item: RecoveredItem) {
         let state = item.item
         let vote = state.index == 0 ? nil : NodeID(UInt16(truncatingIfNeeded: state.index))
-        if let known = hardState, known.item.sequence == state.sequence {
+        if let previous = hardState, previous.item.sequence == state.sequence {
             hardState = item
         } else if hardState == nil || state.term > term || (state.term == term && self.vote == nil && vote != nil) {
             term = state.term
@@ -66,7 +66,7 @@ final class GroupReplay {
         let position = isAfterLast ? entries.count : lowerBound(of: location.index)
         guard position < entries.count, entries[position].index == location.index else {
             entries.insert(location, at: position)
-            mark(location, isDamaged: isDamaged)
+            setDamaged(location, isDamaged: isDamaged)
             return
         }
         if entries[position].term == location.term {
@@ -78,12 +78,12 @@ final class GroupReplay {
             // A new leader overwrote this index with an entry of another term. Drop the following entries with older
             // terms. Any other stale entries are dropped by the truncation record that precedes the new entry on disk.
             entries[position] = location
-            mark(location, isDamaged: isDamaged)
+            setDamaged(location, isDamaged: isDamaged)
             drop(from: position + 1) { $0.term < location.term }
         }
     }
 
-    private func mark(_ location: EntryLocation, isDamaged: Bool) {
+    private func setDamaged(_ location: EntryLocation, isDamaged: Bool) {
         if isDamaged { damaged.insert(location.index) } else { damaged.remove(location.index) }
     }
 
@@ -135,10 +135,10 @@ final class GroupReplay {
         contents.snapshot = snapshot
         let base = snapshot?.recovered.index ?? .zero
         let live = snapshot?.recovered.live ?? []
-        let split = lowerBound(of: base.next)
-        contents.retained = entries[..<split].filter { live.holds($0.index) }
+        let firstAfterSnapshot = lowerBound(of: base.next)
+        contents.retained = entries[..<firstAfterSnapshot].filter { live.holds($0.index) }
         contents.missing = GroupReplay.missing(live, in: contents.retained)
-        takeEntries(after: base, at: split, hasUnidentifiedLoss: hasUnidentifiedLoss, into: &contents)
+        takeEntries(after: base, at: firstAfterSnapshot, hasUnidentifiedLoss: hasUnidentifiedLoss, into: &contents)
         // The newest snapshot is damaged. Report a gap if the remaining log ends before the snapshot's index. Also do
         // so if the snapshot replaced a conflicting log, whose stale entries could make the log look complete.
         if let unusable,
@@ -152,17 +152,17 @@ final class GroupReplay {
     }
 
     private func takeEntries(
-        after base: LogIndex, at split: Int, hasUnidentifiedLoss: Bool, into contents: inout Contents
+        after base: LogIndex, at firstAfterSnapshot: Int, hasUnidentifiedLoss: Bool, into contents: inout Contents
     ) {
-        guard split < entries.count else { return }
-        let begins = entries[split].index == base.next
+        guard firstAfterSnapshot < entries.count else { return }
+        let isContiguousWithSnapshot = entries[firstAfterSnapshot].index == base.next
         // A log begins at index 1 or directly after its snapshot.
-        if !begins && hasUnidentifiedLoss { contents.hasGap = true }
-        contents.lacksBeginning = !begins && !hasUnidentifiedLoss && contents.snapshot == nil
-        guard begins || (hasUnidentifiedLoss && contents.snapshot == nil) else { return }
-        var end = split + 1
+        if !isContiguousWithSnapshot && hasUnidentifiedLoss { contents.hasGap = true }
+        contents.lacksBeginning = !isContiguousWithSnapshot && !hasUnidentifiedLoss && contents.snapshot == nil
+        guard isContiguousWithSnapshot || (hasUnidentifiedLoss && contents.snapshot == nil) else { return }
+        var end = firstAfterSnapshot + 1
         while end < entries.count && entries[end].index == entries[end - 1].index.next { end += 1 }
-        contents.entries = Array(entries[split..<end])
+        contents.entries = Array(entries[firstAfterSnapshot..<end])
         // A gap in the indices is data loss only if the disk lost records. Otherwise the entries after the gap are left
         // over from an abandoned snapshot transfer.
         if end < entries.count && hasUnidentifiedLoss { contents.hasGap = true }

@@ -3,7 +3,7 @@ import Primitives
 /// Rebuilds the state of each group by applying the recovered records in sequence number order.
 struct LogReplay {
     private var groups: [GroupID: GroupReplay] = [:]
-    private var removed: Set<GroupID> = []
+    private var removedGroupIDs: Set<GroupID> = []
     /// The log truncations and group removals, in write order. Each must be kept while a segment up to `bound` exists,
     /// because that segment may hold deleted records. Compaction can move such records past the one that deletes them.
     private(set) var tombstones: [(item: RecoveredItem, bound: UInt32)] = []
@@ -39,9 +39,9 @@ struct LogReplay {
         switch item.item.kind {
         case .groupRemoved:
             groups[group] = nil
-            removed.insert(group)
+            removedGroupIDs.insert(group)
         case .groupCreated:
-            removed.remove(group)
+            removedGroupIDs.remove(group)
             replay(of: group).apply(item)
         case .entries, .hardState, .configuration, .truncate, .snapshotChunk, .snapshotCurrent:
             // Collect records even for a removed group: a later record may show that the group was created again.
@@ -50,22 +50,22 @@ struct LogReplay {
     }
 
     private mutating func replay(of group: GroupID) -> GroupReplay {
-        if let known = groups[group] { return known }
+        if let existingReplay = groups[group] { return existingReplay }
         let new = GroupReplay()
         groups[group] = new
         return new
     }
 
-    var removedGroups: [GroupID] { removed.sorted() }
+    var removedGroups: [GroupID] { removedGroupIDs.sorted() }
 
     /// Returns the groups by ascending ID, each with its live records.
     /// - Parameters:
-    ///   - isIdentityLost: Whether records may have been lost without a trace of which groups they belonged to.
+    ///   - hasUnidentifiedLoss: Whether records may have been lost without a trace of which groups they belonged to.
     ///   - payload: Reads and verifies a record's payload.
     func recovered(
         hasUnidentifiedLoss: Bool, payload: (RecoveredItem) -> Bytes?
     ) -> [(group: RecoveredGroup, controls: [ControlRecord], evidence: ControlRecord?)] {
-        groups.sorted { $0.key < $1.key }.filter { !removed.contains($0.key) }.map { group, replay in
+        groups.sorted { $0.key < $1.key }.filter { !removedGroupIDs.contains($0.key) }.map { group, replay in
             let created = replay.created.map(payload)
             let configuration = replay.configuration.map(payload)
             let contents = replay.contents(hasUnidentifiedLoss: hasUnidentifiedLoss, payload: payload)
@@ -82,7 +82,7 @@ struct LogReplay {
             // Report the highest index that a damaged group may have lost. If its configuration record is damaged, the
             // caller decides how much of the log to distrust.
             if !hasUnidentifiedLoss && !isComplete { recovered.lostThrough = contents.highestIndex }
-            if contents.lacksBeginning { recovered.strayThrough = contents.highestIndex }
+            if contents.lacksBeginning { recovered.orphanedEntriesThrough = contents.highestIndex }
             return (recovered, replay.controls + (contents.snapshot?.controls ?? []), contents.evidence)
         }
     }

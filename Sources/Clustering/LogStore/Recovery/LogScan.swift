@@ -10,7 +10,7 @@ struct LogScan<D: ReadableDisk> {
     /// Whether to verify sealed segments in full instead of trusting their footers, for inspection and scrubs.
     let readsEverything: Bool
     /// The damage found in log framing and footers, as opposed to records. Complete only with `readsEverything`.
-    private(set) var findings: [ScanFinding] = []
+    private(set) var findings: [FramingDamage] = []
     /// Bytes of intact frames and footers read.
     private(set) var verifiedBytes = 0
     private(set) var segments: [FoundSegment<D.File>] = []
@@ -22,11 +22,11 @@ struct LogScan<D: ReadableDisk> {
     private(set) var hasUnidentifiedLoss = false
 
     /// The newest log frame found, which may still turn out to be torn, and the index of its segment in `segments`.
-    private var pending: (frame: FoundFrame, segment: Int)?
+    private var pendingFrame: (frame: FoundFrame, segment: Int)?
     /// The file offset at which the current stretch without a valid log frame header begins.
-    private var missingAt: Int?
+    private var gapStart: Int?
     /// The index of the segment in which the bytes just after the log's end are unreadable. They may hide a write.
-    private var unreadableEnd: Int?
+    private var segmentWithUnreadableEnd: Int?
     /// Whether compaction has removed the segment directly before the one being scanned.
     private var followsRetiredSegment = false
 
@@ -35,7 +35,7 @@ struct LogScan<D: ReadableDisk> {
         self.readsEverything = readsEverything
     }
 
-    var lastNumber: UInt64 { pending?.frame.header.number ?? chain.number }
+    var lastNumber: UInt64 { pendingFrame?.frame.header.number ?? chain.number }
 
     /// Scans one segment. Segments must be passed in ascending order.
     mutating func scan(_ found: FoundSegment<D.File>) throws(LogStoreFailure) {
@@ -57,11 +57,11 @@ struct LogScan<D: ReadableDisk> {
 
     /// Scans a single sealed segment, for a scrub. A segment is synced before it is sealed, so no write in it is torn.
     /// - Parameter first: The number of the segment's first frame.
-    mutating func scanAlone(_ found: FoundSegment<D.File>, from first: UInt64) throws(LogStoreFailure) {
+    mutating func scanSealedSegment(_ found: FoundSegment<D.File>, from first: UInt64) throws(LogStoreFailure) {
         let header = try firstHeader(of: found)
         chain = FrameChain(number: first - 1, checksum: header?.previousChecksum ?? 0, directory: Bytes())
         try scan(found)
-        try acceptPending(repeated: nil)
+        try acceptPending(backupDirectory: nil)
     }
 
     /// Returns the header of a segment's first log frame, or nil if it is absent or damaged.
@@ -75,9 +75,9 @@ struct LogScan<D: ReadableDisk> {
     /// Skips segments that compaction has removed. The log had moved on to those segments, so every write that was
     /// scanned before them must have been synced.
     mutating func pass(_ range: RetiredRange) throws(LogStoreFailure) {
-        try acceptPending(repeated: nil)
+        try acceptPending(backupDirectory: nil)
         followsRetiredSegment = true
-        unreadableEnd = nil
+        segmentWithUnreadableEnd = nil
         if range.firstFrame > chain.number + 1 {
             addFinding(.missing(chain.number + 1...range.firstFrame - 1), range.first, nil)
             loseFrames(range.firstFrame - chain.number - 1)
@@ -90,7 +90,7 @@ struct LogScan<D: ReadableDisk> {
 
     /// After the scan, flags data loss if a segment file is missing or an earlier startup recorded a loss.
     /// - Parameter numbers: The numbers of the existing segments, ascending.
-    mutating func noteMissing(among numbers: [UInt32], of identity: StoreIdentity) {
+    mutating func noteMissing(among numbers: [UInt32], of identity: DirectoryIdentity) {
         let next = segments.filter(\.isSealed).map(\.next) + identity.retired.map(\.next)
         let isMissing =
             identity.hasLostRecords || identity.lastSegment > numbers.last ?? 0
@@ -123,8 +123,8 @@ struct LogScan<D: ReadableDisk> {
         guard let (trailer, found) = try footer(of: index), let frames = found,
             frames.isEmpty || trailer.firstNumber > lastNumber
         else { return false }
-        try acceptPending(repeated: nil)
-        unreadableEnd = nil
+        try acceptPending(backupDirectory: nil)
+        segmentWithUnreadableEnd = nil
         var expected = chain.number + 1
         for frame in frames {
             if frame.number > expected { loseFrames(frame.number - expected) }
@@ -148,7 +148,7 @@ struct LogScan<D: ReadableDisk> {
     private mutating func accept(_ frame: FrameSummary, of index: Int) throws(LogStoreFailure) {
         let number = segments[index].header.segment
         if frame.holdsDamage {
-            add(try verified(frame.directory, of: index, base: frame.recordsOffset))
+            add(try verifiedItems(frame.directory, of: index, base: frame.recordsOffset))
         } else {
             add(try RecoveredItem.items(of: frame.directory, segment: number, base: frame.recordsOffset))
         }
@@ -170,7 +170,7 @@ struct LogScan<D: ReadableDisk> {
         guard let (trailer, found) = try footer(of: index) else { return }
         let segment = segments[index].header.segment
         guard let frames = found else { return addFinding(.footerDamaged, segment, trailer.offset) }
-        try acceptPending(repeated: frames.last { $0.number == lastNumber }?.directory)
+        try acceptPending(backupDirectory: frames.last { $0.number == lastNumber }?.directory)
         segments[index].isSealed = true
         segments[index].next = trailer.next
         verifiedBytes += trailer.length + SegmentFooter.trailerSize
@@ -178,7 +178,7 @@ struct LogScan<D: ReadableDisk> {
         for number in comparison.differing { addFinding(.footerDiffers(number), segment, trailer.offset) }
         for frame in comparison.unread {
             addFinding(.unreadableHeader(frame.number), segment, nil)
-            add(try verified(frame.directory, of: index, base: frame.recordsOffset))
+            add(try verifiedItems(frame.directory, of: index, base: frame.recordsOffset))
             report.frames += 1
         }
         guard let last = frames.last else { return }
@@ -190,8 +190,8 @@ struct LogScan<D: ReadableDisk> {
         }
     }
 
-    private mutating func addFinding(_ kind: ScanFinding.Kind, _ segment: UInt32, _ offset: Int?) {
-        findings.append(ScanFinding(kind: kind, segment: segment, offset: offset))
+    private mutating func addFinding(_ kind: FramingDamage.Kind, _ segment: UInt32, _ offset: Int?) {
+        findings.append(FramingDamage(kind: kind, segment: segment, offset: offset))
     }
 
     // MARK: Open segments
@@ -205,39 +205,42 @@ struct LogScan<D: ReadableDisk> {
     private mutating func scanFrames(of index: Int, in scanBuffer: inout ScanBuffer<D>) throws(LogStoreFailure) {
         let segment = segments[index].header
         var position = SegmentHeader.size
-        missingAt = nil
+        gapStart = nil
         while position + FrameHeader.size <= scanBuffer.fileLength && !scanBuffer.isCancelled {
             let readErrors = scanBuffer.readErrors
             if let frame = try frame(at: position, of: segment, in: &scanBuffer) {
-                try follow(frame, in: index)
-                missingAt = nil
+                try handleFoundFrame(frame, in: index)
+                gapStart = nil
                 position = frame.header.end
-                segments[index].garbageEnd = max(segments[index].garbageEnd, min(position, scanBuffer.fileLength))
+                segments[index].writtenDataEnd = max(
+                    segments[index].writtenDataEnd, min(position, scanBuffer.fileLength))
             } else {
-                let missing = missingAt ?? position
-                missingAt = missing
+                let missing = gapStart ?? position
+                gapStart = missing
                 // A write starts directly after the previous one or, if it is a sync marker, on the next disk page.
-                let mayBegin = position == missing || position == align(missing, to: SegmentHeader.pageSize)
-                if mayBegin && scanBuffer.readErrors > readErrors && expectsNextFrame(index) { unreadableEnd = index }
-                noteGarbage(at: position, of: index, in: &scanBuffer)
+                let mayStartFrame = position == missing || position == align(missing, to: SegmentHeader.pageSize)
+                if mayStartFrame && scanBuffer.readErrors > readErrors && expectsNextFrame(index) {
+                    segmentWithUnreadableEnd = index
+                }
+                extendTornTail(at: position, of: index, in: &scanBuffer)
                 position += SegmentHeader.alignment
             }
         }
-        missingAt = nil
+        gapStart = nil
     }
 
     /// Whether the log's next write is expected in this segment. False for a preallocated segment not reached yet.
     private func expectsNextFrame(_ index: Int) -> Bool {
-        index == 0 || followsRetiredSegment || segments[index - 1].isSealed || pending?.segment == index
+        index == 0 || followsRetiredSegment || segments[index - 1].isSealed || pendingFrame?.segment == index
             || !segments[index].frames.isEmpty
     }
 
-    private mutating func noteGarbage(at position: Int, of index: Int, in scanBuffer: inout ScanBuffer<D>) {
+    private mutating func extendTornTail(at position: Int, of index: Int, in scanBuffer: inout ScanBuffer<D>) {
         // A recycled file still holds its old contents, so nonzero bytes do not indicate a torn write.
         guard segments[index].header.generation == 0 else { return }
         let count = min(SegmentHeader.alignment, scanBuffer.fileLength - position)
         let isZero = scanBuffer.bytes(at: position, count: count)?.withUnsafeBytes { $0.isAllZero } ?? false
-        if !isZero { segments[index].garbageEnd = position + count }
+        if !isZero { segments[index].writtenDataEnd = position + count }
     }
 
     /// Reads the log frame at `position`. Returns nil if its header is damaged or cannot follow the previous frame.
@@ -251,13 +254,15 @@ struct LogScan<D: ReadableDisk> {
             }), header.number > lastNumber
         else { return nil }
         if header.number == lastNumber + 1 {
-            guard header.previousChecksum == pending?.frame.checksum ?? chain.checksum else { return nil }
+            guard header.previousChecksum == pendingFrame?.frame.checksum ?? chain.checksum else { return nil }
         }
         let previousStart = position + FrameHeader.size
         let previous = scanBuffer.bytes(at: previousStart, count: header.previousDirectoryLength)
-        let own = scanBuffer.bytes(at: previousStart + header.previousDirectoryLength, count: header.directoryLength)
+        let ownDirectory = scanBuffer.bytes(
+            at: previousStart + header.previousDirectoryLength, count: header.directoryLength)
         var frame = FoundFrame(
-            header: header, checksum: checksum, directory: own?.ifIntact(header.directoryChecksum)?.compacted(),
+            header: header, checksum: checksum,
+            directory: ownDirectory?.ifIntact(header.directoryChecksum)?.compacted(),
             previousDirectory: previous?.ifIntact(header.previousDirectoryChecksum)?.compacted())
         if let directory = frame.directory {
             // Verify the records' checksums now, while their bytes are in the read-ahead buffer.
@@ -270,18 +275,18 @@ struct LogScan<D: ReadableDisk> {
     }
 
     /// Handles a newly found log frame. Its existence proves that all earlier frames were synced, so they are accepted.
-    private mutating func follow(_ frame: FoundFrame, in index: Int) throws(LogStoreFailure) {
+    private mutating func handleFoundFrame(_ frame: FoundFrame, in index: Int) throws(LogStoreFailure) {
         let header = frame.header
-        unreadableEnd = nil
+        segmentWithUnreadableEnd = nil
         if header.number == lastNumber + 1 {
-            try acceptPending(repeated: frame.previousDirectory)
+            try acceptPending(backupDirectory: frame.previousDirectory)
         } else {
             // A frame header is unreadable. Assume that it began where valid data ended; checksums catch a bad guess.
-            let gapOffset = missingAt
-            try acceptPending(repeated: nil)
+            let gapOffset = gapStart
+            try acceptPending(backupDirectory: nil)
             try recoverMissing(before: frame, at: gapOffset, in: index)
         }
-        pending = (frame, index)
+        pendingFrame = (frame, index)
     }
 
     /// Handles log frames (batches of records) before `frame` whose headers are unreadable. Every frame repeats its
@@ -290,7 +295,7 @@ struct LogScan<D: ReadableDisk> {
         before frame: FoundFrame, at gapOffset: Int?, in index: Int
     ) throws(LogStoreFailure) {
         invariant(
-            pending == nil && frame.header.number > chain.number + 1, "the frames before a gap are accepted first")
+            pendingFrame == nil && frame.header.number > chain.number + 1, "the frames before a gap are accepted first")
         let missing = frame.header.number - chain.number - 1
         addFinding(.missing(chain.number + 1...frame.header.number - 1), segments[index].header.segment, gapOffset)
         guard let directory = frame.previousDirectory else {
@@ -302,8 +307,8 @@ struct LogScan<D: ReadableDisk> {
         if missing > 1 { loseFrames(missing - 1) }
         var base = 0
         if missing == 1, let gapOffset { base = gapOffset + FrameHeader.size + chain.directory.count + directory.count }
-        report.repeatedDirectories += 1
-        add(try verified(directory, of: index, base: base))
+        report.restoredDirectories += 1
+        add(try verifiedItems(directory, of: index, base: base))
         segments[index].frames.append(
             FrameSummary(
                 number: frame.header.number - 1, recordsOffset: base, recordsLength: 0, holdsDamage: true,
@@ -321,17 +326,17 @@ struct LogScan<D: ReadableDisk> {
 
     // MARK: Accepting frames
 
-    /// Accepts the newest log frame as durable. `repeated` is a backup copy of its table of contents, if one exists.
-    private mutating func acceptPending(repeated: Bytes?) throws(LogStoreFailure) {
-        guard let (frame, index) = pending else { return }
-        pending = nil
+    /// Accepts the newest log frame as durable. `backupDirectory` is the copy of its table of contents, if any.
+    private mutating func acceptPending(backupDirectory: Bytes?) throws(LogStoreFailure) {
+        guard let (frame, index) = pendingFrame else { return }
+        pendingFrame = nil
         let segment = segments[index].header.segment
         if frame.directory == nil { addFinding(.directoryDamaged(frame.header.number), segment, frame.header.offset) }
         if frame.previousDirectory == nil {
-            addFinding(.repeatedDamaged(frame.header.number), segment, frame.header.offset)
+            addFinding(.backupDirectoryDamaged(frame.header.number), segment, frame.header.offset)
         }
-        if frame.directory == nil && repeated != nil { report.repeatedDirectories += 1 }
-        guard let directory = frame.directory ?? repeated else {
+        if frame.directory == nil && backupDirectory != nil { report.restoredDirectories += 1 }
+        guard let directory = frame.directory ?? backupDirectory else {
             loseFrames(1)
             // Omit the lost frame from the segment's footer, so that later startups see a gap in the frame numbers.
             chain = FrameChain(number: frame.header.number, checksum: frame.checksum, directory: Bytes())
@@ -339,10 +344,10 @@ struct LogScan<D: ReadableDisk> {
             return
         }
         let items: [RecoveredItem]
-        if let known = frame.items {
-            items = known
+        if let knownItems = frame.items {
+            items = knownItems
         } else {
-            items = try verified(directory, of: index, base: frame.recordsOffset)
+            items = try verifiedItems(directory, of: index, base: frame.recordsOffset)
         }
         add(items)
         let holdsDamage = !items.allSatisfy { $0.damaged.isEmpty }
@@ -364,7 +369,7 @@ struct LogScan<D: ReadableDisk> {
     }
 
     /// Verifies a log frame's records against the backup copy of its table of contents, from the next frame or footer.
-    private mutating func verified(
+    private mutating func verifiedItems(
         _ directory: Bytes, of index: Int, base: Int
     ) throws(LogStoreFailure) -> [RecoveredItem] {
         let segment = segments[index]
@@ -390,16 +395,16 @@ struct LogScan<D: ReadableDisk> {
     /// write. After an I/O error it is kept as damaged instead, because a torn write does not make sectors unreadable.
     /// - Returns: The location of the last frame, if it may not have been synced.
     mutating func finish() throws(LogStoreFailure) -> (segment: Int, range: Range<Int>)? {
-        if let index = unreadableEnd {
+        if let index = segmentWithUnreadableEnd {
             loseFrames(1)
             skipToNextPage(of: index)
         }
-        guard let (frame, index) = pending else { return nil }
+        guard let (frame, index) = pendingFrame else { return nil }
         guard frame.isWhole || frame.isUnreadable else {
-            pending = nil
+            pendingFrame = nil
             return nil
         }
-        try acceptPending(repeated: nil)
+        try acceptPending(backupDirectory: nil)
         if frame.isUnreadable { skipToNextPage(of: index) }
         return (index, frame.header.offset..<frame.header.end)
     }

@@ -8,10 +8,10 @@ extension NodeLog {
     ///   - records: Builds the records from the recovered state. With none, the log is only opened and closed.
     /// - Throws: On any failure, including a full disk. A full disk leaves either all of the records stored or none.
     package static func amend<R: RandomNumberGenerator>(
-        disk: D, randomness: inout R, _ records: (RecoveredStore) -> [LogRecord]
+        disk: D, randomness: inout R, _ records: (RecoveredDirectory) -> [LogRecord]
     ) throws(LogStoreFailure) {
         let names = try withDiskFailure { () throws(DiskFailure) in try disk.list() }
-        guard names.contains(StoreIdentity.fileName) else { throw .identityMissing }
+        guard names.contains(DirectoryIdentity.fileName) else { throw .identityMissing }
         var (log, recovered) = try open(disk: disk, randomness: &randomness)
         defer { log.close() }
         log.stage(records(recovered), ticket: 1)

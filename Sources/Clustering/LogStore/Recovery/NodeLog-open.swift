@@ -6,21 +6,21 @@ extension NodeLog {
     /// - Parameters:
     ///   - firstIncarnation: The minimum incarnation for this start, at least 1. A data directory that was restored
     ///     from an older copy has no record of the incarnations used since.
-    ///   - randomness: The source of the store ID and the segment salts.
+    ///   - randomness: The source of the directory ID and the segment salts.
     ///   - progress: Called before each segment.
     package static func open<R: RandomNumberGenerator>(
         disk: D, configuration: LogConfiguration = LogConfiguration(), firstIncarnation: Incarnation = Incarnation(1),
         randomness: inout R,
         progress: (OpeningProgress) -> Void = { _ in }
-    ) throws(LogStoreFailure) -> (log: NodeLog<D>, store: RecoveredStore) {
+    ) throws(LogStoreFailure) -> (log: NodeLog<D>, store: RecoveredDirectory) {
         precondition(configuration.growthLimit <= 2 << 30 && configuration.readySegments >= 1)
         var opening = LogOpening(disk: disk, salts: SeededRandom(seed: randomness.next()))
-        let store = StoreID(high: randomness.next(), low: randomness.next())
-        try opening.identify(newStore: store, from: firstIncarnation)
+        let newDirectoryID = StoreID(high: randomness.next(), low: randomness.next())
+        try opening.loadIdentity(newDirectoryID: newDirectoryID, from: firstIncarnation)
         let recovered = try opening.recover(progress)
         var start = try opening.makeStart(configuration: configuration, nextSequence: recovered.nextSequence)
-        let (found, controls, evidence) = recovered.store(opening)
-        start.settle(found, controls: controls, evidence: evidence, tombstones: recovered.tombstones)
+        let (found, controls, evidence) = recovered.result(opening)
+        start.countLiveRecords(found, controls: controls, evidence: evidence, tombstones: recovered.tombstones)
         return (NodeLog(start, disk: disk, configuration: configuration), found)
     }
 }
@@ -29,13 +29,13 @@ extension NodeLog {
 struct LogOpening<D: Disk> {
     let disk: D
     var salts: SeededRandom
-    private(set) var identity = StoreIdentity(
-        storeID: StoreID(high: 0, low: 0), incarnation: Incarnation(0), lastSegment: 0)
+    private(set) var identity = DirectoryIdentity(
+        directoryID: StoreID(high: 0, low: 0), incarnation: Incarnation(0), lastSegment: 0)
     /// The incarnation (start counter) of the node's previous run; zero for a new data directory.
     private(set) var previousIncarnation = Incarnation(0)
-    private var numbers: [UInt32] = []
+    private var segmentNumbers: [UInt32] = []
     private var scan: LogScan<D>
-    private var unsynced: (segment: Int, range: Range<Int>)?
+    private var unsyncedWrite: (segment: Int, range: Range<Int>)?
 
     init(disk: D, salts: SeededRandom) {
         self.disk = disk
@@ -50,10 +50,10 @@ struct LogOpening<D: Disk> {
     // MARK: Identity
 
     /// A segment file whose number exceeds the last recorded one by more than this cannot belong to this log.
-    private static var strayDistance: UInt32 { 1 << 24 }
+    private static var foreignSegmentDistance: UInt32 { 1 << 24 }
 
     /// Reads or creates the data directory's identity file, and durably increases the start counter in it.
-    mutating func identify(newStore: StoreID, from first: Incarnation) throws(LogStoreFailure) {
+    mutating func loadIdentity(newDirectoryID: StoreID, from first: Incarnation) throws(LogStoreFailure) {
         let names = try withDiskFailure { () throws(DiskFailure) in
             let names = try disk.list()
             for name in names where SegmentName.isTemporary(name) { try disk.remove(name) }
@@ -61,37 +61,41 @@ struct LogOpening<D: Disk> {
             try disk.syncDirectory()
             return names
         }
-        numbers = names.compactMap(SegmentName.number).sorted()
-        if names.contains(StoreIdentity.fileName) {
-            identity = try StoreIdentity.read(from: disk)
+        segmentNumbers = names.compactMap(SegmentName.number).sorted()
+        if names.contains(DirectoryIdentity.fileName) {
+            identity = try DirectoryIdentity.read(from: disk)
             try removeRetired()
             guard identity.incarnation.rawValue < CounterBound.segment else { throw .identityDamaged }
         } else {
             // Without an identity file, existing segments or stream files are of unknown origin and must not be used.
-            guard numbers.isEmpty, !names.contains(where: SegmentName.isStreamFile) else { throw .identityMissing }
-            identity.storeID = newStore
+            guard segmentNumbers.isEmpty, !names.contains(where: SegmentName.isStreamFile) else {
+                throw .identityMissing
+            }
+            identity.directoryID = newDirectoryID
         }
         // Segment numbers are consecutive, so a file numbered far above the known ones does not belong to this log.
-        let known = max(identity.lastSegment, identity.retired.last?.next ?? 0)
-        if let last = numbers.last, last > known, last - known > LogOpening.strayDistance {
+        let highestKnownSegment = max(identity.lastSegment, identity.retired.last?.next ?? 0)
+        if let last = segmentNumbers.last, last > highestKnownSegment,
+            last - highestKnownSegment > LogOpening.foreignSegmentDistance
+        {
             throw .foreignSegment(SegmentName.name(of: last))
         }
         previousIncarnation = identity.incarnation
         let bound = CounterBound.segment - 1
         identity.incarnation.rawValue = max(identity.incarnation.rawValue + 1, min(first.rawValue, bound))
-        identity.lastSegment = max(identity.lastSegment, numbers.last ?? 0)
+        identity.lastSegment = max(identity.lastSegment, segmentNumbers.last ?? 0)
         try identity.write(to: disk)
     }
 
     /// Deletes the files of segments that compaction has removed, which were kept for reuse or left by a crash.
     private mutating func removeRetired() throws(LogStoreFailure) {
-        let retired = numbers.filter { identity.retired.range(of: $0) != nil }
+        let retired = segmentNumbers.filter { identity.retired.range(of: $0) != nil }
         guard !retired.isEmpty else { return }
         for number in retired {
             try withDiskFailure { () throws(DiskFailure) in try disk.remove(SegmentName.name(of: number)) }
         }
         try withDiskFailure { () throws(DiskFailure) in try disk.syncDirectory() }
-        numbers.removeAll { retired.contains($0) }
+        segmentNumbers.removeAll { retired.contains($0) }
     }
 
     // MARK: Recovery
@@ -100,18 +104,18 @@ struct LogOpening<D: Disk> {
     mutating func recover(_ progress: (OpeningProgress) -> Void) throws(LogStoreFailure) -> RecoveredLog {
         var retired = identity.retired[...]
         var framesBefore: [UInt64] = []
-        var overlaps = false
+        var hasOverlappingFrames = false
         func pass(_ range: RetiredRange) throws(LogStoreFailure) {
-            if range.firstFrame <= scan.lastNumber { overlaps = true }
+            if range.firstFrame <= scan.lastNumber { hasOverlappingFrames = true }
             try scan.pass(range)
         }
-        for (position, number) in numbers.enumerated() {
-            progress(OpeningProgress(segments: position, of: numbers.count, bytesRead: scan.report.bytesRead))
+        for (position, number) in segmentNumbers.enumerated() {
+            progress(OpeningProgress(segments: position, of: segmentNumbers.count, bytesRead: scan.report.bytesRead))
             while let range = retired.first, range.first < number {
                 try pass(range)
                 retired.removeFirst()
             }
-            guard let segment = try find(number) else {
+            guard let segment = try openSegment(number) else {
                 scan.loseSegment()
                 continue
             }
@@ -119,18 +123,18 @@ struct LogOpening<D: Disk> {
             try scan.scan(segment)
         }
         for range in retired { try pass(range) }
-        unsynced = try scan.finish()
-        scan.noteMissing(among: numbers, of: identity)
+        unsyncedWrite = try scan.finish()
+        scan.noteMissing(among: segmentNumbers, of: identity)
         // New frames reuse the numbers of a lost tail. If that tail reappears, the scan has mixed two different logs.
         for (segment, before) in zip(scan.segments, framesBefore) where scan.hasUnidentifiedLoss {
-            if let first = try scan.firstHeader(of: segment), first.number <= before { overlaps = true }
+            if let first = try scan.firstHeader(of: segment), first.number <= before { hasOverlappingFrames = true }
         }
-        if scan.hasUnidentifiedLoss && overlaps { throw .lostSegmentReturned }
+        if scan.hasUnidentifiedLoss && hasOverlappingFrames { throw .lostSegmentReturned }
         if scan.hasUnidentifiedLoss && !identity.hasLostRecords {
             identity.hasLostRecords = true
             try identity.write(to: disk)
         }
-        try clean()
+        try repairTail()
         let replay = LogReplay(scan.items)
         return RecoveredLog(
             groups: replay.recovered(hasUnidentifiedLoss: scan.hasUnidentifiedLoss) { scan.payload(of: $0) },
@@ -138,9 +142,9 @@ struct LogOpening<D: Disk> {
             hasRecords: !scan.items.isEmpty || !identity.retired.isEmpty)
     }
 
-    private func find(_ number: UInt32) throws(LogStoreFailure) -> FoundSegment<D.File>? {
+    private func openSegment(_ number: UInt32) throws(LogStoreFailure) -> FoundSegment<D.File>? {
         let name = SegmentName.name(of: number)
-        let (file, length) = try disk.openMeasured(name)
+        let (file, length) = try disk.openWithLength(name)
         let head = try withDiskFailure { () throws(DiskFailure) in
             try disk.readSkippingErrors(file, limit: SegmentHeader.size)
         }
@@ -149,7 +153,7 @@ struct LogOpening<D: Disk> {
             disk.close(file)
             return nil
         }
-        guard header.segment == number, header.storeID == identity.storeID else { throw .foreignSegment(name) }
+        guard header.segment == number, header.directoryID == identity.directoryID else { throw .foreignSegment(name) }
         return FoundSegment(header: header, file: file, length: length)
     }
 
@@ -173,42 +177,42 @@ struct LogOpening<D: Disk> {
         return scan.segments.firstIndex { $0.header.segment >= next }
     }
 
-    private mutating func clean() throws(LogStoreFailure) {
+    private mutating func repairTail() throws(LogStoreFailure) {
         let activePosition = activePosition
         // Erase a torn write even if the log continues in a new segment: the next write reuses its sequence number.
         for position in scan.segments.indices.dropFirst(activePosition ?? lastUsed ?? 0) {
             var segment = scan.segments[position]
-            let isTorn = segment.garbageEnd > segment.end
-            var stale: [Range<Int>] = []
+            let isTorn = segment.writtenDataEnd > segment.end
+            var staleRanges: [Range<Int>] = []
             if position == activePosition && segment.header.generation > 0 {
                 // In a reused segment file, a torn write without a readable header looks like the file's old contents.
                 // So always zero the sector after the end of the log, and the rest of its page.
                 let next = min(align(segment.end + SegmentHeader.alignment, to: SegmentHeader.pageSize), segment.length)
-                segment.garbageEnd = max(segment.garbageEnd, next)
+                segment.writtenDataEnd = max(segment.writtenDataEnd, next)
                 // Erase the end of the file: an unreadable footer there could become readable again and hide newer
                 // writes from recovery. Zero the whole page, because a partial write to an unreadable page would fail.
                 let page =
                     (segment.length - SegmentFooter.trailerSize) / SegmentHeader.pageSize * SegmentHeader.pageSize
-                let trailer = max(segment.garbageEnd, page)
-                if trailer < segment.length { stale.append(trailer..<segment.length) }
+                let trailer = max(segment.writtenDataEnd, page)
+                if trailer < segment.length { staleRanges.append(trailer..<segment.length) }
             }
-            if !segment.isSealed && segment.garbageEnd > segment.end {
-                if isTorn { scan.noteTorn(segment.garbageEnd - segment.end) }
-                stale.append(segment.end..<segment.garbageEnd)
+            if !segment.isSealed && segment.writtenDataEnd > segment.end {
+                if isTorn { scan.noteTorn(segment.writtenDataEnd - segment.end) }
+                staleRanges.append(segment.end..<segment.writtenDataEnd)
             }
-            guard !stale.isEmpty else { continue }
+            guard !staleRanges.isEmpty else { continue }
             try withDiskFailure { () throws(DiskFailure) in
-                for range in stale { try clear(segment.file, range) }
+                for range in staleRanges { try zeroFill(segment.file, range) }
                 try disk.sync(segment.file)
             }
         }
-        guard let unsynced else { return }
-        let file = scan.segments[unsynced.segment].file
+        guard let unsyncedWrite else { return }
+        let file = scan.segments[unsyncedWrite.segment].file
         try withDiskFailure { () throws(DiskFailure) in
             // Repeat the log's last write: if its sync failed or never ran, the data may be only in the page cache.
             // Unreadable sectors are not cached, so they can be skipped.
-            for start in stride(from: unsynced.range.lowerBound, to: unsynced.range.upperBound, by: 1 << 20) {
-                try rewrite(file, start..<min(start + 1 << 20, unsynced.range.upperBound))
+            for start in stride(from: unsyncedWrite.range.lowerBound, to: unsyncedWrite.range.upperBound, by: 1 << 20) {
+                try rewrite(file, start..<min(start + 1 << 20, unsyncedWrite.range.upperBound))
             }
             try disk.sync(file)
         }
@@ -225,7 +229,7 @@ struct LogOpening<D: Disk> {
         }
     }
 
-    private func clear(_ file: D.File, _ range: Range<Int>) throws(DiskFailure) {
+    private func zeroFill(_ file: D.File, _ range: Range<Int>) throws(DiskFailure) {
         var zeros = ByteWriter()
         zeros.writeZeros(min(range.count, 1 << 20))
         let chunk = zeros.take()
@@ -243,10 +247,10 @@ struct LogOpening<D: Disk> {
     mutating func makeStart(
         configuration: LogConfiguration, nextSequence: UInt64
     ) throws(LogStoreFailure) -> LogStart<D> {
-        var highest = max(identity.lastSegment, numbers.last ?? 0)
+        var highest = max(identity.lastSegment, segmentNumbers.last ?? 0)
         for segment in scan.segments { highest = max(highest, segment.next) }
         if let retired = identity.retired.last { highest = max(highest, retired.next) }
-        var accounts = SegmentAccounts()
+        var accounts = SegmentUsageTable()
         var contents: [SegmentContents] = []
         for segment in scan.segments[..<(activePosition ?? scan.segments.count)] {
             if segment.isSealed || !segment.frames.isEmpty {
@@ -287,7 +291,7 @@ struct LogOpening<D: Disk> {
     /// Rebuilds a segment's record list from the scan, as a substitute for its damaged footer.
     private func contents(of segment: FoundSegment<D.File>) -> SegmentContents {
         let number = segment.header.segment
-        let later = numbers.filter { $0 > number } + identity.retired.map(\.first).filter { $0 > number }
+        let later = segmentNumbers.filter { $0 > number } + identity.retired.map(\.first).filter { $0 > number }
         return SegmentContents(
             segment: number, generation: segment.header.generation, length: segment.length, frames: segment.frames,
             lastChecksum: segment.lastChecksum, next: later.min() ?? 0)
@@ -297,7 +301,7 @@ struct LogOpening<D: Disk> {
         _ number: UInt32, size: Int
     ) throws(LogStoreFailure) -> PreparedSegment<D.File> {
         let header = SegmentHeader(
-            segment: number, generation: 0, storeID: identity.storeID, salt: salts.next(),
+            segment: number, generation: 0, directoryID: identity.directoryID, salt: salts.next(),
             incarnation: identity.incarnation)
         var preparation = SegmentPreparation(disk: disk, header: header, size: size)
         return try withDiskFailure { () throws(DiskFailure) in try preparation.run() }
@@ -314,15 +318,15 @@ struct RecoveredLog {
 
     /// Returns the recovered state, and the records besides Raft entries that compaction must keep: those in use
     /// (`controls`) and the commit records of damaged snapshots (`evidence`).
-    func store<D: Disk>(
+    func result<D: Disk>(
         _ opening: LogOpening<D>
-    ) -> (store: RecoveredStore, controls: [ControlRecord], evidence: [ControlRecord]) {
-        var store = RecoveredStore(
-            storeID: opening.identity.storeID, incarnation: opening.identity.incarnation,
+    ) -> (state: RecoveredDirectory, controls: [ControlRecord], evidence: [ControlRecord]) {
+        var state = RecoveredDirectory(
+            directoryID: opening.identity.directoryID, incarnation: opening.identity.incarnation,
             isFresh: !hasRecords && opening.mayVote, mayVote: opening.mayVote, groups: groups.map(\.group),
             removedGroups: removedGroups, report: opening.report)
-        store.previousIncarnation = opening.previousIncarnation
-        store.lastFrame = opening.lastFrame
-        return (store, groups.flatMap(\.controls), groups.compactMap(\.evidence))
+        state.previousIncarnation = opening.previousIncarnation
+        state.lastFrame = opening.lastFrame
+        return (state, groups.flatMap(\.controls), groups.compactMap(\.evidence))
     }
 }

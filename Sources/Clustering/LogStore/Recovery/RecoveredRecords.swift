@@ -45,7 +45,7 @@ struct FoundSegment<File: Sendable>: Sendable {
     /// The file offset at which the next write to this segment would start.
     var end = SegmentHeader.size
     /// The offset at which written data ends, including a torn write. A reused file's old contents do not count.
-    var garbageEnd = 0
+    var writtenDataEnd = 0
     var frames: [FrameSummary] = []
     /// The header checksum of the last frame found in the segment.
     var lastChecksum: UInt32 = 0

@@ -9,14 +9,14 @@ struct FoundSnapshot {
 
 /// Collects one Raft group's snapshot records during recovery, and reassembles the newest intact snapshot.
 struct SnapshotReplay {
-    private var marks: [RecoveredItem] = []
+    private var commitRecords: [RecoveredItem] = []
     private var chunks: [RecoveredItem] = []
     /// The highest Raft index of any committed snapshot seen so far.
-    private(set) var highestMark = LogIndex.zero
+    private(set) var highestCommittedIndex = LogIndex.zero
 
-    mutating func addMark(_ item: RecoveredItem) {
-        SnapshotReplay.add(item, to: &marks)
-        highestMark = max(highestMark, LogIndex(item.item.index))
+    mutating func addCommitRecord(_ item: RecoveredItem) {
+        SnapshotReplay.add(item, to: &commitRecords)
+        highestCommittedIndex = max(highestCommittedIndex, LogIndex(item.item.index))
     }
 
     mutating func addChunk(_ item: RecoveredItem) { SnapshotReplay.add(item, to: &chunks) }
@@ -35,9 +35,9 @@ struct SnapshotReplay {
     /// index. Write order is ignored there, because a replica that starts over takes snapshots at lower indices.
     func current(payload: (RecoveredItem) -> Bytes?) -> (snapshot: FoundSnapshot?, unusable: RecoveredItem?) {
         var snapshot: FoundSnapshot?
-        for mark in marks.reversed() where snapshot == nil { snapshot = intactSnapshot(mark, payload: payload) }
+        for mark in commitRecords.reversed() where snapshot == nil { snapshot = intactSnapshot(mark, payload: payload) }
         let index = snapshot?.recovered.index.rawValue ?? 0
-        let unusable = marks.filter { $0.item.index > index }
+        let unusable = commitRecords.filter { $0.item.index > index }
             .max { ($0.item.replacesLog ? 1 : 0, $0.item.index) < ($1.item.replacesLog ? 1 : 0, $1.item.index) }
         return (snapshot, unusable)
     }
@@ -45,7 +45,7 @@ struct SnapshotReplay {
     private func intactSnapshot(_ item: RecoveredItem, payload: (RecoveredItem) -> Bytes?) -> FoundSnapshot? {
         guard let bytes = payload(item) else { return nil }
         do throws(DecodingFailure) {
-            let mark = try SnapshotMark(
+            let mark = try SnapshotCommit(
                 decoding: bytes, group: item.item.group, index: LogIndex(item.item.index), term: item.item.term)
             return try assemble(mark, item, payload: payload)
         } catch {
@@ -61,7 +61,7 @@ struct SnapshotReplay {
 
     /// Reassembles a snapshot from the chunks written before its commit record. Returns nil if one is missing.
     private func assemble(
-        _ mark: SnapshotMark, _ item: RecoveredItem, payload: (RecoveredItem) -> Bytes?
+        _ mark: SnapshotCommit, _ item: RecoveredItem, payload: (RecoveredItem) -> Bytes?
     ) throws(DecodingFailure) -> FoundSnapshot? {
         var parts: [Part] = []
         for chunk in chunks where chunk.item.sequence < item.item.sequence {

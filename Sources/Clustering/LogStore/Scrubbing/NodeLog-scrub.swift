@@ -5,12 +5,12 @@ struct ScrubCursor: Sendable {
     /// The last segment that the current scrub pass will check; nil between passes.
     private var end: UInt32?
     /// Segments that could not be read at the last attempt.
-    private var unread: Set<UInt32> = []
+    private var unreadableSegments: Set<UInt32> = []
 
     var isBetweenPasses: Bool { end == nil }
 
     /// Returns the next segment of the pass, or nil if none is left. The call after that starts a new pass.
-    mutating func next(in accounts: [SegmentAccount]) -> SegmentAccount? {
+    mutating func next(in accounts: [SegmentUsage]) -> SegmentUsage? {
         if end == nil {
             position = 0
             end = accounts.last { $0.isSealed }?.segment
@@ -30,10 +30,10 @@ struct ScrubCursor: Sendable {
     /// - Returns: True for a segment's first consecutive read failure, which may be transient. The next pass retries.
     mutating func isFirstReadFailure(_ outcome: ScrubOutcome) -> Bool {
         guard outcome.isUnread else {
-            unread.remove(outcome.segment)
+            unreadableSegments.remove(outcome.segment)
             return false
         }
-        return unread.insert(outcome.segment).inserted
+        return unreadableSegments.insert(outcome.segment).inserted
     }
 }
 
@@ -45,7 +45,7 @@ extension NodeLog {
     package mutating func nextScrub() -> ScrubJob? {
         if scrub.isBetweenPasses { accounts.unblock() }
         return scrub.next(in: accounts.accounts).map {
-            ScrubJob(segment: $0.segment, frames: $0.firstFrame...$0.lastFrame, storeID: storeID)
+            ScrubJob(segment: $0.segment, frames: $0.firstFrame...$0.lastFrame, directoryID: directoryID)
         }
     }
 
@@ -68,7 +68,7 @@ extension NodeLog {
         accounts.forceCompaction(outcome.segment)
         if var contents = outcome.contents, let next = successor(of: outcome.segment) {
             contents.next = next
-            reclaimer.learn(contents)
+            reclaimer.addRebuiltContents(contents)
         }
         return report
     }

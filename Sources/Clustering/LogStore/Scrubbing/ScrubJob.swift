@@ -5,7 +5,7 @@ package struct ScrubJob: Sendable {
     package let segment: UInt32
     /// The sequence numbers of the log frames that the segment should contain.
     let frames: ClosedRange<UInt64>
-    let storeID: StoreID
+    let directoryID: StoreID
 
     /// Reads and verifies the whole segment. Blocks on disk I/O, and may run on any thread.
     package func run<D: ReadableDisk>(on disk: D) -> ScrubOutcome {
@@ -21,7 +21,7 @@ package struct ScrubJob: Sendable {
 
     private func read<D: ReadableDisk>(from disk: D, into outcome: inout ScrubOutcome) throws(LogStoreFailure) {
         let name = SegmentName.name(of: segment)
-        let (file, length) = try disk.openMeasured(name)
+        let (file, length) = try disk.openWithLength(name)
         defer { disk.close(file) }
         var scanBuffer = ScanBuffer(disk: disk, file: file, fileLength: length)
         guard let head = scanBuffer.bytes(at: 0, count: SegmentHeader.size),
@@ -30,14 +30,14 @@ package struct ScrubJob: Sendable {
             outcome.isUnread = scanBuffer.readErrors > 0
             return outcome.add("no copy of the header is intact", at: 0)
         }
-        guard header.segment == segment, header.storeID == storeID else {
+        guard header.segment == segment, header.directoryID == directoryID else {
             return outcome.add("it belongs to another data directory or log position", at: 0)
         }
         if let offset = head.difference(from: header.encode()) {
             outcome.add("one of the header's copies is damaged", at: offset)
         }
         var scan = LogScan(disk: disk, readsEverything: true)
-        try scan.scanAlone(FoundSegment(header: header, file: file, length: length), from: frames.lowerBound)
+        try scan.scanSealedSegment(FoundSegment(header: header, file: file, length: length), from: frames.lowerBound)
         outcome.bytes = scan.report.bytesRead + scanBuffer.bytesRead
         collect(scan, into: &outcome)
     }
@@ -69,14 +69,14 @@ package struct ScrubOutcome: Sendable {
     /// The records that are unreadable or fail their checksums.
     var records: [LocatedRecord] = []
     /// Damage to the segment's framing, such as a header or the footer.
-    var problems: [StoreProblem] = []
+    var problems: [DirectoryProblem] = []
     /// The segment could not be read. This counts as damage only if it happens again in the next pass.
     var isUnread = false
     /// The segment's record list, rebuilt because its footer is damaged. The log fills in the next segment's number.
     var contents: SegmentContents?
 
     mutating func add(_ what: String, at offset: Int? = nil) {
-        problems.append(StoreProblem(what, segment: segment, offset: offset))
+        problems.append(DirectoryProblem(what, segment: segment, offset: offset))
     }
 }
 
@@ -89,7 +89,7 @@ package struct ScrubReport: Sendable {
     /// Damaged records besides Raft entries, such as snapshot chunks, that are still needed and must be rewritten.
     package internal(set) var records: [DamagedRecord] = []
     /// Damage to the segment's framing, which makes compaction move the live records to another segment.
-    package var problems: [StoreProblem] = []
+    package var problems: [DirectoryProblem] = []
 
     package init(segment: UInt32, bytes: Int, entries: [EntryLocation] = [], records: [DamagedRecord] = []) {
         self.segment = segment

@@ -9,7 +9,7 @@ package final class LogReader: @unchecked Sendable {
     private let monitor = Monitor()
     // `monitor` is the lock for the queues and the flag below.
     private var requests = Ring<Request>()
-    private var retired: [UInt32] = []
+    private var retiredSegments: [UInt32] = []
     private var isStopping = false
     private var thread: WorkerThread?
 
@@ -49,7 +49,7 @@ package final class LogReader: @unchecked Sendable {
     package func forget(_ segments: [UInt32]) {
         monitor.withLock {
             guard !isStopping else { return }
-            retired += segments
+            retiredSegments += segments
             monitor.signal()
         }
     }
@@ -67,8 +67,8 @@ package final class LogReader: @unchecked Sendable {
 
     private func run() {
         var reader = EntryReader(disk: disk)
-        while let (request, retired) = next() {
-            for segment in retired { reader.forget(segment) }
+        while let (request, retiredSegments) = next() {
+            for segment in retiredSegments { reader.forget(segment) }
             switch request {
             case .entries(let locations, let completion)?:
                 let results = reader.read(locations)
@@ -91,11 +91,11 @@ package final class LogReader: @unchecked Sendable {
         }
     }
 
-    private func next() -> (request: Request?, retired: [UInt32])? {
+    private func next() -> (request: Request?, retiredSegments: [UInt32])? {
         monitor.withLock {
-            while requests.isEmpty && retired.isEmpty && !isStopping { monitor.wait() }
-            defer { retired = [] }
-            return isStopping ? nil : (requests.popFirst(), retired)
+            while requests.isEmpty && retiredSegments.isEmpty && !isStopping { monitor.wait() }
+            defer { retiredSegments = [] }
+            return isStopping ? nil : (requests.popFirst(), retiredSegments)
         }
     }
 }

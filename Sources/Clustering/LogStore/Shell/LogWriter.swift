@@ -36,7 +36,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private let bytes = Atomic<UInt64>(0)
     private let frame: Atomic<UInt64>
     private let syncTimes = Mutex(BucketHistogram.times)
-    private let scrubbed = Mutex(ScrubTotals())
+    private let publishedScrubTotals = Mutex(ScrubTotals())
 
     /// Starts the writer thread. All callbacks run on that thread, in the order of the events that they report.
     /// - Parameters:
@@ -105,7 +105,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     package func submit(_ records: [LogRecord], ticket: UInt64, computesChecksums: Bool = false) {
         var submission = Submission(ticket: ticket, records: records)
         if computesChecksums { submission.computeChecksums() }
-        let isEnough = monitor.withLock {
+        let shouldWake = monitor.withLock {
             guard !input.isStopping && !hasEnded else { return false }
             input.add(submission, now: .now)
             guard input.queuedBytes >= wakeBytes else { return false }
@@ -113,7 +113,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
             return true
         }
         // Signal after unlocking, so that the woken writer does not block on the lock.
-        if isEnough { monitor.signal() }
+        if shouldWake { monitor.signal() }
     }
 
     /// Marks entries as garbage, so that compaction can free their space; see `NodeLog.release`. Thread-safe.
@@ -125,7 +125,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     package func setDiskAlarm(_ isRaised: Bool) { post { $0.hasDiskAlarm = isRaised } }
 
     /// Deletes a prepared segment for a few seconds, so that another thread can use its disk space. Thread-safe.
-    package func lendSegment() { post { $0.lendsSegment = true } }
+    package func lendSegment() { post { $0.shouldLendSegment = true } }
 
     /// Returns how long the current write and sync have taken, or zero if idle. Heartbeats report it. Thread-safe.
     package func oldestUnfinishedSync(at now: Instant) -> Interval {
@@ -141,7 +141,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         (syncTimes.withLock { $0 }, bytes.load(ordering: .relaxed))
     }
 
-    package var scrubTotals: ScrubTotals { scrubbed.withLock { $0 } }
+    package var scrubTotals: ScrubTotals { publishedScrubTotals.withLock { $0 } }
 
     /// Writes the queued submissions and a clean-shutdown frame, then joins the threads. A write that is waiting for
     /// disk space is retried once and then dropped. Do not call it from a callback.
@@ -171,7 +171,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
             while true {
                 let round = nextRound()
                 core.begin(round, in: self)
-                if round.scrubStep != nil { scrubbed.withLock { $0 = core.scrubTotals } }
+                if round.scrubStep != nil { publishedScrubTotals.withLock { $0 = core.scrubTotals } }
                 try writeAll()
                 if round.isStopping { break }
             }
@@ -193,7 +193,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private func nextRound() -> LogWriterInput<D.File> {
         monitor.withLock {
             while case let time = core.nextRound(for: input), time > .zero, time > .now {
-                wakeBytes = core.bytesThatEndWait(for: input)
+                wakeBytes = core.wakeThresholdBytes(for: input)
                 if time < .distantFuture { monitor.wait(until: time) } else { monitor.wait() }
             }
             wakeBytes = .max

@@ -6,12 +6,12 @@ extension NextStart {
     /// the disk filled up during the copy, publishers would be blocked on all nodes.
     /// - Throws: `LogStoreFailure.noSpaceToSetAside`.
     static func checkFreeSpace(for files: [String], on disk: FileDisk) throws(LogStoreFailure) {
-        let retired = (try? StoreIdentity.read(from: disk))?.retired ?? []
+        let retired = (try? DirectoryIdentity.read(from: disk))?.retired ?? []
         let (needed, free) = try withDiskFailure { () throws(DiskFailure) in
             var needed = 0
-            var linked: Set<UInt32> = []
+            var linkedSegments: Set<UInt32> = []
             for name in files where SegmentName.isStreamFile(name) {
-                if let number = SegmentName.linked(by: name), !linked.insert(number).inserted { continue }
+                if let number = SegmentName.linked(by: name), !linkedSegments.insert(number).inserted { continue }
                 let file = try disk.open(name)
                 defer { disk.close(file) }
                 needed += try disk.length(of: file)
@@ -20,7 +20,7 @@ extension NextStart {
                 // Skip segment files that compaction has emptied or that are still being created.
                 guard let number = SegmentName.number(in: name), !retired.contains(where: { $0.contains(number) })
                 else { continue }
-                if !linked.contains(number) { needed += try bytesHeld(by: name, on: disk) }
+                if !linkedSegments.contains(number) { needed += try bytesHeld(by: name, on: disk) }
             }
             return (needed, try disk.freeBytes())
         }
@@ -34,7 +34,7 @@ extension NextStart {
         // A new segment is zeroed after its header, so zeros there mean that nothing was written to it.
         var start = [UInt8](repeating: 0, count: SegmentHeader.clearedSize)
         let count = (try? start.withUnsafeMutableBytes { try disk.read(file, at: 0, into: $0) }) ?? 0
-        let isSpare = count == start.count && start[SegmentHeader.size...].allSatisfy { $0 == 0 }
-        return isSpare ? 0 : try disk.length(of: file)
+        let isUnused = count == start.count && start[SegmentHeader.size...].allSatisfy { $0 == 0 }
+        return isUnused ? 0 : try disk.length(of: file)
     }
 }

@@ -83,7 +83,7 @@ package struct NextStart: Hashable, Sendable {
     package mutating func setAside(on disk: FileDisk) throws(LogStoreFailure) {
         guard let name = setAside else { return }
         let names = try withDiskFailure { () throws(DiskFailure) in try disk.list() }
-        if names.contains(StoreIdentity.fileName), let found = try? StoreIdentity.read(from: disk) {
+        if names.contains(DirectoryIdentity.fileName), let found = try? DirectoryIdentity.read(from: disk) {
             // Peers remember this node's last incarnation, so keep counting from it after the data is moved away.
             let next = Incarnation(found.incarnation.rawValue + 1)
             minimumIncarnation = max(minimumIncarnation ?? next, next)
@@ -95,7 +95,7 @@ package struct NextStart: Hashable, Sendable {
             try disk.makeDirectory(name)
             // Leave unrelated files, such as `lost+found` or certificates, in place.
             for file in names
-            where SegmentName.isSegment(file) || SegmentName.isStreamFile(file) || StoreIdentity.isFile(file) {
+            where SegmentName.isSegment(file) || SegmentName.isStreamFile(file) || DirectoryIdentity.isFile(file) {
                 try disk.rename(file, to: "\(name)/\(file)")
             }
             try disk.syncDirectory(name)

@@ -16,12 +16,12 @@ package struct ReadOnlyDisk: ReadableDisk {
         var descriptor: Int32 = -1
         try FileDisk.check(warren_open_directory(path, &descriptor), "open", path)
         let lock = openat(descriptor, FileDisk.lockName, O_RDONLY | O_CLOEXEC)
-        let opened = lock >= 0 ? 0 : errno
+        let openError = lock >= 0 ? 0 : errno
         disk = FileDisk(FileDisk.Directory(descriptor: descriptor, lock: lock), path: path)
-        if opened == ENOENT { return }
-        try FileDisk.check(opened, "open", FileDisk.lockName)
-        let locked = flock(lock, LOCK_SH | LOCK_NB) == 0 ? 0 : errno
-        try FileDisk.check(locked, "lock", FileDisk.lockName)
+        if openError == ENOENT { return }
+        try FileDisk.check(openError, "open", FileDisk.lockName)
+        let lockError = flock(lock, LOCK_SH | LOCK_NB) == 0 ? 0 : errno
+        try FileDisk.check(lockError, "lock", FileDisk.lockName)
     }
 
     package func list() throws(DiskFailure) -> [String] { try disk.list() }

@@ -12,9 +12,9 @@ package struct LogWriterCore<D: Disk> {
     }
 
     /// The delay before compaction, or the creation of a segment file, is retried after a failure.
-    private static var jobRetry: Interval { .seconds(1) }
+    private static var jobRetryDelay: Interval { .seconds(1) }
     /// The delay before a write that failed on a full disk is retried.
-    private static var spaceRetry: Interval { .milliseconds(20) }
+    private static var spaceRetryDelay: Interval { .milliseconds(20) }
     /// The delay that batches an election's records ends early once this many bytes are queued.
     private static var voteBatchBytes: Int { 128 << 10 }
 
@@ -27,18 +27,18 @@ package struct LogWriterCore<D: Disk> {
     private var isLastRound = false
     private var lastWrite = Instant.zero
     /// A write that failed on a full disk. None of it was acknowledged, so it is retried at the same offset.
-    private var blocked: FrameWrite<D.File>?
+    private var blockedWrite: FrameWrite<D.File>?
     /// When to retry writing; nil unless the log is waiting for disk space.
-    private var writeRetry: Instant?
+    private var writeRetryAt: Instant?
     private var nextPreparation = Instant.zero
-    private var shortage: SegmentShortage?
+    private var segmentShortage: SegmentShortage?
     private var space = LogSpace.sufficient
 
     /// The limit on copying by compaction, in bytes per second; nil disables compaction.
     private let relocationRate: Int?
     private var isReclaiming = false
-    private var nextCopy = Instant.zero
-    private var reclaimRetry: Instant?
+    private var nextCopyAt = Instant.zero
+    private var reclaimRetryAt: Instant?
 
     private let scrubInterval: Interval
     private var scrubBegan = Instant.zero
@@ -67,23 +67,23 @@ package struct LogWriterCore<D: Disk> {
     /// When the next round is due, unless the input changes.
     package func nextRound(for input: LogWriterInput<D.File>) -> Instant {
         let hasRecords = !input.submissions.isEmpty
-        let due = input.isUrgent || hasRecords && writeRetry == nil ? .zero : deadline
+        let due = input.isUrgent || hasRecords && writeRetryAt == nil ? .zero : deadline
         guard hasRecords, !input.isStopping, input.queuedBytes < Self.voteBatchBytes, !planted(.syncsVotesAlone) else {
             return due
         }
         // Delay the write only during an election, to batch its records; see `ElectionPacer`.
-        let wait = log.gatheringTime(addsVote: input.hasVote)
+        let wait = log.electionBatchingDelay(addsVote: input.hasVote)
         return wait == .zero ? due : max(due, input.oldestQueued + wait)
     }
 
     /// The value of `input.queuedBytes` at which a new submission must wake the sleeping writer.
-    func bytesThatEndWait(for input: LogWriterInput<D.File>) -> Int {
-        writeRetry != nil ? .max : input.submissions.isEmpty ? 1 : Self.voteBatchBytes
+    func wakeThresholdBytes(for input: LogWriterInput<D.File>) -> Int {
+        writeRetryAt != nil ? .max : input.submissions.isEmpty ? 1 : Self.voteBatchBytes
     }
 
     /// When the idle writer must wake: to retry failed work, to append a sync marker or to prepare a segment.
     private var deadline: Instant {
-        var deadline = min(writeRetry ?? .distantFuture, reclaimRetry ?? .distantFuture)
+        var deadline = min(writeRetryAt ?? .distantFuture, reclaimRetryAt ?? .distantFuture)
         if log.needsSyncMarker { deadline = min(deadline, lastWrite + LogConfiguration.syncMarkerDelay) }
         if log.lacksReadySegment { deadline = min(deadline, nextPreparation) }
         // Poll during a disk alarm: the log is not notified when a stream unlinks a segment that compaction skipped.
@@ -96,16 +96,16 @@ package struct LogWriterCore<D: Disk> {
     package mutating func begin(_ input: LogWriterInput<D.File>, in shell: some LogWriterShell<D>) {
         roundBegan = shell.now
         isLastRound = input.isStopping
-        writeRetry = nil
+        writeRetryAt = nil
         if !planted(.compactsBeforeStaging) { for submission in input.submissions { log.stage(submission) } }
         log.release(input.releases)
         if let isRaised = input.hasDiskAlarm { log.hasDiskAlarm = isRaised }
         if let outcome = input.reclaimOutcome { reclaimed(outcome, in: shell) }
         if let step = input.scrubStep { scrubbed(step, in: shell) }
         if let outcome = input.preparation { prepared(outcome) }
-        if input.lendsSegment, shortage != .lent, log.dropPreparedSegment() {
+        if input.shouldLendSegment, segmentShortage != .lent, log.dropPreparedSegment() {
             // Keep reporting a shortage of space, so that publishers stay blocked and cannot use the freed space.
-            (shortage, nextPreparation) = (.lent, roundBegan + .seconds(8))
+            (segmentShortage, nextPreparation) = (.lent, roundBegan + .seconds(8))
         }
         prepareSegment(in: shell)
         // Start compaction's next job now, so that it overlaps the sync; otherwise each step would take two syncs. The
@@ -119,11 +119,11 @@ package struct LogWriterCore<D: Disk> {
 
     /// Returns the next frame to write and sync. Nil ends the round: nothing is left, or the disk is full.
     package mutating func nextWrite(in shell: some LogWriterShell<D>) throws(LogStoreFailure) -> FrameWrite<D.File>? {
-        if writeRetry == nil, let write = try pendingFrame(in: shell) {
+        if writeRetryAt == nil, let write = try pendingFrame(in: shell) {
             if writeBegan == nil { writeBegan = shell.now }
             return write
         }
-        let current: LogSpace = writeRetry != nil ? .exhausted : shortage != nil ? .short : .sufficient
+        let current: LogSpace = writeRetryAt != nil ? .exhausted : segmentShortage != nil ? .short : .sufficient
         if current != space {
             space = current
             log.isShortOfSpace = current != .sufficient
@@ -135,13 +135,13 @@ package struct LogWriterCore<D: Disk> {
 
     private mutating func pendingFrame(in shell: some LogWriterShell<D>) throws(LogStoreFailure) -> FrameWrite<D.File>?
     {
-        if let write = blocked.take() { return write }
+        if let write = blockedWrite.take() { return write }
         do throws(LogStoreFailure) {
             return try log.prepareFrame()
         } catch {
             guard error.isOutOfSpace else { throw error }
             if writeBegan == nil { writeBegan = shell.now }
-            writeRetry = shell.now + Self.spaceRetry
+            writeRetryAt = shell.now + Self.spaceRetryDelay
             return nil
         }
     }
@@ -150,14 +150,14 @@ package struct LogWriterCore<D: Disk> {
     package mutating func writeFailed(_ write: FrameWrite<D.File>, _ failure: DiskFailure, now: Instant)
         throws(LogStoreFailure)
     {
-        invariant(blocked == nil && writeBegan != nil, "only the write in progress can fail")
+        invariant(blockedWrite == nil && writeBegan != nil, "only the write in progress can fail")
         guard failure.isOutOfSpace else { throw .disk(failure) }
-        blocked = write
-        writeRetry = now + Self.spaceRetry
+        blockedWrite = write
+        writeRetryAt = now + Self.spaceRetryDelay
     }
 
     package mutating func synced(_ write: FrameWrite<D.File>, in shell: some LogWriterShell<D>) {
-        invariant(blocked == nil && writeBegan != nil, "only the write in progress can be synced")
+        invariant(blockedWrite == nil && writeBegan != nil, "only the write in progress can be synced")
         lastWrite = shell.now
         let time = lastWrite - (writeBegan.take() ?? lastWrite)
         let completions = log.frameDurable(write, after: time)
@@ -177,20 +177,20 @@ package struct LogWriterCore<D: Disk> {
         switch outcome {
         case .ready(let segment):
             log.prepared(segment)
-            shortage = nil
+            segmentShortage = nil
         case .failed(let failure, let spare):
             log.preparationFailed(spare)
-            if shortage != .lent { shortage = failure.isOutOfSpace ? .noSpace : nil }
-            nextPreparation = roundBegan + Self.jobRetry
+            if segmentShortage != .lent { segmentShortage = failure.isOutOfSpace ? .noSpace : nil }
+            nextPreparation = roundBegan + Self.jobRetryDelay
         }
     }
 
     /// Starts compaction's next job, unless one is running.
     private mutating func advanceCompaction(in shell: some LogWriterShell<D>) {
-        guard let relocationRate, !isReclaiming, !isLastRound, reclaimRetry.map({ $0 <= shell.now }) ?? true else {
+        guard let relocationRate, !isReclaiming, !isLastRound, reclaimRetryAt.map({ $0 <= shell.now }) ?? true else {
             return
         }
-        reclaimRetry = nil
+        reclaimRetryAt = nil
         guard let job = log.nextReclaimJob() else { return }
         isReclaiming = true
         switch job {
@@ -198,8 +198,8 @@ package struct LogWriterCore<D: Disk> {
         case .work(let work):
             let bytes = UInt64(work.relocatedBytes)
             guard bytes > 0, !log.isReclamationUrgent else { return shell.reclaim(work, notBefore: .zero) }
-            let begin = max(shell.now, nextCopy)
-            nextCopy = begin + Interval(nanoseconds: bytes * 1_000_000_000 / UInt64(relocationRate))
+            let begin = max(shell.now, nextCopyAt)
+            nextCopyAt = begin + Interval(nanoseconds: bytes * 1_000_000_000 / UInt64(relocationRate))
             shell.reclaim(work, notBefore: begin)
         }
     }
@@ -207,7 +207,7 @@ package struct LogWriterCore<D: Disk> {
     private mutating func reclaimed(_ outcome: ReclaimOutcome, in shell: some LogWriterShell<D>) {
         invariant(isReclaiming, "each compaction job has one outcome")
         isReclaiming = false
-        if outcome.failure != nil { reclaimRetry = roundBegan + Self.jobRetry }
+        if outcome.failure != nil { reclaimRetryAt = roundBegan + Self.jobRetryDelay }
         log.reclaimed(outcome)
         let retired = log.takeRetiredSegments()
         if !retired.isEmpty { shell.retired(retired) }

@@ -17,7 +17,7 @@ package struct LogWriterInput<File: Sendable>: Sendable {
     /// The new state of the disk alarm, if it has changed.
     package var hasDiskAlarm: Bool?
     /// Asks the log to delete a prepared segment for a few seconds, so that another thread can use its disk space.
-    package var lendsSegment = false
+    package var shouldLendSegment = false
     package var isStopping = false
 
     package init(_ configuration: LogConfiguration) {
@@ -28,7 +28,7 @@ package struct LogWriterInput<File: Sendable>: Sendable {
 
     /// Whether any input other than a submission requires a round now.
     package var isUrgent: Bool {
-        reclaimOutcome != nil || preparation != nil || scrubStep != nil || hasDiskAlarm != nil || lendsSegment
+        reclaimOutcome != nil || preparation != nil || scrubStep != nil || hasDiskAlarm != nil || shouldLendSegment
             || isStopping || releasedBytes > releaseLimit
     }
 

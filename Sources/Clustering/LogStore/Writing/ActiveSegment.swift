@@ -71,7 +71,7 @@ struct FrameChain: Sendable {
 
 /// The log's initial state, produced by recovery.
 struct LogStart<D: Disk>: Sendable {
-    var identity: StoreIdentity
+    var identity: DirectoryIdentity
     var active: ActiveSegment<D.File>
     var ready: [PreparedSegment<D.File>]
     var nextSegment: UInt32
@@ -79,17 +79,17 @@ struct LogStart<D: Disk>: Sendable {
     var nextSequence: UInt64
     var chain: FrameChain
     /// The size and live data of the active segment and of every other segment that holds data.
-    var accounts: SegmentAccounts
-    var ledger = ControlLedger()
+    var accounts: SegmentUsageTable
+    var ledger = ControlRecordTracker()
     /// The record lists of sealed segments whose footers are damaged, rebuilt by scanning the files.
     var contents: [SegmentContents]
 
     /// Counts the recovered records as live data. Compaction treats everything else in the segments as garbage.
-    mutating func settle(
-        _ store: RecoveredStore, controls: [ControlRecord], evidence: [ControlRecord],
+    mutating func countLiveRecords(
+        _ recovered: RecoveredDirectory, controls: [ControlRecord], evidence: [ControlRecord],
         tombstones: [(item: RecoveredItem, bound: UInt32)]
     ) {
-        for group in store.groups {
+        for group in recovered.groups {
             for entry in group.retained { accounts.add(entry.segment, bytes: Int(entry.length)) }
             for entry in group.entries { accounts.add(entry.segment, bytes: Int(entry.length)) }
         }

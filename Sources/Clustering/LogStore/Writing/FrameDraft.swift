@@ -39,7 +39,7 @@ struct FrameDraft: Sendable {
     /// The records that compaction is moving, each with its old location and its new offset within this batch.
     var copies: [(record: LocatedRecord, offset: Int)] = []
     /// The log's newest segment at the time when compaction chose the records that this batch copies.
-    var copiesCheckSegment: UInt32 = 0
+    var copiesSelectionSegment: UInt32 = 0
 
     /// Whether this log frame is empty and serves only to prove to recovery that the previous frame was synced.
     var isOnlySyncMarker: Bool { completions.isEmpty && copies.isEmpty }
@@ -65,7 +65,7 @@ struct FrameDraft: Sendable {
             completions.append(LogCompletion(ticket: submission.ticket, locations: locations))
         }
         if let batch {
-            copiesCheckSegment = batch.checkSegment
+            copiesSelectionSegment = batch.selectionSegment
             for copy in batch.records {
                 encoder.relocated(copy.record)
                 copies.append((copy.record, recordsLength))

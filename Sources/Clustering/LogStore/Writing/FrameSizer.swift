@@ -23,8 +23,8 @@ package struct FrameSizer: Sendable {
 
     package mutating func synced(bytes: Int, in time: Interval) {
         // The estimate ignores the fixed time of a write, so it errs towards smaller frames.
-        let fitting = Int(UInt64(bytes) * FrameSizer.longestWrite.nanoseconds / max(time.nanoseconds, 1))
-        let wanted = time > FrameSizer.longestWrite ? fitting : max(limit, fitting)
-        limit = min(max(wanted, bounds.lowerBound), bounds.upperBound)
+        let bytesPerLongestWrite = Int(UInt64(bytes) * FrameSizer.longestWrite.nanoseconds / max(time.nanoseconds, 1))
+        let newLimit = time > FrameSizer.longestWrite ? bytesPerLongestWrite : max(limit, bytesPerLongestWrite)
+        limit = min(max(newLimit, bounds.lowerBound), bounds.upperBound)
     }
 }

@@ -27,8 +27,8 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     /// A sync failed, so the file's contents are unknown.
     private var hasFailedSync = false
     private var file: D.File?
-    private var written = 0
-    /// The file is preallocated to its full length, so everything after `written` reads as zeros.
+    private var writtenBytes = 0
+    /// The file is preallocated to its full length, so everything after `writtenBytes` reads as zeros.
     private var isAllocated = false
     private let zeros: Bytes
 
@@ -79,16 +79,16 @@ package struct SegmentPreparation<D: Disk>: Sendable {
             self.file = file
             isAllocated = try disk.reserve(file, count: size)
             try disk.write(file, at: 0, [header.encode()])
-            written = SegmentHeader.size
+            writtenBytes = SegmentHeader.size
         }
-        let count = min(bytes, size - written)
+        let count = min(bytes, size - writtenBytes)
         if count > 0 {
-            try disk.write(file, at: written, zeros(count))
-            written += count
+            try disk.write(file, at: writtenBytes, zeros(count))
+            writtenBytes += count
         }
         // Sync every step, so that the device's queue stays short for the log's own syncs.
         try sync(file)
-        guard written == size || (isAllocated && (isUrgent || followsSharedSegment)) else { return nil }
+        guard writtenBytes == size || (isAllocated && (isUrgent || followsSharedSegment)) else { return nil }
         return try finish(file)
     }
 
@@ -118,8 +118,8 @@ package struct SegmentPreparation<D: Disk>: Sendable {
             try disk.remove(temporaryName)
             return nil
         }
-        let cleared = min(SegmentHeader.clearedSize, size) - SegmentHeader.size
-        try disk.write(file, at: 0, [header.encode(), zeros[0..<cleared]])
+        let clearedBytes = min(SegmentHeader.clearedSize, size) - SegmentHeader.size
+        try disk.write(file, at: 0, [header.encode(), zeros[0..<clearedBytes]])
         try sync(file)
         return try finish(file)
     }

@@ -24,7 +24,7 @@ package struct DialCandidates: Sendable {
     /// The progress of one kind of connection through the peer's addresses.
     private struct Search: Sendable {
         /// The address of the last successful dial, which is tried first while it remains a candidate.
-        var good: PeerAddress?
+        var lastGoodAddress: PeerAddress?
         var dialled: PeerAddress?
         /// The failed dials of this pass over the addresses, oldest first. Untried addresses go before any retry,
         /// because frequent retries could otherwise starve the last addresses.
@@ -35,9 +35,9 @@ package struct DialCandidates: Sendable {
 
     package var configured: PeerAddress { didSet { update() } }
     /// The listening address that the peer announced in its handshake.
-    private var advertised: PeerAddress?
+    private var advertisedAddress: PeerAddress?
     /// The IP address from which the peer last connected.
-    private var seen: String?
+    private var lastSourceHost: String?
     /// The resolved IP addresses of each host name.
     private var addresses: [String: [String]] = [:]
     private var searches: [PeerConnectionKind: Search] = [:]
@@ -52,7 +52,7 @@ package struct DialCandidates: Sendable {
 
     /// The peer's host names, which the caller must resolve.
     package var names: Set<String> {
-        Set([configured, advertised].compactMap { $0 }.filter { !$0.isNumeric }.map(\.host))
+        Set([configured, advertisedAddress].compactMap { $0 }.filter { !$0.isNumeric }.map(\.host))
     }
 
     // MARK: - Dialling
@@ -60,9 +60,10 @@ package struct DialCandidates: Sendable {
     /// Returns the next address to dial, or nil if none is known.
     package mutating func next(for kind: PeerConnectionKind) -> PeerAddress? {
         var search = searches[kind, default: Search()]
-        let untried = all.filter { candidate in !search.failures.contains { $0.candidate == candidate } }
+        let untriedAddresses = all.filter { candidate in !search.failures.contains { $0.candidate == candidate } }
         search.dialled =
-            untried.first { $0 == search.good } ?? untried.first ?? search.failures.first { $0.isOutdated }?.candidate
+            untriedAddresses.first { $0 == search.lastGoodAddress } ?? untriedAddresses.first
+            ?? search.failures.first { $0.isOutdated }?.candidate
         search.isOutdated = false
         searches[kind] = search
         return search.dialled
@@ -80,10 +81,10 @@ package struct DialCandidates: Sendable {
         }
         let failures = search.failures
         precondition(failures.count <= all.count, "more failures than candidates")
-        let isOver = failures.count == all.count && !failures.contains { $0.isOutdated }
-        if isOver { search.failures = [] }
+        let haveAllFailed = failures.count == all.count && !failures.contains { $0.isOutdated }
+        if haveAllFailed { search.failures = [] }
         searches[kind] = search
-        guard isOver else { return nil }
+        guard haveAllFailed else { return nil }
         return all.count <= 1 ? reason : failures.map { "\($0.candidate): \($0.reason)" }.joined(separator: "; ")
     }
 
@@ -91,15 +92,15 @@ package struct DialCandidates: Sendable {
 
     /// Records an authenticated connection with the peer, which advertises the address `listen`.
     package mutating func opened(_ kind: PeerConnectionKind, _ opening: Opening, listen: PeerAddress?) {
-        advertised = listen ?? advertised
+        advertisedAddress = listen ?? advertisedAddress
         switch opening {
         case .dialled:
             let candidate = searches[kind]?.dialled
-            searches[kind] = Search(good: candidate, dialled: candidate)
+            searches[kind] = Search(lastGoodAddress: candidate, dialled: candidate)
         case .accepted(let host):
-            seen = host ?? seen
+            lastSourceHost = host ?? lastSourceHost
             // The peer is alive, so addresses that just failed may work now.
-            startOver()
+            allowRetries()
         }
         update()
     }
@@ -111,7 +112,7 @@ package struct DialCandidates: Sendable {
         update()
     }
 
-    private mutating func startOver() {
+    private mutating func allowRetries() {
         for (kind, found) in searches {
             var search = found
             search.failures.removeAll { !all.contains($0.candidate) }
@@ -124,18 +125,18 @@ package struct DialCandidates: Sendable {
     private mutating func update() {
         addresses = addresses.filter { names.contains($0.key) }
         // Port 0 only asks the kernel to choose a port, so it cannot be dialled.
-        let port = advertised.flatMap { $0.port == 0 ? nil : $0.port } ?? configured.port
-        var candidates = numeric(configured) + (advertised.map(numeric) ?? [])
-        if let seen { candidates.append(PeerAddress(host: seen, port: port)) }
-        var known: Set<PeerAddress> = []
-        candidates = candidates.filter { $0.port != 0 && known.insert($0).inserted }
+        let port = advertisedAddress.flatMap { $0.port == 0 ? nil : $0.port } ?? configured.port
+        var candidates = ipAddresses(configured) + (advertisedAddress.map(ipAddresses) ?? [])
+        if let lastSourceHost { candidates.append(PeerAddress(host: lastSourceHost, port: port)) }
+        var distinctCandidates: Set<PeerAddress> = []
+        candidates = candidates.filter { $0.port != 0 && distinctCandidates.insert($0).inserted }
         guard candidates != all else { return }
         all = candidates
-        startOver()
+        allowRetries()
     }
 
     /// Returns the known IP addresses for `address`; none for a wildcard such as 0.0.0.0.
-    private func numeric(_ address: PeerAddress) -> [PeerAddress] {
+    private func ipAddresses(_ address: PeerAddress) -> [PeerAddress] {
         if address.isWildcard { return [] }
         if address.isNumeric { return [address] }
         return (addresses[address.host] ?? []).map { PeerAddress(host: $0, port: address.port) }

@@ -56,7 +56,7 @@ package struct FrameAuthenticator: Sendable {
     private static func hmacInput(_ frame: PeerFrame, counter: UInt64) -> Bytes {
         var writer = ByteWriter(capacity: frame.payload.count + 2 + counterSize)
         writer.write(frame.kind.rawValue)
-        writer.write(UInt8((frame.isContinued ? 1 : 0) | (frame.hasTotal ? 2 : 0)))
+        writer.write(UInt8((frame.isContinued ? 1 : 0) | (frame.hasMessageLength ? 2 : 0)))
         writer.write(frame.payload)
         writer.write(counter)
         return writer.take()

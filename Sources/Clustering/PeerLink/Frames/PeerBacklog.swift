@@ -45,15 +45,15 @@ package struct PeerBacklog {
     /// Removes and returns the payload of the next frame: a whole message, or a chunk of a large one.
     ///
     /// - Parameter announcesTotal: Whether a message's first chunk carries the length of the whole message.
-    package mutating func next(announcesTotal: Bool) -> Chunk? {
+    package mutating func next(announcesMessageLength: Bool) -> Chunk? {
         invariant(!messages.isEmpty || byteCount == 0, "the byte count covers exactly the queued messages")
         guard var message = messages.popFirst() else { return nil }
-        if message.count <= PeerFrame.wholeMessage {
+        if message.count <= PeerFrame.unchunkedMessageLimit {
             byteCount -= message.count
             return Chunk(parts: message.parts, count: message.count, isContinued: false, total: nil)
         }
         let count = min(PeerFrame.chunkSize, message.count - message.sent)
-        let total = announcesTotal && message.sent == 0 ? message.count : nil
+        let total = announcesMessageLength && message.sent == 0 ? message.count : nil
         let parts = message.take(count)
         byteCount -= count
         precondition(byteCount >= message.count - message.sent, "backlog bytes miscounted")
@@ -65,12 +65,12 @@ package struct PeerBacklog {
 
 extension PeerBacklog.Message {
     mutating func take(_ count: Int) -> [Bytes] {
-        var taken: [Bytes] = []
-        var missing = count
-        while missing > 0 {
-            let step = min(missing, parts[part].count - offset)
-            if step > 0 { taken.append(parts[part][offset..<offset + step]) }
-            missing -= step
+        var chunkParts: [Bytes] = []
+        var remainingBytes = count
+        while remainingBytes > 0 {
+            let step = min(remainingBytes, parts[part].count - offset)
+            if step > 0 { chunkParts.append(parts[part][offset..<offset + step]) }
+            remainingBytes -= step
             offset += step
             if offset == parts[part].count && part + 1 < parts.count {
                 // Release each buffer as soon as it has been consumed.
@@ -80,6 +80,6 @@ extension PeerBacklog.Message {
             }
         }
         sent += count
-        return taken
+        return chunkParts
     }
 }

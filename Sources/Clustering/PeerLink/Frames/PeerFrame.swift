@@ -50,7 +50,7 @@ package struct PeerFrame: Sendable {
     /// The maximum payload of the `welcome` frame, which ends the handshake.
     package static let maximumWelcomePayload = 64 << 10
     /// The largest message that is sent in one frame. A usual batch of small messages stays below this size.
-    package static let wholeMessage = 2 << 20
+    package static let unchunkedMessageLimit = 2 << 20
     /// The size of the chunks into which a message is split if it is too large for one frame.
     package static let chunkSize = 256 << 10
 
@@ -58,25 +58,26 @@ package struct PeerFrame: Sendable {
     /// Whether the message continues in the next frame.
     package var isContinued: Bool
     /// Whether the payload begins with the length of the whole message.
-    package var hasTotal: Bool
+    package var hasMessageLength: Bool
     /// At most `maximumPayload` bytes.
     package var payload: Bytes
 
-    package init(kind: PeerFrameKind, isContinued: Bool = false, hasTotal: Bool = false, payload: Bytes) {
+    package init(kind: PeerFrameKind, isContinued: Bool = false, hasMessageLength: Bool = false, payload: Bytes) {
         self.kind = kind
         self.isContinued = isContinued
-        self.hasTotal = hasTotal
+        self.hasMessageLength = hasMessageLength
         self.payload = payload
     }
 
     /// Fills in the header at the start of `frame`. The payload must already follow the space for the header.
     package static func seal(
-        _ frame: UnsafeMutableRawBufferPointer, kind: PeerFrameKind, isContinued: Bool = false, hasTotal: Bool = false
+        _ frame: UnsafeMutableRawBufferPointer, kind: PeerFrameKind, isContinued: Bool = false,
+        hasMessageLength: Bool = false
     ) {
         precondition(frame.count >= headerSize && frame.count - headerSize <= maximumPayload)
         frame.storeBytes(of: UInt32(frame.count - headerSize).littleEndian, toByteOffset: 0, as: UInt32.self)
         frame.storeBytes(of: kind.rawValue, toByteOffset: 8, as: UInt8.self)
-        frame.storeBytes(of: (isContinued ? 1 : 0) | (hasTotal ? 2 : 0), toByteOffset: 9, as: UInt8.self)
+        frame.storeBytes(of: (isContinued ? 1 : 0) | (hasMessageLength ? 2 : 0), toByteOffset: 9, as: UInt8.self)
         frame.storeBytes(of: 0, toByteOffset: 10, as: UInt16.self)
         let bytes = UnsafeRawBufferPointer(frame)
         let length = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: bytes[0..<4]))
@@ -92,7 +93,7 @@ package struct PeerFrame: Sendable {
             payload.withUnsafeBytes {
                 UnsafeMutableRawBufferPointer(rebasing: frame[PeerFrame.headerSize...]).copyMemory(from: $0)
             }
-            PeerFrame.seal(frame, kind: kind, isContinued: isContinued, hasTotal: hasTotal)
+            PeerFrame.seal(frame, kind: kind, isContinued: isContinued, hasMessageLength: hasMessageLength)
             return size
         }
     }

@@ -10,17 +10,17 @@ package struct PeerFrameReader: ~Copyable, Sendable {
         var seed: UInt32
         var kind: PeerFrameKind
         var isContinued: Bool
-        var hasTotal: Bool
+        var hasMessageLength: Bool
 
         func frame(_ payload: Bytes) -> PeerFrame {
-            PeerFrame(kind: kind, isContinued: isContinued, hasTotal: hasTotal, payload: payload)
+            PeerFrame(kind: kind, isContinued: isContinued, hasMessageLength: hasMessageLength, payload: payload)
         }
     }
 
     /// The longest payload accepted; checked before anything is allocated for it.
     package var limit: Int
     /// Bytes of a header that was cut by the end of a read.
-    private var head = ByteWriter()
+    private var partialHeader = ByteWriter()
     private var header: Header?
     /// The part of the current frame's payload that has arrived so far.
     private var payload = ByteWriter()
@@ -28,7 +28,7 @@ package struct PeerFrameReader: ~Copyable, Sendable {
     package init(limit: Int) { self.limit = limit }
 
     /// Whether the stream ended between two frames.
-    package var isAtBoundary: Bool { header == nil && head.isEmpty }
+    package var isAtBoundary: Bool { header == nil && partialHeader.isEmpty }
 
     /// Returns the next complete frame in `input` and advances `offset`. Returns nil if more input is needed.
     package mutating func next(
@@ -48,9 +48,9 @@ package struct PeerFrameReader: ~Copyable, Sendable {
             return current.frame(Bytes(copying: slice))
         }
         if payload.isEmpty { payload = ByteWriter(capacity: current.length) }
-        let taken = min(available, current.length - payload.count)
-        payload.write(UnsafeRawBufferPointer(rebasing: input[offset..<offset + taken]))
-        offset += taken
+        let copiedCount = min(available, current.length - payload.count)
+        payload.write(UnsafeRawBufferPointer(rebasing: input[offset..<offset + copiedCount]))
+        offset += copiedCount
         guard payload.count == current.length else { return nil }
         header = nil
         let bytes = payload.take()
@@ -62,16 +62,16 @@ package struct PeerFrameReader: ~Copyable, Sendable {
         _ input: UnsafeRawBufferPointer, at offset: inout Int
     ) throws(PeerFrameFailure) -> Header? {
         let available = input.count - offset
-        if head.isEmpty && available >= PeerFrame.headerSize {
+        if partialHeader.isEmpty && available >= PeerFrame.headerSize {
             let slice = UnsafeRawBufferPointer(rebasing: input[offset..<offset + PeerFrame.headerSize])
             offset += PeerFrame.headerSize
             return try PeerFrameReader.parse(slice, limit: limit)
         }
-        let taken = min(available, PeerFrame.headerSize - head.count)
-        head.write(UnsafeRawBufferPointer(rebasing: input[offset..<offset + taken]))
-        offset += taken
-        guard head.count == PeerFrame.headerSize else { return nil }
-        let bytes = head.take()
+        let copiedCount = min(available, PeerFrame.headerSize - partialHeader.count)
+        partialHeader.write(UnsafeRawBufferPointer(rebasing: input[offset..<offset + copiedCount]))
+        offset += copiedCount
+        guard partialHeader.count == PeerFrame.headerSize else { return nil }
+        let bytes = partialHeader.take()
         let limit = limit
         return try bytes.withUnsafeBytes { buffer throws(PeerFrameFailure) in
             try PeerFrameReader.parse(buffer, limit: limit)
@@ -88,7 +88,7 @@ package struct PeerFrameReader: ~Copyable, Sendable {
             length: length,
             checksum: UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: 4, as: UInt32.self)),
             seed: CRC32C.checksum(UnsafeRawBufferPointer(rebasing: bytes[8..<12]), seed: seed),
-            kind: kind, isContinued: bytes[9] & 1 != 0, hasTotal: bytes[9] & 2 != 0)
+            kind: kind, isContinued: bytes[9] & 1 != 0, hasMessageLength: bytes[9] & 2 != 0)
     }
 }
 
@@ -106,7 +106,7 @@ package struct PeerMessageAssembler: ~Copyable, Sendable {
 
     /// Adds a frame and returns the completed message, or nil if more chunks follow.
     package mutating func add(_ frame: consuming PeerFrame) throws(PeerFrameFailure) -> Bytes? {
-        if frame.hasTotal { frame.payload = try begin(frame) }
+        if frame.hasMessageLength { frame.payload = try begin(frame) }
         if let total {
             guard frame.payload.count <= total - parts.count else { throw .chunks }
         } else {
@@ -123,16 +123,17 @@ package struct PeerMessageAssembler: ~Copyable, Sendable {
     /// Reads the message's length from its first chunk, and returns the rest of the chunk.
     private mutating func begin(_ frame: borrowing PeerFrame) throws(PeerFrameFailure) -> Bytes {
         let payload = frame.payload
-        guard parts.isEmpty, total == nil, frame.isContinued, payload.count >= PeerMessageAssembler.totalSize else {
+        guard parts.isEmpty, total == nil, frame.isContinued, payload.count >= PeerMessageAssembler.messageLengthSize
+        else {
             throw .chunks
         }
         let total = payload.withUnsafeBytes { Int(UInt32(littleEndian: $0.loadUnaligned(as: UInt32.self))) }
         guard total <= limit else { throw .messageTooLong(limit: limit) }
         self.total = total
         parts = ByteWriter(capacity: total)
-        return payload[PeerMessageAssembler.totalSize..<payload.count]
+        return payload[PeerMessageAssembler.messageLengthSize..<payload.count]
     }
 
     /// The size of the message length field at the start of a first chunk.
-    package static let totalSize = 4
+    package static let messageLengthSize = 4
 }

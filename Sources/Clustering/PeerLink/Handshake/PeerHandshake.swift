@@ -11,22 +11,24 @@ package struct AuthenticatedPeer: Hashable, Sendable {
     package var features: UInt64
     /// Counts the attempts of the dialling process, so that the newer of two connections wins.
     package var attempt: UInt64
-    /// The peer's worker thread layout or, on a worker's connection, the worker's number; see `PeerHello.lane`.
-    package var lane: UInt16
+    /// The peer's worker thread layout or, on a worker's connection, the worker's number; see `PeerHello.workerCode`.
+    package var workerCode: UInt16
     /// The listening address that the peer advertises; nil if it runs an older release.
     package var listen: PeerAddress?
     /// How far the peer's data directory had advanced at startup; nil if it runs an older release.
-    package var found: StartupLogPosition?
+    package var positionAtStartup: StartupLogPosition?
 }
 
 #if TEST_HOOKS
     extension AuthenticatedPeer {
         /// A peer of the simulator, which runs no handshake.
         package init(
-            simulated identity: PeerIdentity, cluster: ClusterID?, features: UInt64, found: StartupLogPosition?
+            simulated identity: PeerIdentity, cluster: ClusterID?, features: UInt64,
+            positionAtStartup: StartupLogPosition?
         ) {
             self.init(
-                identity: identity, cluster: cluster, version: 0, features: features, attempt: 0, lane: 0, found: found)
+                identity: identity, cluster: cluster, version: 0, features: features, attempt: 0, workerCode: 0,
+                positionAtStartup: positionAtStartup)
         }
     }
 #endif
@@ -95,7 +97,7 @@ package struct PeerHandshake: Sendable {
         package var cluster: ClusterID?
         package var kind: PeerConnectionKind
         /// This node's worker thread layout or, on a worker's connection, the worker's number.
-        package var lane: UInt16 = 0
+        package var workerCode: UInt16 = 0
         /// The optional features that this node supports, as bits.
         package var features: UInt64 = 0
         package var protocols = PeerHandshake.protocols
@@ -104,7 +106,7 @@ package struct PeerHandshake: Sendable {
         /// Where this node listens for its peers.
         package var listen: PeerAddress
         /// How far this node's data directory had advanced at startup, so that peers can detect a rollback.
-        package var found: StartupLogPosition?
+        package var positionAtStartup: StartupLogPosition?
         /// Counts the attempts of the dialling process, so that the newer of two connections wins.
         package var attempt: UInt64 = 0
         /// 32 fresh random bytes.
@@ -248,8 +250,8 @@ package struct PeerHandshake: Sendable {
         peer = AuthenticatedPeer(
             identity: hello.identity, cluster: hello.cluster,
             version: min(hello.protocols.upperBound, parameters.protocols.upperBound),
-            features: hello.features & parameters.features, attempt: hello.attempt, lane: hello.lane,
-            listen: hello.listen, found: hello.found)
+            features: hello.features & parameters.features, attempt: hello.attempt, workerCode: hello.workerCode,
+            listen: hello.listen, positionAtStartup: hello.positionAtStartup)
         state = .proof
         if role == .acceptor {
             return HandshakeStep(output: makeHello(to: hello.identity.node), outcome: .pending)
@@ -260,13 +262,13 @@ package struct PeerHandshake: Sendable {
     }
 
     private func check(_ hello: PeerHello) throws(PeerRefusal) {
-        let mine = parameters.protocols
-        let theirs = hello.protocols
-        guard mine.overlaps(theirs) else {
+        let ownVersions = parameters.protocols
+        let peerVersions = hello.protocols
+        guard ownVersions.overlaps(peerVersions) else {
             throw PeerRefusal(
                 .version,
-                "\(parameters.identity.node) supports protocol versions \(mine), but "
-                    + "\(hello.identity.node) supports \(theirs)")
+                "\(parameters.identity.node) supports protocol versions \(ownVersions), but "
+                    + "\(hello.identity.node) supports \(peerVersions)")
         }
         guard hello.kind == parameters.kind else {
             throw PeerRefusal(.malformed, "the hello frame is for another kind of connection")
@@ -279,9 +281,9 @@ package struct PeerHandshake: Sendable {
         guard node != parameters.identity.node else {
             throw PeerRefusal(.unknownNode, "\(node) connected to itself, or two nodes have the same number")
         }
-        if let ours = parameters.cluster, let other = hello.cluster, ours != other {
+        if let ownCluster = parameters.cluster, let other = hello.cluster, ownCluster != other {
             throw PeerRefusal(
-                .cluster, "\(parameters.identity.node) is in cluster \(ours), but \(node) is in cluster \(other)")
+                .cluster, "\(parameters.identity.node) is in cluster \(ownCluster), but \(node) is in cluster \(other)")
         }
         if hello.nonce == parameters.nonce { throw PeerRefusal(.secret, "the peer sent this node's own nonce back") }
     }
@@ -305,9 +307,10 @@ package struct PeerHandshake: Sendable {
 
     private mutating func makeHello(to node: NodeID) -> Bytes {
         let hello = PeerHello(
-            protocols: parameters.protocols, kind: parameters.kind, lane: parameters.lane, cluster: parameters.cluster,
+            protocols: parameters.protocols, kind: parameters.kind, workerCode: parameters.workerCode,
+            cluster: parameters.cluster,
             identity: parameters.identity, to: node, features: parameters.features, attempt: parameters.attempt,
-            nonce: parameters.nonce, listen: parameters.listen, found: parameters.found)
+            nonce: parameters.nonce, listen: parameters.listen, positionAtStartup: parameters.positionAtStartup)
         ownHello = hello.encode()
         var writer = ByteWriter()
         PeerFrame(kind: .hello, payload: ownHello).encode(into: &writer)
@@ -324,15 +327,15 @@ package struct PeerHandshake: Sendable {
     }
 
     /// The domain separation labels for the HMAC. They differ because a proof is sent in the clear and a key never is.
-    private enum Purpose: String {
+    private enum HMACLabel: String {
         case proof = "warren peer"
         case frameKey = "warren frame key"
     }
 
     /// Returns the bytes from which the proof or the frame key of `side` is computed.
-    private func hmacInput(_ purpose: Purpose, of side: Role) -> Bytes {
+    private func hmacInput(_ label: HMACLabel, of side: Role) -> Bytes {
         var writer = ByteWriter()
-        writer.writeLengthPrefixed(purpose.rawValue + (side == .dialler ? " dialler" : " acceptor"))
+        writer.writeLengthPrefixed(label.rawValue + (side == .dialler ? " dialler" : " acceptor"))
         var pairs = [(own: ownHello, peer: peerHello)]
         if signsFrames, let certificates { pairs.append((certificates.own, certificates.peer)) }
         for (own, peer) in pairs {

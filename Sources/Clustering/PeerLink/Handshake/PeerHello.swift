@@ -43,7 +43,7 @@ struct PeerHello: Hashable, Sendable {
     var protocols: ClosedRange<UInt16>
     var kind: PeerConnectionKind
     /// On a main data connection, `PeerLinkConfiguration.layout`. On a worker's connection, that worker's number.
-    var lane: UInt16
+    var workerCode: UInt16
     var cluster: ClusterID?
     var identity: PeerIdentity
     /// The node that the sender expects at the other end.
@@ -55,7 +55,7 @@ struct PeerHello: Hashable, Sendable {
     /// The sender's listening address; nil if it runs an older release.
     var listen: PeerAddress?
     /// How far the sender's data directory had advanced at startup; nil for older releases. Sent only with `listen`.
-    var found: StartupLogPosition?
+    var positionAtStartup: StartupLogPosition?
 
     func encode() -> Bytes {
         var writer = ByteWriter(capacity: 128)
@@ -63,12 +63,12 @@ struct PeerHello: Hashable, Sendable {
         writer.write(protocols.lowerBound)
         writer.write(protocols.upperBound)
         writer.write(kind.rawValue)
-        writer.write(lane)
+        writer.write(workerCode)
         writer.write(UInt8(cluster == nil ? 0 : 1))
         writer.write(cluster?.high ?? 0)
         writer.write(cluster?.low ?? 0)
         writer.write(identity.node.rawValue)
-        writer.write(store: identity.store)
+        writer.write(store: identity.directoryID)
         writer.write(identity.incarnation.rawValue)
         writer.write(to.rawValue)
         writer.write(features)
@@ -77,23 +77,23 @@ struct PeerHello: Hashable, Sendable {
         if let listen {
             writer.write(listen.port)
             writer.writeLengthPrefixed(listen.host)
-            if let found {
-                writer.write(found.incarnation.rawValue)
-                writer.write(found.frame)
+            if let positionAtStartup {
+                writer.write(positionAtStartup.incarnation.rawValue)
+                writer.write(positionAtStartup.frame)
             }
         }
         return writer.take()
     }
 
     init(
-        protocols: ClosedRange<UInt16>, kind: PeerConnectionKind, lane: UInt16, cluster: ClusterID?,
+        protocols: ClosedRange<UInt16>, kind: PeerConnectionKind, workerCode: UInt16, cluster: ClusterID?,
         identity: PeerIdentity, to: NodeID, features: UInt64, attempt: UInt64, nonce: Bytes,
-        listen: PeerAddress? = nil, found: StartupLogPosition? = nil
+        listen: PeerAddress? = nil, positionAtStartup: StartupLogPosition? = nil
     ) {
         precondition(nonce.count == PeerHello.nonceSize)
         self.protocols = protocols
         self.kind = kind
-        self.lane = lane
+        self.workerCode = workerCode
         self.cluster = cluster
         self.identity = identity
         self.to = to
@@ -101,7 +101,7 @@ struct PeerHello: Hashable, Sendable {
         self.attempt = attempt
         self.nonce = nonce
         self.listen = listen
-        self.found = found
+        self.positionAtStartup = positionAtStartup
     }
 
     init(decoding bytes: Bytes) throws(DecodingFailure) {
@@ -119,14 +119,14 @@ struct PeerHello: Hashable, Sendable {
         protocols = lowest...highest
         guard let kind = PeerConnectionKind(rawValue: try reader.read()) else { throw .invalid("connection kind") }
         self.kind = kind
-        lane = try reader.read()
+        workerCode = try reader.read()
         let hasCluster: UInt8 = try reader.read()
         guard hasCluster <= 1 else { throw .invalid("cluster flag") }
         let cluster = ClusterID(high: try reader.read(), low: try reader.read())
         self.cluster = hasCluster == 1 ? cluster : nil
         let node = NodeID(try reader.read())
-        let store = try reader.readStore()
-        identity = PeerIdentity(node: node, store: store, incarnation: Incarnation(try reader.read()))
+        let directoryID = try reader.readStore()
+        identity = PeerIdentity(node: node, directoryID: directoryID, incarnation: Incarnation(try reader.read()))
         to = NodeID(try reader.read())
         features = try reader.read()
         attempt = try reader.read()
@@ -135,6 +135,6 @@ struct PeerHello: Hashable, Sendable {
         let port: UInt16 = try reader.read()
         listen = PeerAddress(host: try reader.readString(limit: PeerHello.hostLimit), port: port)
         guard !reader.isAtEnd else { return }
-        found = StartupLogPosition(incarnation: Incarnation(try reader.read()), frame: try reader.read())
+        positionAtStartup = StartupLogPosition(incarnation: Incarnation(try reader.read()), frame: try reader.read())
     }
 }

@@ -23,16 +23,16 @@ extension ClusterID: CustomStringConvertible {
 /// A higher incarnation proves that all earlier processes are dead. A new directory ID means that the disk was lost.
 package struct PeerIdentity: Hashable, Sendable {
     package var node: NodeID
-    package var store: StoreID
+    package var directoryID: StoreID
     package var incarnation: Incarnation
 
-    package init(node: NodeID, store: StoreID, incarnation: Incarnation) {
+    package init(node: NodeID, directoryID: StoreID, incarnation: Incarnation) {
         self.node = node
-        self.store = store
+        self.directoryID = directoryID
         self.incarnation = incarnation
     }
 }
 
 extension PeerIdentity: CustomStringConvertible {
-    package var description: String { "\(node) \(incarnation) store \(store)" }
+    package var description: String { "\(node) \(incarnation) store \(directoryID)" }
 }

@@ -23,7 +23,7 @@ package enum PeerRefusalCode: UInt8, Hashable, Sendable {
     /// The process is refused permanently: its data directory was replaced, or its release is too old for the cluster.
     case retired = 11
     /// The node's data directory was rolled back, so it has lost acknowledged writes. Sent only to nodes that report
-    /// `AuthenticatedPeer.found`, because older releases cannot decode this code.
+    /// `AuthenticatedPeer.positionAtStartup`, because older releases cannot decode this code.
     case wentBack = 12
     /// The node's data directory was rolled back, but there may be no majority without it. An operator must decide.
     case older = 13

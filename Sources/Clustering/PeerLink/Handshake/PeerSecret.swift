@@ -33,10 +33,10 @@ package struct PeerSecret: Sendable {
         message.withUnsafeBytes { message in
             [UInt8](unsafeUninitializedCapacity: Int(EVP_MAX_MD_SIZE)) { code, length in
                 var written: UInt32 = 0
-                let made = HMAC(
+                let digestPointer = HMAC(
                     EVP_sha256(), key, Int32(key.count), message.bindMemory(to: UInt8.self).baseAddress, message.count,
                     code.baseAddress, &written)
-                length = made == nil ? 0 : Int(written)
+                length = digestPointer == nil ? 0 : Int(written)
             }
         }
     }

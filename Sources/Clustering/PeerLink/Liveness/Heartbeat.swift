@@ -12,9 +12,9 @@ package struct Heartbeat: Hashable, Sendable {
     /// The sender's monotonic clock; comparable only with other heartbeats of the same incarnation.
     package var sentAt: Instant
     /// Age of the sender's oldest unfinished fdatasync; zero when none is under way.
-    package var diskAge: Interval
+    package var pendingSyncTime: Interval
     /// How long the sender's slowest event loop has been unresponsive; zero if all loops respond.
-    package var loopAge: Interval
+    package var loopStallTime: Interval
     /// Digest of the groups that the sender leads and this peer follows, with their terms.
     package var digest: UInt64
     /// The number of the sender's last durable log frame, or 0 if there is none; nil for an older release.
@@ -25,16 +25,16 @@ package struct Heartbeat: Hashable, Sendable {
     package var failureTimeout: Interval?
 
     package init(
-        node: NodeID, incarnation: Incarnation, sequence: UInt64, sentAt: Instant, diskAge: Interval = .zero,
-        loopAge: Interval = .zero, digest: UInt64 = 0, frame: UInt64? = nil,
+        node: NodeID, incarnation: Incarnation, sequence: UInt64, sentAt: Instant, pendingSyncTime: Interval = .zero,
+        loopStallTime: Interval = .zero, digest: UInt64 = 0, frame: UInt64? = nil,
         wall: WallTime? = nil, failureTimeout: Interval? = nil
     ) {
         self.node = node
         self.incarnation = incarnation
         self.sequence = sequence
         self.sentAt = sentAt
-        self.diskAge = diskAge
-        self.loopAge = loopAge
+        self.pendingSyncTime = pendingSyncTime
+        self.loopStallTime = loopStallTime
         self.digest = digest
         self.frame = frame
         self.wall = wall
@@ -46,8 +46,8 @@ package struct Heartbeat: Hashable, Sendable {
         writer.write(incarnation.rawValue)
         writer.write(sequence)
         writer.write(sentAt.nanoseconds)
-        writer.write(diskAge.nanoseconds)
-        writer.write(loopAge.nanoseconds)
+        writer.write(pendingSyncTime.nanoseconds)
+        writer.write(loopStallTime.nanoseconds)
         writer.write(digest)
         guard let frame else { return }
         writer.write(frame)
@@ -62,8 +62,8 @@ package struct Heartbeat: Hashable, Sendable {
         incarnation = Incarnation(try reader.read())
         sequence = try reader.read()
         sentAt = Instant(nanoseconds: try reader.read())
-        diskAge = Interval(nanoseconds: try reader.read())
-        loopAge = Interval(nanoseconds: try reader.read())
+        pendingSyncTime = Interval(nanoseconds: try reader.read())
+        loopStallTime = Interval(nanoseconds: try reader.read())
         digest = try reader.read()
         if !reader.isAtEnd { frame = try reader.read(UInt64.self) }
         if !reader.isAtEnd { wall = WallTime(milliseconds: try reader.read()) }

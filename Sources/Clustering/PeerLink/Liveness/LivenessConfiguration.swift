@@ -5,15 +5,15 @@ package struct LivenessConfiguration: Hashable, Sendable {
     /// The time between two heartbeats, and between two ticks of the failure detector.
     package var interval = Interval.milliseconds(25)
     /// The lower limit of the adaptive failure timeout.
-    package var minimumSilence = Interval.milliseconds(300)
+    package var minimumFailureTimeout = Interval.milliseconds(300)
     /// The upper limit of the adaptive failure timeout.
-    package var maximumSilence = Interval.seconds(1)
+    package var maximumFailureTimeout = Interval.seconds(1)
     /// A peer is suspected if it reports an fdatasync that has been running for this long.
     package var diskStall = Interval.seconds(1)
     /// A peer is suspected if it reports an event loop stalled for this long. `LoopStallThreshold` adapts the value.
     package var loopStall = Interval.seconds(1)
     /// How late the failure detector's tick may be before it concludes that this node itself was paused.
-    package var ownDelay = Interval.milliseconds(50)
+    package var ownPauseTolerance = Interval.milliseconds(50)
     /// How long a late heartbeat or a false suspicion keeps the failure timeout raised.
     package var memory = Interval.seconds(60)
 
@@ -25,8 +25,8 @@ package struct LivenessConfiguration: Hashable, Sendable {
 
     /// Derives the settings from `timeout`, the shortest silence after which a peer is suspected.
     package init(timeout: Interval) {
-        minimumSilence = timeout
-        maximumSilence = max(maximumSilence, timeout)
+        minimumFailureTimeout = timeout
+        maximumFailureTimeout = max(maximumFailureTimeout, timeout)
         diskStall = max(diskStall, timeout)
         loopStall = max(loopStall, timeout)
         // A longer timeout does not lengthen the interval, because peers may be configured with a shorter timeout.

@@ -20,7 +20,7 @@ package enum SuspicionReason: Hashable, Sendable {
 
 extension SuspicionReason {
     /// Whether the node's process appears to have exited: it announced a shutdown, or its connection was reset.
-    package var isEnd: Bool { self == .linkReset || self == .stopping }
+    package var indicatesExit: Bool { self == .linkReset || self == .stopping }
 }
 
 /// A state change reported by the failure detector. A node alternates between up and suspected, except that a suspected

@@ -7,16 +7,16 @@ import Primitives
 struct LoopStallThreshold: Sendable {
     private static let factorLimit: UInt64 = 16
 
-    private var raised = Interval.zero
+    private var raisedThreshold = Interval.zero
     private var raisedUntil = Instant.zero
 
     func value(now: Instant, configuration: LivenessConfiguration) -> Interval {
-        now < raisedUntil ? raised : configuration.loopStall
+        now < raisedUntil ? raisedThreshold : configuration.loopStall
     }
 
     /// Records that the loop has resumed after a stall of this length.
     mutating func stallEnded(after length: Interval, now: Instant, configuration: LivenessConfiguration) {
-        raised = min(length, configuration.loopStall * (Self.factorLimit / 2)) * 2
+        raisedThreshold = min(length, configuration.loopStall * (Self.factorLimit / 2)) * 2
         raisedUntil = now + configuration.memory
     }
 }

@@ -20,8 +20,8 @@ package struct NodeLiveness: Sendable {
         var resetAt = Instant.zero
         var heartbeatsSinceReset = 0
         /// Until this time, heartbeat gaps are after-effects of an outage and do not adapt the failure timeout.
-        var settlesUntil = Instant.zero
-        var window = ArrivalWindow()
+        var ignoresGapsUntil = Instant.zero
+        var window = HeartbeatGapWindow()
         var loopStall = LoopStallThreshold()
     }
 
@@ -63,12 +63,12 @@ package struct NodeLiveness: Sendable {
     /// Whether a node's heartbeats are arriving and report that its event loops keep up.
     package func isResponsive(_ node: NodeID, now: Instant) -> Bool {
         guard let peer = peer(node), let arrival = peer.lastHeartbeat, let report = peer.report else { return false }
-        return max(now - arrival, report.loopAge) < ConnectionWatchdog.interval
+        return max(now - arrival, report.loopStallTime) < ConnectionWatchdog.interval
     }
 
     /// Returns how long `node` may currently be silent before it is suspected.
     package func threshold(of node: NodeID, now: Instant) -> Interval {
-        guard var peer = peer(node) else { return configuration.maximumSilence }
+        guard var peer = peer(node) else { return configuration.maximumFailureTimeout }
         return peer.window.threshold(now: now, configuration: configuration)
     }
 
@@ -88,7 +88,7 @@ package struct NodeLiveness: Sendable {
     package mutating func heartbeat(_ heartbeat: Heartbeat, now: Instant, into verdicts: inout [LivenessVerdict]) {
         detectOwnPause(now: now, into: &verdicts)
         guard let index = index(of: heartbeat.node) else { return }
-        guard isCurrent(heartbeat.incarnation, at: index, now: now, into: &verdicts) else { return }
+        guard acceptIncarnation(heartbeat.incarnation, at: index, now: now, into: &verdicts) else { return }
         if let last = peers[index].report, last.sequence >= heartbeat.sequence { return }
         let gap = peers[index].lastHeartbeat.map { now - $0 }
         peers[index].report = heartbeat
@@ -103,7 +103,7 @@ package struct NodeLiveness: Sendable {
     ) {
         detectOwnPause(now: now, into: &verdicts)
         guard let index = index(of: node) else { return }
-        guard isCurrent(incarnation, at: index, now: now, into: &verdicts) else { return }
+        guard acceptIncarnation(incarnation, at: index, now: now, into: &verdicts) else { return }
         peers[index].lastHeard = now
     }
 
@@ -145,31 +145,31 @@ package struct NodeLiveness: Sendable {
     private mutating func detectOwnPause(now: Instant, into verdicts: inout [LivenessVerdict]) {
         let elapsed = now - lastEventAt
         if now > lastEventAt { lastEventAt = now }
-        guard elapsed > configuration.interval + configuration.ownDelay else { return }
+        guard elapsed > configuration.interval + configuration.ownPauseTolerance else { return }
         for index in peers.indices {
             peers[index].lastHeard = now
             peers[index].lastHeartbeat = nil
         }
-        if elapsed >= configuration.minimumSilence { verdicts.append(.stalled(elapsed)) }
+        if elapsed >= configuration.minimumFailureTimeout { verdicts.append(.stalled(elapsed)) }
     }
 
     /// Returns false for an event from an earlier process of the peer. A newer process resets the peer's state.
-    private mutating func isCurrent(
+    private mutating func acceptIncarnation(
         _ incarnation: Incarnation, at index: Int, now: Instant, into verdicts: inout [LivenessVerdict]
     ) -> Bool {
-        guard let known = peers[index].incarnation else {
-            renew(incarnation, at: index, now: now, into: &verdicts)
+        guard let previous = peers[index].incarnation else {
+            resetPeer(incarnation, at: index, now: now, into: &verdicts)
             return true
         }
-        if incarnation < known { return false }
-        if incarnation > known {
+        if incarnation < previous { return false }
+        if incarnation > previous {
             suspect(index, .newIncarnation(incarnation), into: &verdicts)
-            renew(incarnation, at: index, now: now, into: &verdicts)
+            resetPeer(incarnation, at: index, now: now, into: &verdicts)
         }
         return true
     }
 
-    private mutating func renew(
+    private mutating func resetPeer(
         _ incarnation: Incarnation, at index: Int, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
         let node = peers[index].node
@@ -184,25 +184,25 @@ package struct NodeLiveness: Sendable {
         let stall = stall(in: heartbeat, at: index, now: now)
         switch peers[index].status {
         case .up, .unknown:
-            if let gap, now >= peers[index].settlesUntil {
+            if let gap, now >= peers[index].ignoresGapsUntil {
                 peers[index].window.record(gap, now: now, configuration: configuration)
             }
             if let stall { suspect(index, stall, into: &verdicts) }
         case .suspected(let reason):
-            var recovers = true
+            var hasRecovered = true
             switch reason {
             case .stopping, .newIncarnation:
-                recovers = false
+                hasRecovered = false
             case .linkReset:
                 // One heartbeat after a reset proves nothing: it may have been buffered before the process died.
                 peers[index].heartbeatsSinceReset += 1
-                recovers =
+                hasRecovered =
                     peers[index].heartbeatsSinceReset >= 2 && now - peers[index].resetAt >= configuration.interval * 2
             case .silence:
-                if let gap, gap > configuration.maximumSilence {
+                if let gap, gap > configuration.maximumFailureTimeout {
                     // After an outage, retransmissions and reconnects delay heartbeats, so stop sampling for a while.
-                    peers[index].settlesUntil = now + configuration.maximumSilence * 2
-                } else if gap != nil, now >= peers[index].settlesUntil {
+                    peers[index].ignoresGapsUntil = now + configuration.maximumFailureTimeout * 2
+                } else if gap != nil, now >= peers[index].ignoresGapsUntil {
                     peers[index].window.recordOutage(now: now, configuration: configuration)
                 }
             case .loopStall(let length):
@@ -212,7 +212,7 @@ package struct NodeLiveness: Sendable {
             case .neverHeard, .diskStall:
                 break
             }
-            guard recovers else { return }
+            guard hasRecovered else { return }
             if let stall {
                 peers[index].status = .suspected(stall)
             } else {
@@ -223,16 +223,18 @@ package struct NodeLiveness: Sendable {
     }
 
     private func stall(in heartbeat: Heartbeat, at index: Int, now: Instant) -> SuspicionReason? {
-        if heartbeat.diskAge >= configuration.diskStall { return .diskStall(heartbeat.diskAge) }
+        if heartbeat.pendingSyncTime >= configuration.diskStall { return .diskStall(heartbeat.pendingSyncTime) }
         let threshold = peers[index].loopStall.value(now: now, configuration: configuration)
-        return heartbeat.loopAge >= threshold ? .loopStall(heartbeat.loopAge) : nil
+        return heartbeat.loopStallTime >= threshold ? .loopStall(heartbeat.loopStallTime) : nil
     }
 
     /// Marks a peer as suspected and reports the change. An already suspected peer is reported again only if its
     /// process has exited, so that callers stop waiting for it to recover.
     private mutating func suspect(_ index: Int, _ reason: SuspicionReason, into verdicts: inout [LivenessVerdict]) {
         let hasChanged =
-            if case .suspected(let known) = peers[index].status { reason.isEnd && !known.isEnd } else { true }
+            if case .suspected(let previous) = peers[index].status {
+                reason.indicatesExit && !previous.indicatesExit
+            } else { true }
         peers[index].status = .suspected(reason)
         if hasChanged { verdicts.append(.suspected(peers[index].node, reason)) }
     }

@@ -26,7 +26,7 @@ final class HeartbeatConnection {
     /// The last error, for the log.
     var lastError: String?
     /// Whether the socket failed without a reset, as on a timeout. That does not prove that the peer has exited.
-    private(set) var isUnanswered = false
+    private(set) var failedWithoutReset = false
 
     init(descriptor: CInt, target: NodeID?, phase: Phase, since: Instant) {
         self.descriptor = descriptor
@@ -57,14 +57,14 @@ final class HeartbeatConnection {
             if sent == bytes.count || (sent == 0 && mayDrop) { return true }
             lastError = "the socket's send buffer is full"
         } catch {
-            note(error)
+            recordFailure(error)
         }
         return false
     }
 
-    func note(_ failure: SocketFailure) {
+    func recordFailure(_ failure: SocketFailure) {
         lastError = failure.description
-        isUnanswered = !SystemSocket.isReset(failure.errno)
+        failedWithoutReset = !SystemSocket.isReset(failure.errno)
     }
 
     /// Signs and sends a frame on an open connection, or drops it if the socket is full.

@@ -40,7 +40,7 @@ extension HeartbeatService {
         }
         if names.isEmpty { return }
         // A thread inherits its creator's descriptor table, and resolvers may keep descriptors between lookups.
-        guard let loop = sharedTableLoop, !loop.inEventLoop else { return startLookups(of: names) }
+        guard let loop = sharedDescriptorsLoop, !loop.inEventLoop else { return startLookups(of: names) }
         loop.execute { self.startLookups(of: names) }
     }
 
@@ -62,10 +62,10 @@ extension HeartbeatService {
             shared.lookups.remove(name)
             for node in shared.candidates.keys { shared.candidates[node]?.resolved(name, to: addresses) }
             guard failure != nil else {
-                shared.unknownNames.remove(name)
+                shared.unresolvedNames.remove(name)
                 return false
             }
-            return shared.unknownNames.insert(name).inserted
+            return shared.unresolvedNames.insert(name).inserted
         }
         if hasChanged, let failure { logger.info("cannot resolve the peer host name \(name): \(failure)") }
     }

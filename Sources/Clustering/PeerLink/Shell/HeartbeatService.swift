@@ -6,7 +6,7 @@ import Synchronization
 /// Supplies the values that heartbeats report. Called before each heartbeat, so each must be quick and thread-safe.
 package struct HeartbeatSources: Sendable {
     /// Age of the oldest unfinished fdatasync at the given time; zero when none is under way.
-    package var diskAge: @Sendable (Instant) -> Interval
+    package var pendingSyncTime: @Sendable (Instant) -> Interval
     /// Digest of the groups that this node leads and the given peer follows, with their terms.
     package var digest: @Sendable (NodeID) -> UInt64
     /// Returns the number of the last durable log frame, or 0 if there is none.
@@ -15,11 +15,11 @@ package struct HeartbeatSources: Sendable {
     package var wall: @Sendable () -> WallTime?
 
     package init(
-        diskAge: @escaping @Sendable (Instant) -> Interval = { _ in .zero },
+        pendingSyncTime: @escaping @Sendable (Instant) -> Interval = { _ in .zero },
         digest: @escaping @Sendable (NodeID) -> UInt64 = { _ in 0 },
         frame: @escaping @Sendable () -> UInt64 = { 0 }, wall: @escaping @Sendable () -> WallTime? = { nil }
     ) {
-        self.diskAge = diskAge
+        self.pendingSyncTime = pendingSyncTime
         self.digest = digest
         self.frame = frame
         self.wall = wall
@@ -54,9 +54,9 @@ package final class HeartbeatService: Sendable {
         var candidates: [NodeID: DialCandidates]
         var lookups: Set<String> = []
         /// The host names whose last DNS lookup failed.
-        var unknownNames: Set<String> = []
+        var unresolvedNames: Set<String> = []
         /// The durable frames that the peers' heartbeats have reported.
-        var frameTracker = DurableFrameTracker()
+        var logPositionTracker = LogPositionTracker()
         /// The nodes whose port has accepted the last dial, and has not closed the connection since.
         var listening: Set<NodeID> = []
         /// Nodes to dial without waiting for the back-off.
@@ -67,18 +67,18 @@ package final class HeartbeatService: Sendable {
 
         /// Returns the stored refusal of this process. It does not apply after a restart, which may be an upgrade.
         func refusal(of peer: PeerIdentity) -> PeerRefusal? {
-            guard let refused = refusals[peer.store], refused.incarnation == peer.incarnation else { return nil }
+            guard let refused = refusals[peer.directoryID], refused.incarnation == peer.incarnation else { return nil }
             return refused.refusal
         }
 
         /// Queues a node for an admission decision. Only its newest request is kept, which bounds the queue.
-        mutating func note(unknownPeer: AuthenticatedPeer) {
+        mutating func queueForAdmission(unknownPeer: AuthenticatedPeer) {
             unknownPeers.removeAll { $0.identity.node == unknownPeer.identity.node }
             unknownPeers.append(unknownPeer)
         }
 
         /// Stores a peer's refusal of this node, unless it is transient. One that requires action takes priority.
-        mutating func note(_ reason: PeerRefusal) {
+        mutating func recordRefusal(_ reason: PeerRefusal) {
             if reason.needsAction || (reason.known != nil && refusal == nil) { refusal = reason }
         }
     }
@@ -136,16 +136,16 @@ package final class HeartbeatService: Sendable {
     }
 
     /// The loop that uses the shared descriptor table for the heartbeat thread; nil if the thread has no private one.
-    var sharedTableLoop: (any EventLoop)? { configuration.hasPrivateDescriptors ? eventLoops.first : nil }
+    var sharedDescriptorsLoop: (any EventLoop)? { configuration.hasPrivateDescriptors ? eventLoops.first : nil }
 
     /// Binds the listener and starts the thread; call once.
     ///
     /// - Returns: the port listened on.
     /// - Throws: `SocketFailure` when the address cannot be resolved or bound.
     package func start(_ handlers: Handlers) throws(SocketFailure) -> UInt16 {
-        var bound = configuration.listen
-        bound.port = configuration.bindPort ?? bound.port
-        let listener = try SystemSocket.listen(for: bound)
+        var bindAddress = configuration.listen
+        bindAddress.port = configuration.bindPort ?? bindAddress.port
+        let listener = try SystemSocket.listen(for: bindAddress)
         let actualPort = configuration.bindPort == nil ? SocketAddressBytes(boundTo: listener)?.port : nil
         let port = actualPort ?? configuration.listen.port
         let start = HeartbeatThread.Start(
@@ -160,14 +160,14 @@ package final class HeartbeatService: Sendable {
 
     /// Announces the shutdown to all peers and ends the thread. The event loops must run until `completion` is called.
     package func stop(_ completion: @escaping @Sendable () -> Void) {
-        stopped.withLock { $0 = completion }
+        stopCompletion.withLock { $0 = completion }
         withShared { $0.isStopping = true }
         wake()
     }
 
-    private let stopped = Mutex<(@Sendable () -> Void)?>(nil)
+    private let stopCompletion = Mutex<(@Sendable () -> Void)?>(nil)
 
-    func finished() { stopped.withLock { $0 }?() }
+    func finished() { stopCompletion.withLock { $0 }?() }
 
     // MARK: - Events from the data connections
 
@@ -193,12 +193,13 @@ package final class HeartbeatService: Sendable {
 
     /// Records the admission decision for an authenticated process. A refusal closes its heartbeat connections and
     /// rejects new ones; nil lifts the refusal.
-    package func judge(_ peer: PeerIdentity, _ refusal: PeerRefusal?) {
+    package func recordAdmission(_ peer: PeerIdentity, _ refusal: PeerRefusal?) {
         let refused = refusal.map { Refused(incarnation: peer.incarnation, refusal: $0) }
         let hasChanged = withShared { shared in
-            let known = shared.refusals[peer.store]
-            guard known != refused, (known?.incarnation ?? peer.incarnation) <= peer.incarnation else { return false }
-            shared.refusals[peer.store] = refused
+            let previousRefusal = shared.refusals[peer.directoryID]
+            guard previousRefusal != refused, (previousRefusal?.incarnation ?? peer.incarnation) <= peer.incarnation
+            else { return false }
+            shared.refusals[peer.directoryID] = refused
             shared.generation += 1
             return true
         }
@@ -240,10 +241,14 @@ package final class HeartbeatService: Sendable {
     package func lastHeartbeat(of node: NodeID) -> Heartbeat? { withShared { $0.liveness.report(of: node) } }
 
     /// Returns the highest durable log frame that each recent process on a data directory reported, oldest first.
-    package func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.frameTracker.frames(of: store) } }
+    package func frames(of directoryID: StoreID) -> [ProcessLogPosition] {
+        withShared { $0.logPositionTracker.frames(of: directoryID) }
+    }
 
     /// Whether a process has reported a lower durable log position than in an earlier heartbeat.
-    package func isRolledBack(_ process: PeerIdentity) -> Bool { withShared { $0.frameTracker.isRolledBack(process) } }
+    package func isRolledBack(_ process: PeerIdentity) -> Bool {
+        withShared { $0.logPositionTracker.isRolledBack(process) }
+    }
 
     func isResponsive(_ node: NodeID) -> Bool {
         let now = MonotonicClock.now()

@@ -32,14 +32,14 @@ extension HeartbeatThread {
             return
         }
         guard let address = SocketAddressBytes(resolving: candidate, numericOnly: true) else {
-            return failed(index, "\(candidate.host) is not an IP address", now: now)
+            return handleFailedDial(index, "\(candidate.host) is not an IP address", now: now)
         }
         do throws(SocketFailure) {
             let descriptor = try SystemSocket.connect(to: address, from: local)
             peers[index].outbound = HeartbeatConnection(
                 descriptor: descriptor, target: node, phase: .connecting, since: now)
         } catch {
-            failed(index, error.description, now: now)
+            handleFailedDial(index, error.description, now: now)
         }
     }
 
@@ -60,7 +60,7 @@ extension HeartbeatThread {
             if now >= expiry(of: connection) {
                 let wasConnecting = if case .connecting = connection.phase { true } else { false }
                 connection.lastError = "no answer"
-                lost(connection, isSilent: !wasConnecting, now: now)
+                connectionLost(connection, isSilent: !wasConnecting, now: now)
                 // Redial at once, because the timeout has replaced the backoff. An initial member that returns with an
                 // empty disk waits only one redial interval before it bootstraps a second cluster.
                 if wasConnecting { peers[index].dialAt = now }
@@ -100,7 +100,7 @@ extension HeartbeatThread {
     // MARK: - Events
 
     /// Handles a poll event on a connection's socket.
-    func ready(_ connection: HeartbeatConnection) {
+    func handlePollEvent(_ connection: HeartbeatConnection) {
         switch connection.phase {
         case .connecting: finishConnect(connection)
         case .preamble(let bytes): readPreamble(connection, bytes)
@@ -114,7 +114,7 @@ extension HeartbeatThread {
         let now = MonotonicClock.now()
         if let failure = SystemSocket.connectFailure(connection.descriptor) {
             connection.lastError = failure.description
-            return lost(connection, now: now)
+            return connectionLost(connection, now: now)
         }
         service.withShared { _ = $0.listening.insert(target) }
         var handshake = PeerHandshake(dialling: target, beginHandshake(connection))
@@ -122,14 +122,14 @@ extension HeartbeatThread {
         connection.phase = .handshake(handshake)
         connection.since = now
         guard connection.send(Bytes(PeerPreamble.bytes(.heartbeat))), connection.send(step.output) else {
-            return lost(connection, now: now)
+            return connectionLost(connection, now: now)
         }
     }
 
     private func readPreamble(_ connection: HeartbeatConnection, _ bytes: [UInt8]) {
-        let wanted = PeerPreamble.size - bytes.count
+        let remainingCount = PeerPreamble.size - bytes.count
         let result = SystemSocket.read(
-            connection.descriptor, into: UnsafeMutableRawBufferPointer(rebasing: buffer[0..<wanted]))
+            connection.descriptor, into: UnsafeMutableRawBufferPointer(rebasing: buffer[0..<remainingCount]))
         guard case .bytes(let count) = result else {
             if case .wouldBlock = result { return }
             return connection.close()
@@ -174,10 +174,10 @@ extension HeartbeatThread {
             case .wouldBlock: return
             case .end:
                 connection.lastError = "closed by the peer"
-                return lost(connection, now: MonotonicClock.now())
+                return connectionLost(connection, now: MonotonicClock.now())
             case .failed(let failure):
-                connection.note(failure)
-                return lost(connection, now: MonotonicClock.now())
+                connection.recordFailure(failure)
+                return connectionLost(connection, now: MonotonicClock.now())
             case .bytes(let count):
                 process(connection, UnsafeRawBufferPointer(rebasing: buffer[0..<count]))
                 if connection.isClosed || count < buffer.count { return }
@@ -193,7 +193,7 @@ extension HeartbeatThread {
                 case .handshake(var handshake):
                     let step = handshake.receive(frame)
                     connection.phase = .handshake(handshake)
-                    advance(connection, step)
+                    advanceHandshake(connection, step)
                 case .open(let peer):
                     guard let verified = connection.authenticator.verify(frame) else { throw .notAuthentic }
                     try receive(verified, from: peer, connection)
@@ -230,7 +230,7 @@ extension HeartbeatThread {
             }
             let now = MonotonicClock.now()
             service.withShared { shared in
-                if let frame = heartbeat.frame { shared.frameTracker.heard(frame: frame, from: peer.identity) }
+                if let frame = heartbeat.frame { shared.logPositionTracker.heard(frame: frame, from: peer.identity) }
                 shared.liveness.heartbeat(heartbeat, now: now, into: &shared.verdicts)
             }
         case .farewell:
@@ -249,7 +249,7 @@ extension HeartbeatThread {
 
     // MARK: - Handshake
 
-    private func advance(_ connection: HeartbeatConnection, _ step: HandshakeStep) {
+    private func advanceHandshake(_ connection: HeartbeatConnection, _ step: HandshakeStep) {
         var step = step
         if case .authenticated(let peer) = step.outcome, case .handshake(var handshake) = connection.phase {
             if let refusal = refusal(of: peer, connection) {
@@ -263,11 +263,11 @@ extension HeartbeatThread {
         let isSent = connection.send(step.output)
         switch step.outcome {
         case .pending, .authenticated:
-            if !isSent { lost(connection, now: MonotonicClock.now()) }
+            if !isSent { connectionLost(connection, now: MonotonicClock.now()) }
         case .established(let peer, _): opened(connection, peer)
         case .refused(let refusal): dropLocally(connection, "refused: \(refusal)")
         case .refusedByPeer(let refusal):
-            service.withShared { $0.note(refusal) }
+            service.withShared { $0.recordRefusal(refusal) }
             dropLocally(connection, "refused by the peer: \(refusal)")
         }
     }
@@ -279,7 +279,7 @@ extension HeartbeatThread {
         let storedRefusal = service.withShared { shared in
             let refusal = shared.refusal(of: peer.identity)
             // Ask the delegate whether to admit an unknown node, or whether an earlier refusal still applies.
-            if !isPeer || refusal != nil { shared.note(unknownPeer: peer) }
+            if !isPeer || refusal != nil { shared.queueForAdmission(unknownPeer: peer) }
             return refusal
         }
         if let storedRefusal { return storedRefusal }
@@ -287,12 +287,12 @@ extension HeartbeatThread {
             return PeerRefusal(.unknownNode, "\(node) is not a peer of \(configuration.identity.node)")
         }
         if let current = peers.first(where: { $0.node == node })?.inbound?.peer?.identity,
-            current.store != peer.identity.store, case .up = service.status(of: node)
+            current.directoryID != peer.identity.directoryID, case .up = service.status(of: node)
         {
             return .duplicateNode(node)
         }
-        if let known = service.incarnation(of: node), known > peer.identity.incarnation {
-            return .staleIncarnation(peer.identity, by: known)
+        if let knownIncarnation = service.incarnation(of: node), knownIncarnation > peer.identity.incarnation {
+            return .staleIncarnation(peer.identity, by: knownIncarnation)
         }
         guard connection.target == nil, let index = peers.firstIndex(where: { $0.node == node }) else { return nil }
         if let current = peers[index].inbound?.peer, current.identity.incarnation == peer.identity.incarnation,
@@ -342,13 +342,13 @@ extension HeartbeatThread {
     // MARK: - Closing
 
     /// Handles a failed connection. If it was open and the peer closed or reset it, the peer is suspected.
-    func lost(_ connection: HeartbeatConnection, isSilent: Bool = false, now: Instant) {
-        if let peer = connection.peer, !connection.isUnanswered {
+    func connectionLost(_ connection: HeartbeatConnection, isSilent: Bool = false, now: Instant) {
+        if let peer = connection.peer, !connection.failedWithoutReset {
             service.withShared {
                 $0.liveness.linkReset(peer.identity.node, peer.identity.incarnation, now: now, into: &$0.verdicts)
             }
             // Publish the verdict first, so that elections do not wait for the closing and logging below.
-            publish()
+            notifyOfEvents()
         }
         if let target = connection.target, !isSilent { service.withShared { _ = $0.listening.remove(target) } }
         dropLocally(connection, connection.lastError ?? "lost")
@@ -363,13 +363,13 @@ extension HeartbeatThread {
             if peers[index].outbound === connection {
                 peers[index].outbound = nil
                 let now = MonotonicClock.now()
-                if wasOpen { dialLater(index, reason, now: now) } else { failed(index, reason, now: now) }
+                if wasOpen { dialLater(index, reason, now: now) } else { handleFailedDial(index, reason, now: now) }
             }
         }
     }
 
     /// Handles a failed dial: tries the peer's next address at once, or backs off if all have failed.
-    private func failed(_ index: Int, _ reason: String, now: Instant) {
+    private func handleFailedDial(_ index: Int, _ reason: String, now: Instant) {
         guard let lastError = service.failed(peers[index].node, .heartbeat, reason) else {
             peers[index].dialAt = now
             return

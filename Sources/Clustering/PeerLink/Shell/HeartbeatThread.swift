@@ -24,7 +24,7 @@ final class HeartbeatThread {
     let configuration: PeerLinkConfiguration
     /// The source address of outgoing connections; nil lets the kernel choose.
     let local: SocketAddressBytes?
-    private var watches: [LoopWatch]
+    private var loopWatches: [LoopStallProbe]
     /// Nil if the thread uses the descriptor table of the process.
     let descriptors: PrivateDescriptors?
 
@@ -43,8 +43,8 @@ final class HeartbeatThread {
     private var generation = -1
     /// The listener is not polled until this time, after `accept` failed for lack of resources.
     var listenerMutedUntil = Instant.zero
-    private var polls: [pollfd] = []
-    private var polled: [HeartbeatConnection] = []
+    private var pollEntries: [pollfd] = []
+    private var polledConnections: [HeartbeatConnection] = []
 
     /// - Returns: 0, or the error number.
     static func spawn(_ start: Start) -> Int32 {
@@ -64,10 +64,10 @@ final class HeartbeatThread {
         var configuration = service.configuration
         configuration.listen.port = start.port
         self.configuration = configuration
-        watches = service.eventLoops.map { LoopWatch($0) }
+        loopWatches = service.eventLoops.map { LoopStallProbe($0) }
         nextHeartbeat = MonotonicClock.now()
         local = SocketAddressBytes(sourceOf: configuration.listen)
-        descriptors = start.service.sharedTableLoop.flatMap {
+        descriptors = start.service.sharedDescriptorsLoop.flatMap {
             PrivateDescriptors(keeping: [start.listener] + start.wakeUp.ends, eventLoop: $0)
         }
     }
@@ -77,7 +77,7 @@ final class HeartbeatThread {
     // MARK: - The loop
 
     private func run() {
-        while update() {
+        while applyRequests() {
             let now = MonotonicClock.now()
             dialDuePeers(now: now)
             expire(now: now)
@@ -86,16 +86,16 @@ final class HeartbeatThread {
                 shared.liveness.tick(now: now, into: &shared.verdicts)
                 return shared.liveness.nextDeadline(now: now)
             }
-            publish()
+            notifyOfEvents()
             wait(until: nextDeadline(deadline))
-            serve()
-            publish()
+            handlePollEvents()
+            notifyOfEvents()
         }
         end()
     }
 
     /// Applies the changes that other threads have requested. Returns false if the thread must stop.
-    private func update() -> Bool {
+    private func applyRequests() -> Bool {
         let snapshot = service.withShared { shared in
             let urgentDials = shared.urgentDials
             shared.urgentDials.removeAll()
@@ -142,25 +142,27 @@ final class HeartbeatThread {
         nextHeartbeat = nextHeartbeat + configuration.liveness.interval
         if nextHeartbeat <= now { nextHeartbeat = now + configuration.liveness.interval }
         sequence += 1
-        let diskAge = service.sources.diskAge(now)
+        let pendingSyncTime = service.sources.pendingSyncTime(now)
         let lastFrame = service.sources.frame()
-        var loopAge = Interval.zero
-        for index in watches.indices { loopAge = max(loopAge, watches[index].age(now: now)) }
+        var loopStallTime = Interval.zero
+        for index in loopWatches.indices { loopStallTime = max(loopStallTime, loopWatches[index].age(now: now)) }
         for index in peers.indices {
             guard let connection = peers[index].outbound, connection.peer != nil else { continue }
             let heartbeat = Heartbeat(
                 node: configuration.identity.node, incarnation: configuration.identity.incarnation,
-                sequence: sequence, sentAt: now, diskAge: diskAge, loopAge: loopAge,
+                sequence: sequence, sentAt: now, pendingSyncTime: pendingSyncTime, loopStallTime: loopStallTime,
                 digest: service.sources.digest(peers[index].node), frame: lastFrame,
-                wall: service.sources.wall(), failureTimeout: configuration.liveness.minimumSilence)
+                wall: service.sources.wall(), failureTimeout: configuration.liveness.minimumFailureTimeout)
             var payload = ByteWriter(capacity: 80)
             heartbeat.encode(into: &payload)
-            if !connection.send(PeerFrame(kind: .heartbeat, payload: payload.take())) { lost(connection, now: now) }
+            if !connection.send(PeerFrame(kind: .heartbeat, payload: payload.take())) {
+                connectionLost(connection, now: now)
+            }
         }
     }
 
     /// Signals that failure detector events are waiting, unless that was already signalled.
-    func publish() {
+    func notifyOfEvents() {
         let shouldNotify = service.withShared { shared in
             guard shared.hasEvents, !shared.isNotified else { return false }
             shared.isNotified = true
@@ -171,8 +173,8 @@ final class HeartbeatThread {
 
     // MARK: - Waiting
 
-    private func nextDeadline(_ detector: Instant) -> Instant {
-        var deadline = min(nextHeartbeat, detector)
+    private func nextDeadline(_ detectorDeadline: Instant) -> Instant {
+        var deadline = min(nextHeartbeat, detectorDeadline)
         for peer in peers {
             if let connection = peer.outbound {
                 if connection.peer == nil { deadline = min(deadline, expiry(of: connection)) }
@@ -185,11 +187,11 @@ final class HeartbeatThread {
     }
 
     private func wait(until deadline: Instant) {
-        polls.removeAll(keepingCapacity: true)
-        polled.removeAll(keepingCapacity: true)
+        pollEntries.removeAll(keepingCapacity: true)
+        polledConnections.removeAll(keepingCapacity: true)
         let now = MonotonicClock.now()
-        polls.append(pollfd(fd: wakeUp.descriptor, events: Int16(POLLIN), revents: 0))
-        polls.append(pollfd(fd: now < listenerMutedUntil ? -1 : listener, events: Int16(POLLIN), revents: 0))
+        pollEntries.append(pollfd(fd: wakeUp.descriptor, events: Int16(POLLIN), revents: 0))
+        pollEntries.append(pollfd(fd: now < listenerMutedUntil ? -1 : listener, events: Int16(POLLIN), revents: 0))
         for peer in peers {
             if let connection = peer.outbound { poll(connection) }
             guard let connection = peer.inbound else { continue }
@@ -202,8 +204,8 @@ final class HeartbeatThread {
         }
         for connection in unauthenticated { poll(connection) }
         let milliseconds = Int32(clamping: ((deadline - now).nanoseconds + 999_999) / 1_000_000)
-        let count = Glibc.poll(&polls, nfds_t(polls.count), milliseconds)
-        if count <= 0 { for index in polls.indices { polls[index].revents = 0 } }
+        let count = Glibc.poll(&pollEntries, nfds_t(pollEntries.count), milliseconds)
+        if count <= 0 { for index in pollEntries.indices { pollEntries[index].revents = 0 } }
     }
 
     /// `POLLRDHUP`, which Glibc declares only as a GNU extension.
@@ -212,17 +214,19 @@ final class HeartbeatThread {
     private func poll(_ connection: HeartbeatConnection, for wanted: Int16 = Int16(POLLIN)) {
         var events = wanted
         if case .connecting = connection.phase { events = Int16(POLLOUT) }
-        polls.append(pollfd(fd: connection.descriptor, events: events, revents: 0))
-        polled.append(connection)
+        pollEntries.append(pollfd(fd: connection.descriptor, events: events, revents: 0))
+        polledConnections.append(connection)
     }
 
-    private func serve() {
-        precondition(polls.count == polled.count + 2, "poll entries do not match the connections")
-        if polls[0].revents != 0 { wakeUp.drain() }
-        for (index, connection) in polled.enumerated() where !connection.isClosed {
-            if polls[index + 2].revents != 0 || polls[index + 2].events == Self.peerClosed { ready(connection) }
+    private func handlePollEvents() {
+        precondition(pollEntries.count == polledConnections.count + 2, "poll entries do not match the connections")
+        if pollEntries[0].revents != 0 { wakeUp.drain() }
+        for (index, connection) in polledConnections.enumerated() where !connection.isClosed {
+            if pollEntries[index + 2].revents != 0 || pollEntries[index + 2].events == Self.peerClosed {
+                handlePollEvent(connection)
+            }
         }
-        if polls[1].revents != 0 { acceptBatch() }
+        if pollEntries[1].revents != 0 { acceptBatch() }
         unauthenticated.removeAll { $0.isClosed || $0.peer != nil }
     }
 

@@ -37,14 +37,14 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private var closeReason: PeerCloseReason?
     private var lastError: String?
     /// Whether the socket failed without a reset, as on a timeout. That does not prove that the peer has exited.
-    private var isUnanswered = false
+    private var failedWithoutReset = false
     /// The timer for the handshake timeout and, once the connection is open, for pings.
     private var timeout: Scheduled<Void>?
     private var watchdog = ConnectionWatchdog()
     private var context: ChannelHandlerContext?
-    private var pending = ByteBuffer()
+    private var outputBuffer = ByteBuffer()
     /// The number of bytes encoded since the last flush.
-    private var unflushed = 0
+    private var unflushedBytes = 0
     /// Queues a message that is too large for one frame, and the messages sent after it.
     private var backlog = PeerBacklog()
     private var chunksInFlight = 0
@@ -81,14 +81,14 @@ final class PeerChannelHandler: ChannelInboundHandler {
     var bufferedBytes: Int {
         guard let context else { return 0 }
         let written = try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)
-        return pending.readableBytes + backlog.byteCount + (written ?? 0)
+        return outputBuffer.readableBytes + backlog.byteCount + (written ?? 0)
     }
 
     /// Whether the unsent bytes exceed the high-water mark.
     var isBackedUp: Bool {
         guard let context else { return false }
         return !context.channel.isWritable || isBacklogHigh
-            || pending.readableBytes > limits.backedUpBytes
+            || outputBuffer.readableBytes > limits.backedUpBytes
     }
 
     /// Reports the unsent bytes to the node's budget, and returns whether the connection may keep them. One large
@@ -105,33 +105,33 @@ final class PeerChannelHandler: ChannelInboundHandler {
     func send(_ payload: Bytes, _ parts: [Bytes], count: Int) {
         invariant(!hasOverflowed, "no message follows a dropped one on the same connection")
         invariant(count == parts.reduce(payload.count) { $0 + $1.count }, "`count` is the size of the whole message")
-        if backlog.isEmpty && count <= PeerFrame.wholeMessage {
+        if backlog.isEmpty && count <= PeerFrame.unchunkedMessageLimit {
             // Write the buffer out instead of growing it, which would copy its contents.
-            if pending.readableBytes >= 32 << 10 && pending.writableBytes < PeerFrame.headerSize + count {
-                writePending()
+            if outputBuffer.readableBytes >= 32 << 10 && outputBuffer.writableBytes < PeerFrame.headerSize + count {
+                writeOutputBuffer()
             }
             encode([payload] + parts, count: count, isContinued: false, total: nil)
-            if pending.readableBytes >= PeerChannelHandler.bufferSize { writePending() }
+            if outputBuffer.readableBytes >= PeerChannelHandler.bufferSize { writeOutputBuffer() }
             return
         }
         backlog.append(payload, parts, count: count)
         if backlog.byteCount > limits.backedUpBytes { isBacklogHigh = true }
-        feed()
+        encodeBacklog()
     }
 
     /// Encodes queued messages until the limit of chunks waiting for the socket is reached.
-    private func feed() {
+    private func encodeBacklog() {
         while chunksInFlight < PeerChannelHandler.chunkWindow, !backlog.isEmpty {
-            while pending.readableBytes < PeerFrame.chunkSize,
-                let chunk = backlog.next(announcesTotal: announcesTotal)
+            while outputBuffer.readableBytes < PeerFrame.chunkSize,
+                let chunk = backlog.next(announcesMessageLength: announcesMessageLength)
             {
                 encode(chunk.parts, count: chunk.count, isContinued: chunk.isContinued, total: chunk.total)
             }
-            writePending(isChunk: true)
+            writeOutputBuffer(isChunk: true)
         }
     }
 
-    private var announcesTotal: Bool {
+    private var announcesMessageLength: Bool {
         if case .open(let peer) = phase { return peer.version >= 2 }
         return false
     }
@@ -141,7 +141,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         precondition(chunksInFlight > 0, "more chunks completed than written")
         chunksInFlight -= 1
         guard case .open(let peer) = phase, let context else { return }
-        feed()
+        encodeBacklog()
         flush()
         guard isBacklogHigh, backlog.byteCount <= limits.backedUpBytes / 2 else { return }
         isBacklogHigh = false
@@ -150,19 +150,19 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     private func encode(_ parts: [Bytes], count: Int, isContinued: Bool, total: Int?) {
-        let size = PeerFrame.headerSize + count + (total == nil ? 0 : PeerMessageAssembler.totalSize)
-        pending.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { space in
+        let size = PeerFrame.headerSize + count + (total == nil ? 0 : PeerMessageAssembler.messageLengthSize)
+        outputBuffer.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { space in
             let frame = UnsafeMutableRawBufferPointer(rebasing: space[0..<size])
             var offset = PeerFrame.headerSize
             if let total {
                 frame.storeBytes(of: UInt32(total).littleEndian, toByteOffset: offset, as: UInt32.self)
-                offset += PeerMessageAssembler.totalSize
+                offset += PeerMessageAssembler.messageLengthSize
             }
             for part in parts { PeerChannelHandler.copy(part, into: frame, at: &offset) }
-            PeerFrame.seal(frame, kind: .message, isContinued: isContinued, hasTotal: total != nil)
+            PeerFrame.seal(frame, kind: .message, isContinued: isContinued, hasMessageLength: total != nil)
             return size
         }
-        unflushed += size
+        unflushedBytes += size
     }
 
     private static func copy(_ bytes: Bytes, into frame: UnsafeMutableRawBufferPointer, at offset: inout Int) {
@@ -174,9 +174,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     /// Writes the output buffer to the channel without flushing, and returns the buffer for reuse.
     @discardableResult
-    private func writePending(isChunk: Bool = false) -> ByteBuffer {
-        let output = pending
-        pending = ByteBuffer()
+    private func writeOutputBuffer(isChunk: Bool = false) -> ByteBuffer {
+        let output = outputBuffer
+        outputBuffer = ByteBuffer()
         guard let context, output.readableBytes > 0 else { return output }
         bytesSent += UInt64(output.readableBytes)
         var promise: EventLoopPromise<Void>?
@@ -184,10 +184,10 @@ final class PeerChannelHandler: ChannelInboundHandler {
             precondition(chunksInFlight < PeerChannelHandler.chunkWindow, "chunk window exceeded")
             chunksInFlight += 1
             let loop = context.eventLoop.assumeIsolated()
-            let left = context.eventLoop.makePromise(of: Void.self)
+            let writePromise = context.eventLoop.makePromise(of: Void.self)
             // The promise can complete inside a write or flush, so defer the next chunk to avoid re-entrancy.
-            left.futureResult.assumeIsolated().whenComplete { _ in loop.execute { self.chunkWritten() } }
-            promise = left
+            writePromise.futureResult.assumeIsolated().whenComplete { _ in loop.execute { self.chunkWritten() } }
+            promise = writePromise
         }
         context.write(wrapOutboundOut(output), promise: promise)
         return output
@@ -195,14 +195,14 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     /// Writes all buffered messages to the socket with one system call.
     func flush() {
-        guard unflushed > 0 else { return }
-        unflushed = 0
-        var output = writePending()
+        guard unflushedBytes > 0 else { return }
+        unflushedBytes = 0
+        var output = writeOutputBuffer()
         context?.flush()
         // Reuse the output buffer. This needs no allocation if the socket has accepted all of it.
-        if pending.capacity == 0 && output.capacity <= 2 * PeerChannelHandler.bufferSize {
+        if outputBuffer.capacity == 0 && output.capacity <= 2 * PeerChannelHandler.bufferSize {
             output.clear()
-            pending = output
+            outputBuffer = output
         }
     }
 
@@ -237,7 +237,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// Closes the connection from this side, without any further callback.
     func close(_ closeReason: PeerCloseReason?) {
         if case .open = phase, let closeReason {
-            writePending()
+            writeOutputBuffer()
             var writer = ByteWriter()
             PeerFrame(kind: .farewell, payload: closeReason.encode()).encode(into: &writer)
             write(writer.take())
@@ -319,7 +319,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 }
                 let step = handshake.receive(frame)
                 phase = .handshake(handshake)
-                advance(step)
+                advanceHandshake(step)
             case .closed: return
             }
         }
@@ -357,7 +357,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         if let failure = error as? IOError {
             // The first interpolation of `any Error` searches all conformances, which would delay a failover.
             lastError = failure.description
-            isUnanswered = !SystemSocket.isReset(failure.errnoCode)
+            failedWithoutReset = !SystemSocket.isReset(failure.errnoCode)
         } else {
             lastError = "\(error)"
         }
@@ -370,13 +370,13 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case .closing: fail(.closedByPeer, text: "closed by the peer")
         case nil:
             let text = lastError ?? "closed by the peer"
-            fail(isUnanswered ? .silent : .reset(text), text: text)
+            fail(failedWithoutReset ? .silent : .reset(text), text: text)
         }
     }
 
     // MARK: - Handshake
 
-    private func advance(_ step: HandshakeStep) {
+    private func advanceHandshake(_ step: HandshakeStep) {
         guard case .handshake(var handshake) = phase else { return }
         var step = step
         if case .authenticated(let peer) = step.outcome {

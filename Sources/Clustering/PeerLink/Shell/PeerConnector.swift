@@ -37,8 +37,8 @@ struct PeerConnector {
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelOption(.tcpOption(Self.userTimeout), value: Int(SystemSocket.answerTimeout))
             .connectTimeout(.nanoseconds(Int64(configuration.limits.connectTimeout.nanoseconds)))
-        if let own = SocketAddressBytes(sourceOf: configuration.listen), own.family == target.family,
-            let source = own.socketAddress
+        if let localAddress = SocketAddressBytes(sourceOf: configuration.listen), localAddress.family == target.family,
+            let source = localAddress.socketAddress
         {
             bootstrap = bootstrap.bind(to: source)
         }
@@ -57,19 +57,19 @@ struct PeerConnector {
 
     /// Sets up a channel's pipeline. The preamble precedes TLS, because it selects the thread that serves the socket.
     private func bootstrap(for handler: PeerChannelHandler, preamble: [UInt8]?) -> ClientBootstrap {
-        let bound = NIOLoopBound(handler, eventLoop: eventLoop)
-        let high = configuration.limits.backedUpBytes
+        let boundHandler = NIOLoopBound(handler, eventLoop: eventLoop)
+        let highWaterMark = configuration.limits.backedUpBytes
         return ClientBootstrap(group: eventLoop)
-            .channelOption(.writeBufferWaterMark, value: .init(low: high / 2, high: high))
+            .channelOption(.writeBufferWaterMark, value: .init(low: highWaterMark / 2, high: highWaterMark))
             .channelInitializer { [encryption = configuration.encryption] channel in
                 channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations
                     if let preamble { try pipeline.addHandler(PreambleHandler(preamble)) }
                     if let session = try encryption?.makeSession(preamble == nil ? .acceptor : .dialler) {
                         try pipeline.addHandler(session.handler)
-                        bound.value.certificates = session.certificates
+                        boundHandler.value.certificates = session.certificates
                     }
-                    try pipeline.addHandler(bound.value)
+                    try pipeline.addHandler(boundHandler.value)
                 }
             }
     }

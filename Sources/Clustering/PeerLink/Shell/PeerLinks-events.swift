@@ -16,12 +16,12 @@ extension PeerLinks: PeerConnectionOwner {
     func refusal(of peer: AuthenticatedPeer, on handler: PeerChannelHandler) -> PeerRefusal? {
         let node = peer.identity.node
         // Ask the delegate first: a new data directory resets the start counter, so "stale" would be the wrong reason.
-        if let refusal = judge(peer) { return refusal }
+        if let refusal = decideAdmission(peer) { return refusal }
         considerUnknownPeer(peer)
         guard !isStopped, let index = index(of: node) else {
             return PeerRefusal(.unknownNode, "\(node) is not a peer of \(configuration.identity.node)")
         }
-        if let current = peers[index].link?.peer?.identity, current.store != peer.identity.store,
+        if let current = peers[index].link?.peer?.identity, current.directoryID != peer.identity.directoryID,
             case .up = heartbeats.status(of: node)
         {
             return .duplicateNode(node)
@@ -38,9 +38,9 @@ extension PeerLinks: PeerConnectionOwner {
     }
 
     /// Asks the delegate whether to admit a peer, and applies the decision to its heartbeat connections too.
-    private func judge(_ peer: AuthenticatedPeer) -> PeerRefusal? {
+    private func decideAdmission(_ peer: AuthenticatedPeer) -> PeerRefusal? {
         let refusal = delegate?.refusal(of: peer)
-        heartbeats.judge(peer.identity, refusal)
+        heartbeats.recordAdmission(peer.identity, refusal)
         return refusal
     }
 
@@ -77,10 +77,10 @@ extension PeerLinks: PeerConnectionOwner {
         peers[index].link = handler
         peers[index].linkedAt = MonotonicClock.now()
         logger.info("connected to \(name(of: node)) (\(peer.identity))")
-        if peer.lane != configuration.layout {
+        if peer.workerCode != configuration.layout {
             logger.info(
                 "\(name(of: node)) has another number of shards or an older release, so one thread relays its traffic",
-                metadata: ["own": "\(max(configuration.workers, 1))", "peer": "\(max(peer.lane & 0xFF, 1))"])
+                metadata: ["own": "\(max(configuration.workers, 1))", "peer": "\(max(peer.workerCode & 0xFF, 1))"])
         }
         // Tell the delegate that the peer's process is alive before telling it that the peer link is up.
         heartbeats.connected(peer, handler.target == nil ? .accepted(from: handler.remoteHost) : .dialled)
@@ -129,7 +129,7 @@ extension PeerLinks: PeerConnectionOwner {
     func deliverVerdicts() {
         if isStopped { return }
         for unknownPeer in heartbeats.takeUnknownPeers() {
-            if judge(unknownPeer) == nil { considerUnknownPeer(unknownPeer) }
+            if decideAdmission(unknownPeer) == nil { considerUnknownPeer(unknownPeer) }
         }
         if let refusal = heartbeats.takeRefusal() { refused(refusal) }
         let verdicts = heartbeats.takeVerdicts()
@@ -141,15 +141,15 @@ extension PeerLinks: PeerConnectionOwner {
         for verdict in verdicts {
             switch verdict {
             case .up(let node, let incarnation): nodeIsUp(node, incarnation)
-            case .suspected(let node, _): watchSilence(of: node)
+            case .suspected(let node, _): closeIfStillSilent(of: node)
             case .stalled: break
             }
         }
     }
 
     private func nodeIsUp(_ node: NodeID, _ incarnation: Incarnation) {
-        if let index = index(of: node), let linked = peers[index].link?.peer?.identity,
-            linked.incarnation < incarnation
+        if let index = index(of: node), let linkedIdentity = peers[index].link?.peer?.identity,
+            linkedIdentity.incarnation < incarnation
         {
             close(index, .newIncarnation(incarnation), closeReason: nil)
         }
@@ -157,7 +157,7 @@ extension PeerLinks: PeerConnectionOwner {
     }
 
     /// Closes the peer link of a suspected node that stays silent, because TCP's backoff would delay its recovery.
-    private func watchSilence(of node: NodeID) {
+    private func closeIfStillSilent(of node: NodeID) {
         guard let index = index(of: node) else { return }
         let limit = configuration.limits.silentLinkTimeout
         peers[index].watch?.cancel()
@@ -166,7 +166,7 @@ extension PeerLinks: PeerConnectionOwner {
             guard let self, !self.isStopped, let index = self.index(of: node), self.peers[index].link != nil,
                 case .suspected = self.heartbeats.status(of: node)
             else { return }
-            guard self.heartbeats.silence(of: node) >= limit else { return self.watchSilence(of: node) }
+            guard self.heartbeats.silence(of: node) >= limit else { return self.closeIfStillSilent(of: node) }
             self.close(index, .silent, closeReason: .closing)
             if let index = self.index(of: node) { self.dial(index) }
         }

@@ -209,7 +209,7 @@ package final class PeerLinks {
     /// Returns what worker threads need to connect directly to `node`; nil unless both nodes have the same workers.
     package func route(to node: NodeID) -> PeerRoute? {
         guard let index = index(of: node), let link = peers[index].link, let peer = link.peer,
-            configuration.workers > 0, peer.lane == configuration.layout
+            configuration.workers > 0, peer.workerCode == configuration.layout
         else { return nil }
         guard link.target != nil else { return PeerRoute(peer: peer.identity, attempt: peer.attempt) }
         return PeerRoute(peer: peer.identity, attempt: link.number, address: peers[index].dialled)
@@ -224,7 +224,7 @@ package final class PeerLinks {
     package func lastHeartbeat(of node: NodeID) -> Heartbeat? { heartbeats.lastHeartbeat(of: node) }
 
     /// Returns the highest durable log frame that each recent process on a data directory reported, oldest first.
-    package func frames(of store: StoreID) -> [ProcessFrame] { heartbeats.frames(of: store) }
+    package func frames(of directoryID: StoreID) -> [ProcessLogPosition] { heartbeats.frames(of: directoryID) }
 
     /// Whether a process has reported a lower durable log position than in an earlier heartbeat.
     package func isRolledBack(_ process: PeerIdentity) -> Bool { heartbeats.isRolledBack(process) }

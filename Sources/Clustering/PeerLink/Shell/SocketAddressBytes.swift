@@ -31,9 +31,10 @@ struct SocketAddressBytes: Sendable {
     /// The source address for outgoing connections of a node that listens at `listen`, so that one firewall rule
     /// separates two nodes. Returns nil for a host name or a wildcard, which leaves the choice to the kernel.
     init?(sourceOf listen: PeerAddress) {
-        guard listen.isNumeric, !listen.isWildcard, let own = SocketAddressBytes(resolving: listen, numericOnly: true)
+        guard listen.isNumeric, !listen.isWildcard,
+            let listenAddress = SocketAddressBytes(resolving: listen, numericOnly: true)
         else { return nil }
-        self = own.withPort(0)
+        self = listenAddress.withPort(0)
     }
 
     var family: Int32 { Int32(storage.ss_family) }
@@ -58,11 +59,11 @@ struct SocketAddressBytes: Sendable {
 
     private typealias AddressGetter = (CInt, UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> CInt
 
-    private init?(of descriptor: CInt, _ ask: AddressGetter) {
+    private init?(of descriptor: CInt, _ getAddress: AddressGetter) {
         var storage = sockaddr_storage()
         var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
         let result = withUnsafeMutablePointer(to: &storage) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { ask(descriptor, $0, &length) }
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getAddress(descriptor, $0, &length) }
         }
         guard result == 0 else { return nil }
         self.storage = storage

@@ -24,10 +24,10 @@ package final class WorkerConnections {
         var attempt: PeerChannelHandler?
         var open: PeerChannelHandler?
         /// The messages that are queued until the connection opens.
-        var unsent: [Bytes] = []
+        var unsentMessages: [Bytes] = []
         var unsentBytes = 0
         var timeout: Scheduled<Void>?
-        var opening = ConnectionWatchdog()
+        var openingWatchdog = ConnectionWatchdog()
         var redialDelay = WorkerConnections.redialDelay
 
         init(_ route: PeerRoute) { self.route = route }
@@ -69,7 +69,7 @@ package final class WorkerConnections {
     private func awaitOpening(_ connection: Connection) {
         connection.timeout = eventLoop.assumeIsolated().scheduleTask(in: ConnectionWatchdog.delay) { [weak self] in
             guard let self, connection.open == nil, connections.contains(where: { $0 === connection }) else { return }
-            if connection.opening.tick(
+            if connection.openingWatchdog.tick(
                 received: 0, isPeerResponsive: heartbeats.isResponsive(connection.route.peer.node))
             {
                 fail(connection, .workerUnreachable)
@@ -111,7 +111,7 @@ package final class WorkerConnections {
         // The cluster ID is omitted, because the handshake of the peer link's main connection has checked it.
         var parameters = configuration.parameters(
             .worker, cluster: nil, attempt: route?.attempt ?? 0, using: &randomness)
-        parameters.lane = UInt16(worker)
+        parameters.workerCode = UInt16(worker)
         let target = route?.peer.node
         let handshake = target.map { PeerHandshake(dialling: $0, parameters) } ?? PeerHandshake(accepting: parameters)
         return PeerChannelHandler(owner: self, number: 0, target: target, handshake: handshake, remoteHost: nil)
@@ -142,7 +142,7 @@ package final class WorkerConnections {
             return fail(connection, .overflow)
         }
         guard let handler = connection.open else {
-            connection.unsent.append(payload)
+            connection.unsentMessages.append(payload)
             connection.unsentBytes += payload.count
             return
         }
@@ -169,7 +169,7 @@ extension WorkerConnections: PeerConnectionOwner {
 
     func refusal(of peer: AuthenticatedPeer, on handler: PeerChannelHandler) -> PeerRefusal? {
         guard let connection = connection(to: peer.identity.node), connection.route.peer == peer.identity,
-            connection.open == nil, peer.lane == worker,
+            connection.open == nil, peer.workerCode == worker,
             handler.target == nil ? connection.route.attempt == peer.attempt : connection.attempt === handler
         else { return PeerRefusal(.stale, "the worker's connection belongs to no open link") }
         return nil
@@ -194,8 +194,8 @@ extension WorkerConnections: PeerConnectionOwner {
         connection.timeout?.cancel()
         connection.attempt = nil
         connection.open = handler
-        for payload in connection.unsent { handler.send(payload, [], count: payload.count) }
-        connection.unsent = []
+        for payload in connection.unsentMessages { handler.send(payload, [], count: payload.count) }
+        connection.unsentMessages = []
         connection.unsentBytes = 0
         handler.flush()
         if !handler.isBackedUp { delegate?.drained(connection.route) }

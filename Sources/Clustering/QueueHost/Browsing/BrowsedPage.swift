@@ -9,7 +9,7 @@ package struct BrowsedMessage: Equatable, Sendable {
     package var publishedAt: WallTime
     /// CRC32C of the message as it was stored, without annotations.
     package var checksum: UInt32
-    package var history: DeliveryRecord
+    package var deliveryRecord: DeliveryRecord
     package var due: WallTime?
     /// The milliseconds until `due` in the queue's time, which may differ from every node's clock; nil if it is due.
     package var delay: UInt64?
@@ -120,7 +120,7 @@ extension BrowsedMessage {
         writer.writeLengthPrefixed(envelope)
         writer.writeVarint(publishedAt.milliseconds)
         writer.write(checksum)
-        history.encode(into: &writer)
+        deliveryRecord.encode(into: &writer)
         writeOptional(due?.milliseconds, into: &writer)
         writeOptional(delay, into: &writer)
         let flags: UInt8 = (isReserved ? 1 : 0) | (consumer == nil ? 0 : 2)
@@ -134,7 +134,7 @@ extension BrowsedMessage {
         self.init(
             id: MessageID(rawValue: try reader.readVarint()), envelope: try reader.readCopy(),
             publishedAt: WallTime(milliseconds: try reader.readVarint()), checksum: try reader.read(),
-            history: try DeliveryRecord(decoding: &reader))
+            deliveryRecord: try DeliveryRecord(decoding: &reader))
         due = try reader.readOptional().map { WallTime(milliseconds: $0) }
         delay = try reader.readOptional()
         let flags = try reader.read(UInt8.self)

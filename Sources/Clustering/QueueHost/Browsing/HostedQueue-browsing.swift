@@ -45,7 +45,7 @@ extension QueueService {
 }
 
 extension HostedQueue {
-    /// - Parameter heirs: The bodies of the listed messages that replaced jobs; nil until they have been read.
+    /// - Parameter replacements: The bodies of the listed messages that replaced jobs; nil until they have been read.
     func readScanChunk(_ request: ScanChunkRequest, ticket: UInt64, replacements: ScatteredBodies? = nil) {
         invariant(request.limit >= 1, "a scan asks for at least one message, or it would not advance")
         var chunk = ScanChunk(
@@ -64,11 +64,11 @@ extension HostedQueue {
             locations = fill(&chunk, from: listing.ranges, limit: request.limit)
         case .range(let after), .places(let after):
             // List one extra message, to find out whether this chunk is the last.
-            let listed = machine.messages(request.state, after: after, limit: request.limit + 1)
-            locations = fill(&chunk, from: listed, limit: request.limit)
+            let listedRanges = machine.messages(request.state, after: after, limit: request.limit + 1)
+            locations = fill(&chunk, from: listedRanges, limit: request.limit)
         case .job(let key):
-            let listed = machine.waitingJob(key).map { machine.messages(request.state, among: [$0]) }
-            locations = fill(&chunk, from: listed ?? [], limit: request.limit)
+            let listedRanges = machine.waitingJob(key).map { machine.messages(request.state, among: [$0]) }
+            locations = fill(&chunk, from: listedRanges ?? [], limit: request.limit)
         case .ids(let ids, let hasMore):
             if hasMore { chunk.next = ids.last }
             locations = fill(&chunk, from: machine.messages(request.state, among: ids), limit: request.limit)
@@ -106,12 +106,12 @@ extension HostedQueue {
     }
 
     /// Adds as many of the listed messages as fit, and returns the locations of their entries that are not in memory.
-    private func fill(_ chunk: inout ScanChunk, from listed: [ListedRange], limit: Int) -> [EntryLocation] {
+    private func fill(_ chunk: inout ScanChunk, from listedRanges: [ListedRange], limit: Int) -> [EntryLocation] {
         var locations: [EntryLocation] = []
-        var (room, size) = (limit, 0)
+        var (remainingCount, size) = (limit, 0)
         var last: MessageID?
         var lastEntry: LogIndex?
-        for var range in listed where !range.ordinals.isEmpty {
+        for var range in listedRanges where !range.ordinals.isEmpty {
             guard range.id(at: range.ordinals.lowerBound) <= chunk.end else { break }
             if range.index == chunk.end.index {
                 range.ordinals = range.ordinals.clamped(to: 0..<Int(chunk.end.ordinal) + 1)
@@ -119,7 +119,7 @@ extension HostedQueue {
             let isNewEntry = range.index != lastEntry && chunk.replacements[range.firstID] == nil
             if isNewEntry { lastEntry = range.index }
             let isFull = size >= ScanChunk.sizeLimit || chunk.entries.count + locations.count >= ScanChunk.entryLimit
-            if room == 0 || isNewEntry && isFull {
+            if remainingCount == 0 || isNewEntry && isFull {
                 chunk.next = last
                 break
             }
@@ -130,12 +130,12 @@ extension HostedQueue {
                 locations.append(location)
                 size += Int(location.length)
             }
-            let isCut = range.ordinals.count > room
-            range.ordinals = range.ordinals.prefix(room)
-            room -= range.ordinals.count
+            let isTruncated = range.ordinals.count > remainingCount
+            range.ordinals = range.ordinals.prefix(remainingCount)
+            remainingCount -= range.ordinals.count
             last = range.place ?? range.id(at: range.ordinals.upperBound - 1)
             chunk.ranges.append(range)
-            if isCut { chunk.next = last }
+            if isTruncated { chunk.next = last }
         }
         return locations
     }

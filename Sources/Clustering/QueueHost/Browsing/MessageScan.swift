@@ -26,8 +26,8 @@ package struct MessageScan: Sendable {
     private let goal: ScanGoal
     private let limit: Int
     /// How many messages to request. It adapts to the last chunk's size, so that few are listed but not returned.
-    private var stride = ScanChunk.entryLimit
-    private var found = BrowsedPage()
+    private var chunkLimit = ScanChunk.entryLimit
+    private var pageSoFar = BrowsedPage()
     private var hasBegun = false
 
     /// - Parameter limit: The maximum number of messages in the page; at least 1.
@@ -39,13 +39,13 @@ package struct MessageScan: Sendable {
     }
 
     /// The results so far; nil before the first chunk has arrived.
-    package var page: BrowsedPage? { hasBegun ? found : nil }
+    package var page: BrowsedPage? { hasBegun ? pageSoFar : nil }
 
     /// The request for the next chunk; nil when the page is complete.
     package var request: ScanChunkRequest? {
-        if hasBegun && (found.next == nil || found.isFull(limit: limit)) { return nil }
+        if hasBegun && (pageSoFar.next == nil || pageSoFar.isFull(limit: limit)) { return nil }
         var request = ScanChunkRequest(
-            state: selection.state, subject: .range(after: selection.after), end: selection.end, limit: stride,
+            state: selection.state, subject: .range(after: selection.after), end: selection.end, limit: chunkLimit,
             isFirst: !hasBegun)
         if goal == .deliveryOrder {
             request.subject = .deliveryOrder
@@ -54,12 +54,12 @@ package struct MessageScan: Sendable {
             request.subject = .job(key)
         } else if let ids = selection.ids {
             let rest = ids[ids.partitioningIndex { $0 > selection.after }...]
-            request.subject = .ids(Array(rest.prefix(stride)), hasMore: rest.count > stride)
+            request.subject = .ids(Array(rest.prefix(chunkLimit)), hasMore: rest.count > chunkLimit)
         } else if selection.isByPlace {
             request.subject = .places(after: selection.after)
         }
         if goal != .origins && !selection.examinesContents {
-            request.limit = min(request.limit, limit - found.messages.count)
+            request.limit = min(request.limit, limit - pageSoFar.messages.count)
         }
         return request
     }
@@ -70,48 +70,52 @@ package struct MessageScan: Sendable {
         switch answer {
         case .notLeader: throw .notLeader
         case .unreadable(let first):
-            guard stride > 1 else { throw .unreadable(first) }
+            guard chunkLimit > 1 else { throw .unreadable(first) }
             // Retry one message at a time, so that the messages before the damaged entry are still returned.
-            stride = 1
+            chunkLimit = 1
         case .chunk(let chunk):
             hasBegun = true
-            found.end = chunk.end
-            found.total = chunk.total
-            if chunk.places != nil { found.hasInheritedPlaces = true }
+            pageSoFar.end = chunk.end
+            pageSoFar.total = chunk.total
+            if chunk.places != nil { pageSoFar.hasInheritedPlaces = true }
             guard goal != .deliveryOrder else {
-                found.order = chunk.ranges.flatMap { range in range.ordinals.map { range.id(at: $0) } }
+                pageSoFar.order = chunk.ranges.flatMap { range in range.ordinals.map { range.id(at: $0) } }
                 return
             }
-            let before = found.scanned
+            let scannedBefore = pageSoFar.scanned
             let next = examine(chunk, pause: pause)
-            invariant(found.messages.count <= limit, "a page stays within its limit")
-            found.next = next
+            invariant(pageSoFar.messages.count <= limit, "a page stays within its limit")
+            pageSoFar.next = next
             selection.after = next ?? chunk.end
             selection.end = chunk.end
-            stride = min(2 * (found.scanned > before ? found.scanned - before : stride), ScanChunk.messageLimit)
+            chunkLimit = min(
+                2 * (pageSoFar.scanned > scannedBefore ? pageSoFar.scanned - scannedBefore : chunkLimit),
+                ScanChunk.messageLimit)
         }
     }
 
     /// Returns the ID after which the scan continues; nil at the end.
     private mutating func examine(_ chunk: ScanChunk, pause: () -> Void) -> MessageID? {
         var last: MessageID?
-        var parsed = (index: LogIndex.zero, table: MessageTable(headers: Bytes(), bodiesLength: 0))
-        func stored(_ id: MessageID) -> (body: Bytes, time: WallTime, checksum: UInt32)? {
+        var parsedEntry = (index: LogIndex.zero, table: MessageTable(headers: Bytes(), bodiesLength: 0))
+        func storedMessage(_ id: MessageID) -> (body: Bytes, time: WallTime, checksum: UInt32)? {
             if let run = chunk.replacements[id] { return (run.bytes, run.timestamp, CRC32C.checksum(run.bytes)) }
             guard let entry = chunk.entries[id.index] else { return nil }
-            if parsed.index != id.index { parsed = (id.index, MessageTable(entry)) }
-            return parsed.table[Int(id.ordinal)].map { (entry.bodies[$0.range], entry.header.timestamp, $0.checksum) }
+            if parsedEntry.index != id.index { parsedEntry = (id.index, MessageTable(entry)) }
+            return parsedEntry.table[Int(id.ordinal)].map {
+                (entry.bodies[$0.range], entry.header.timestamp, $0.checksum)
+            }
         }
         for range in chunk.ranges {
             for ordinal in range.ordinals {
-                if found.isFull(limit: limit) { return last }
+                if pageSoFar.isFull(limit: limit) { return last }
                 let id = range.id(at: ordinal)
                 last = range.place ?? id
-                found.scanned += 1
-                if found.scanned.isMultiple(of: 256) { pause() }
-                guard let (body, time, checksum) = stored(id) else { continue }
+                pageSoFar.scanned += 1
+                if pageSoFar.scanned.isMultiple(of: 256) { pause() }
+                guard let (body, time, checksum) = storedMessage(id) else { continue }
                 var message = BrowsedMessage(
-                    id: id, publishedAt: time, checksum: checksum, history: range.history,
+                    id: id, publishedAt: time, checksum: checksum, deliveryRecord: range.deliveryRecord,
                     due: range.due, consumer: range.consumer, isReserved: range.isReserved, place: chunk.places?[id])
                 if let due = range.due, due > chunk.time { message.delay = due.milliseconds - chunk.time.milliseconds }
                 let envelope = Self.annotated(body, with: chunk.annotations[id])
@@ -124,13 +128,13 @@ package struct MessageScan: Sendable {
     /// Decides whether a message is selected, and if so sets its origin and reason.
     private func selects(_ message: inout BrowsedMessage, _ envelope: UnsafeRawBufferPointer, now: WallTime) -> Bool {
         guard let view = try? MessageView(envelope) else { return !selection.examinesContents }
-        let failures = message.history.deliveryCount
+        let failures = message.deliveryRecord.deliveryCount
         guard search.matches(view, publishedAt: message.publishedAt, deliveryCount: failures, now: now) else {
             return false
         }
         let origin = selection.usesFirstDeath ? view.firstDeath : view.origin
         message.origin = origin.queue
-        message.reason = message.history.death?.name ?? origin.reason
+        message.reason = message.deliveryRecord.death?.name ?? origin.reason
         func matchesName(_ wanted: String?, _ actual: String?) -> Bool {
             wanted?.utf8.elementsEqual((actual ?? "").utf8) ?? true
         }
@@ -140,14 +144,14 @@ package struct MessageScan: Sendable {
     private mutating func collect(_ message: BrowsedMessage, _ envelope: Bytes) {
         guard goal != .origins else {
             let group = OriginGroup(queue: Bytes(message.origin ?? ""), reason: Bytes(message.reason ?? ""))
-            return found.origins[group, default: 0] += 1
+            return pageSoFar.origins[group, default: 0] += 1
         }
         var message = message
         if goal == .bodies {
             // Copy a small slice, which would otherwise keep its whole log entry in memory.
             message.envelope = envelope.count < envelope.heldByteCount / 2 ? envelope.compacted() : envelope
         }
-        found.append(message)
+        pageSoFar.append(message)
     }
 
     static func annotated(_ envelope: Bytes, with annotations: [Annotation]?) -> Bytes {

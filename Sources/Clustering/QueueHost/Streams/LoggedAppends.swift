@@ -21,14 +21,18 @@ struct LoggedAppends {
         // Copy the filter, because a slice would keep its whole entry in memory.
         if !append.chunk.filter.isEmpty { append.chunk.filter = append.chunk.filter.compacted() }
         appends.append(append)
-        if service.loggedCount < LoggedAppends.limit { service.loggedCount += 1 } else { appends.popFirst() }
+        if service.loggedAppendCount < LoggedAppends.limit {
+            service.loggedAppendCount += 1
+        } else {
+            appends.popFirst()
+        }
     }
 
     mutating func forget(before offset: UInt64) {
-        invariant(appends.count <= service.loggedCount, "the shard counts all remembered appends")
+        invariant(appends.count <= service.loggedAppendCount, "the shard counts all remembered appends")
         while let start, start < offset {
             appends.popFirst()
-            service.loggedCount -= 1
+            service.loggedAppendCount -= 1
         }
         if appends.isEmpty { appends = Ring() }
     }

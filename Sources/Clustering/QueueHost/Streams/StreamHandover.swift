@@ -10,7 +10,7 @@ final class StreamHandover {
     private static let retryDelay = Interval.seconds(1)
 
     /// The verification of the leader's files for one membership revision.
-    private struct Pass {
+    private struct Verification {
         let revision: UInt64
         let term: Term
         /// The records that remain to be read.
@@ -20,40 +20,40 @@ final class StreamHandover {
     }
 
     private unowned let stream: StreamReplica
-    private var pass: Pass?
+    private var verification: Verification?
     private var isReading = false
     private var retryAt = Instant.zero
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
-    private var isComplete: Bool { pass?.offsets.isEmpty == true && stream.repair.isExhausted }
+    private var isComplete: Bool { verification?.offsets.isEmpty == true && stream.repair.hasAllAvailableRecords }
 
     /// Whether the leaving members may be removed now; starts the verification if needed.
     func canRelease(revision: UInt64, term: Term) -> Bool {
         guard !stream.service.planted(.releasesUnverified) else { return true }
-        if pass?.revision != revision || pass?.term != term {
-            pass = Pass(revision: revision, term: term, offsets: 0..<stream.writer.writtenEnd)
+        if verification?.revision != revision || verification?.term != term {
+            verification = Verification(revision: revision, term: term, offsets: 0..<stream.writer.writtenEnd)
             stream.repair.restartSearch()
-            stream.setNeedsReview()
+            stream.scheduleDueWork()
         }
         let isComplete = isComplete
-        pass?.isAwaited = !isComplete
+        verification?.isAwaited = !isComplete
         return isComplete
     }
 
-    func review() {
-        guard let current = pass, !isReading else { return }
+    func runDueWork() {
+        guard let current = verification, !isReading else { return }
         guard let replica = stream.queue?.replica, replica.isServing, replica.term == current.term else {
-            pass = nil
+            verification = nil
             return
         }
         guard current.offsets.isEmpty else { return read(current) }
         guard current.isAwaited, isComplete else { return }
-        pass?.isAwaited = false
-        replica.reviewMembers()
+        verification?.isAwaited = false
+        replica.resumeMembershipChange()
     }
 
-    private func read(_ current: Pass) {
+    private func read(_ current: Verification) {
         guard stream.host.now >= retryAt else { return stream.wake(at: retryAt) }
         isReading = true
         let (start, end) = (current.offsets.lowerBound, current.offsets.upperBound)
@@ -63,8 +63,8 @@ final class StreamHandover {
                 retryAt = stream.host.now + StreamHandover.retryDelay
                 return
             }
-            guard pass?.revision == current.revision, pass?.term == current.term else { return }
-            pass?.offsets = min(result.offset ?? end, end)..<end
+            guard verification?.revision == current.revision, verification?.term == current.term else { return }
+            verification?.offsets = min(result.offset ?? end, end)..<end
         }
     }
 }

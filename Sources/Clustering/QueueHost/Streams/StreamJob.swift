@@ -4,7 +4,7 @@ package import StreamLog
 /// Blocking work on the files of streams. The owner of the shard runs the jobs in order, on one other thread.
 package struct StreamJob: Sendable {
     package enum Work: Sendable {
-        case append([StreamChunk], [LogPlace?], SegmentLimits)
+        case append([StreamChunk], [LogDataPosition?], SegmentLimits)
         case insert([StreamChunk], SegmentLimits)
         case sync
         case read(from: UInt64, byteLimit: Int)

@@ -17,7 +17,7 @@ final class StreamLagCheck {
     /// The request that the leader has not answered yet.
     private var requestID: UInt64?
     /// The next check, and the replica's end when it was scheduled; nil while no reader waits.
-    private var next: (time: Instant, end: UInt64)?
+    private var nextCheck: (time: Instant, end: UInt64)?
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
@@ -26,28 +26,28 @@ final class StreamLagCheck {
 
     /// Schedules a check. Call it when a reader begins to wait.
     func start() {
-        guard next == nil, !stream.service.planted(.keepsReadersWaiting) else { return }
+        guard nextCheck == nil, !stream.service.planted(.keepsReadersWaiting) else { return }
         let time = stream.host.now + StreamLagCheck.interval
-        next = (time, stream.writer.availableEnd)
+        nextCheck = (time, stream.writer.availableEnd)
         stream.wake(at: time)
     }
 
     /// Runs the check if it is due, and returns whether waiting readers should try another replica.
     func isCutOff(hasReaders: Bool) -> Bool {
-        guard let (time, end) = next else { return false }
+        guard let (time, end) = nextCheck else { return false }
         guard stream.host.now >= time else {
             stream.wake(at: time)
             return false
         }
         let isUnanswered = requestID.take() != nil
-        next = nil
+        nextCheck = nil
         guard hasReaders else { return false }
         start()
         guard stream.writer.availableEnd == end, stream.queue?.replica.leaderSince == nil else { return false }
         guard let leader = stream.host.leaderHint(for: stream.group).node, leader != stream.host.node else {
             return true
         }
-        requestID = stream.service.ask(leader, .read(from: 0, byteLimit: 0), group: stream.group)
+        requestID = stream.service.sendRequest(leader, .read(from: 0, byteLimit: 0), group: stream.group)
         return isUnanswered
     }
 

@@ -23,7 +23,7 @@ final class StreamRepair {
 
     private enum Phase {
         case idle
-        case asking(NodeID, id: UInt64, from: UInt64, since: Instant)
+        case fetchingFromPeer(NodeID, id: UInt64, from: UInt64, since: Instant)
         case readingLog([StreamAppend], id: UInt64, from: UInt64, since: Instant)
         case writing
     }
@@ -39,9 +39,9 @@ final class StreamRepair {
     private var installation: Installation?
     /// The end of the records that were fetched for a snapshot.
     private(set) var fetchedEnd: UInt64 = 0
-    /// Each peer's answer for `askedOffset`: the offset up to which it lacks the records too, or nil if it gave none.
+    /// Each peer's answer for `requestedOffset`: the offset up to which it lacks the records too, or nil if none came.
     private var refusals: [NodeID: UInt64?] = [:]
-    private var askedOffset: UInt64 = 0
+    private var requestedOffset: UInt64 = 0
     /// The offset at which the search for gaps continues. During an installation, no replica has the earlier gaps.
     private var cursor: UInt64 = 0
     /// The records that every replica has reported as missing.
@@ -49,7 +49,7 @@ final class StreamRepair {
     private var retryAt = Instant.zero
     private var answerTimeout = StreamRepair.answerTimeouts.lowerBound
     /// Whether some fetched records have not been synced yet.
-    private var isDirty = false
+    private var hasUnsyncedRecords = false
     /// How many reads of the log have failed in a row.
     private var logFailures = 0
     private var hasReportedDamage = false
@@ -68,8 +68,8 @@ final class StreamRepair {
     var missing: OffsetRanges { OffsetRanges(isReplaying ? [] : stream.gaps(before: stream.writer.writtenEnd)) }
 
     /// Whether the files durably hold every record that any replica can supply.
-    var isExhausted: Bool {
-        !isDirty && stream.inventory != nil
+    var hasAllAvailableRecords: Bool {
+        !hasUnsyncedRecords && stream.inventory != nil
             && stream.gaps(before: stream.writer.writtenEnd).allSatisfy(lostEverywhere.contains)
     }
 
@@ -104,8 +104,8 @@ final class StreamRepair {
         invariant(stream.service.fetchCount >= 0, "each repair in progress is counted once")
     }
 
-    func review() {
-        if case .asking(let peer, _, let offset, let since) = phase {
+    func runDueWork() {
+        if case .fetchingFromPeer(let peer, _, let offset, let since) = phase {
             let deadline = since + answerTimeout
             guard host.now >= deadline || !host.isUp(peer) else { return stream.wake(at: deadline) }
             enter(.idle)
@@ -138,10 +138,10 @@ final class StreamRepair {
                     + "fetching them from other replicas or the log",
                 about: stream.group, isFault: true)
         }
-        guard installation == nil, let logged = stream.writer.logged.start, logged < gap.upperBound else {
-            return ask(for: gap)
+        guard installation == nil, let loggedStart = stream.writer.logged.start, loggedStart < gap.upperBound else {
+            return fetchFromPeer(for: gap)
         }
-        if logged > gap.lowerBound { ask(for: gap.lowerBound..<logged) } else { readLog(for: gap) }
+        if loggedStart > gap.lowerBound { fetchFromPeer(for: gap.lowerBound..<loggedStart) } else { readLog(for: gap) }
     }
 
     private func readLog(for gap: Range<UInt64>) {
@@ -170,7 +170,7 @@ final class StreamRepair {
             logFailures = 0
             insert(chunks, from: offset)
         }
-        review()
+        runDueWork()
         return true
     }
 
@@ -193,32 +193,32 @@ final class StreamRepair {
         stream.wake(at: retryAt)
     }
 
-    private func ask(for gap: Range<UInt64>) {
+    private func fetchFromPeer(for gap: Range<UInt64>) {
         // New damage or a trim may have moved the gap, so the peers' earlier refusals no longer apply.
-        if gap.lowerBound != askedOffset {
-            askedOffset = gap.lowerBound
+        if gap.lowerBound != requestedOffset {
+            requestedOffset = gap.lowerBound
             refusals = [:]
         }
         // Ignore the Raft configuration during an installation: a new replica knows only the initial members.
         let leader = host.leaderHint(for: stream.group).node
-        let known = installation == nil ? host.peers(in: stream.group) : []
+        let raftPeers = installation == nil ? host.peers(in: stream.group) : []
         // Include the members that are leaving, because one of them may have the last copy.
-        let members = known + (host.topology.queue(group: stream.group)?.replicas.map(\.node) ?? [])
+        let members = raftPeers + (host.topology.queue(group: stream.group)?.replicas.map(\.node) ?? [])
         let peers = Set(members + [leader ?? host.node]).subtracting([host.node]).sorted()
         // Ask the followers first, because the leader is the busiest.
         let candidates = peers.filter { $0 != leader } + peers.filter { $0 == leader }
         guard let peer = candidates.first(where: { host.isUp($0) && refusals[$0] == nil }) else {
-            return skip(gap, peers: peers)
+            return skipGap(gap, peers: peers)
         }
-        let id = stream.service.ask(peer, .fetch(from: gap.lowerBound), group: stream.group)
-        enter(.asking(peer, id: id, from: gap.lowerBound, since: host.now))
+        let id = stream.service.sendRequest(peer, .fetch(from: gap.lowerBound), group: stream.group)
+        enter(.fetchingFromPeer(peer, id: id, from: gap.lowerBound, since: host.now))
         stream.wake(at: host.now + answerTimeout)
     }
 
     /// Continues the search after a gap that no peer has supplied. An installation skips the gap only if every peer has
     /// reported it missing: once this replica counts as holding those records, the last one that has them could be
     /// removed.
-    private func skip(_ gap: Range<UInt64>, peers: [NodeID]) {
+    private func skipGap(_ gap: Range<UInt64>, peers: [NodeID]) {
         let answers = refusals.compactMapValues { $0 }
         refusals = [:]
         // Metadata that is still being replayed may not name all replicas.
@@ -229,7 +229,7 @@ final class StreamRepair {
             if knowsAllPeers, leader.flatMap({ answers[$0] }) != nil, gap.lowerBound >= reportedWaitEnd {
                 reportedWaitEnd = gap.upperBound
                 host.report(
-                    "the leader has lost offset \(gap.lowerBound) of \(subject); this replica catches up only "
+                    "the leader has lost offset \(gap.lowerBound) of \(streamDescription); this replica catches up only "
                         + "after \(peers.filter { answers[$0] == nil }) have answered or were removed with --force",
                     about: stream.group, isFault: true)
             }
@@ -241,13 +241,13 @@ final class StreamRepair {
         if isLost && gap.lowerBound >= reportedLossEnd {
             reportedLossEnd = cursor
             host.report(
-                "no replica has offsets \(gap.lowerBound) to \(cursor - 1) of \(subject); consumers wait there until "
+                "no replica has offsets \(gap.lowerBound) to \(cursor - 1) of \(streamDescription); consumers wait there until "
                     + "`warren stream give-up` lets them continue", about: stream.group, isFault: true)
         }
         stream.wake(at: host.now)
     }
 
-    private var subject: String {
+    private var streamDescription: String {
         guard let queue = host.topology.queue(group: stream.group) else { return "the stream" }
         return "the \(queue.type == .stream ? "stream" : "history of") '\(queue.name)' in vhost '\(queue.vhost)'"
     }
@@ -257,7 +257,7 @@ final class StreamRepair {
     }
 
     func receive(_ answer: StreamAnswer, from node: NodeID) {
-        guard case .asking(node, answer.id, let offset, let since) = phase else { return }
+        guard case .fetchingFromPeer(node, answer.id, let offset, let since) = phase else { return }
         enter(.idle)
         switch answer.reply {
         case .chunks(_, let status) where status.firstOffset > offset:
@@ -270,32 +270,32 @@ final class StreamRepair {
         case .missing(let end): noteRefusal(by: node, of: offset, lacksUntil: end)
         default: noteRefusal(by: node, of: offset, lacksUntil: nil)
         }
-        review()
+        runDueWork()
     }
 
     private func insert(_ chunks: [StreamChunk], from offset: UInt64) {
         let end = max(stream.writer.writtenEnd, installation?.end ?? 0)
         guard let gap = stream.firstGap(from: offset, to: end), gap.lowerBound == offset else { return }
         enter(.writing)
-        let wanted = Array(chunks.prefix { $0.firstOffset < gap.upperBound })
-        stream.submit(.insert(wanted, stream.segmentLimits)) { [unowned self] result in
+        let chunksInGap = Array(chunks.prefix { $0.firstOffset < gap.upperBound })
+        stream.submit(.insert(chunksInGap, stream.segmentLimits)) { [unowned self] result in
             enter(.idle)
             guard result.failure == nil else { return pause(for: .seconds(1)) }
             refusals = [:]
-            isDirty = true
+            hasUnsyncedRecords = true
             installation?.deadline = host.now + StreamRepair.installTimeout
         }
     }
 
     /// Syncs the fetched records and completes any installation, once nothing more can be fetched.
     private func finishPass() {
-        if isDirty || installation != nil {
+        if hasUnsyncedRecords || installation != nil {
             enter(.writing)
             let end = installation?.end
             return stream.submit(.sync) { [unowned self] result in
                 enter(.idle)
                 guard result.failure == nil else { return pause(for: .seconds(1)) }
-                isDirty = false
+                hasUnsyncedRecords = false
                 guard let end, installation?.end == end, stream.firstGap(from: cursor, to: end) == nil
                 else { return }
                 installation.take()?.done(true)
@@ -303,7 +303,7 @@ final class StreamRepair {
         }
         if cursor > 0 {
             cursor = 0
-            return pause(for: isExhausted ? StreamRepair.lostRetryDelay : StreamRepair.retryDelay)
+            return pause(for: hasAllAvailableRecords ? StreamRepair.lostRetryDelay : StreamRepair.retryDelay)
         }
         if hasReportedDamage {
             hasReportedDamage = false

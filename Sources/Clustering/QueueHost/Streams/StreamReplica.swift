@@ -51,10 +51,11 @@ final class StreamReplica {
     }
 
     var status: StreamStatus {
-        let own = state { $0.status } ?? StreamStatus(firstOffset: 0, nextOffset: 0, lastChunkOffset: 0)
-        let first = min(firstOffset, own.nextOffset)
+        let machineStatus = state { $0.status } ?? StreamStatus(firstOffset: 0, nextOffset: 0, lastChunkOffset: 0)
+        let first = min(firstOffset, machineStatus.nextOffset)
         return StreamStatus(
-            firstOffset: first, nextOffset: own.nextOffset, lastChunkOffset: max(first, own.lastChunkOffset))
+            firstOffset: first, nextOffset: machineStatus.nextOffset,
+            lastChunkOffset: max(first, machineStatus.lastChunkOffset))
     }
 
     var settings: StreamSettings {
@@ -97,9 +98,11 @@ final class StreamReplica {
     func firstGap(from start: UInt64 = 0, to end: UInt64) -> Range<UInt64>? {
         var start = max(start, firstOffset)
         while start < end, let gap = inventory?.firstGap(in: start..<end) {
-            guard let skipped = givenUp.range(from: gap.lowerBound) else { return gap }
-            if skipped.lowerBound > gap.lowerBound { return gap.lowerBound..<min(gap.upperBound, skipped.lowerBound) }
-            start = skipped.upperBound
+            guard let givenUpRange = givenUp.range(from: gap.lowerBound) else { return gap }
+            if givenUpRange.lowerBound > gap.lowerBound {
+                return gap.lowerBound..<min(gap.upperBound, givenUpRange.lowerBound)
+            }
+            start = givenUpRange.upperBound
         }
         return nil
     }
@@ -119,7 +122,7 @@ final class StreamReplica {
         self.queue = queue
         writer.restart(at: state { $0.appended.first?.chunk.firstOffset ?? $0.nextOffset } ?? 0)
         firstOffset = max(firstOffset, state { $0.firstOffset } ?? 0)
-        noteGivenUp()
+        adoptGivenUpRanges()
         refreshInventory()
     }
 
@@ -130,9 +133,9 @@ final class StreamReplica {
         evictedSequences = 0
         writer.restart(at: status.nextOffset)
         raiseFirstOffset(to: status.firstOffset)
-        noteGivenUp()
+        adoptGivenUpRanges()
         server.stateChanged()
-        review()
+        runDueWork()
     }
 
     func applied(_ entry: Entry) {
@@ -142,11 +145,11 @@ final class StreamReplica {
         if start > writer.nextOffset { writer.restart(at: start) }
         if !appended.isEmpty { writer.add(appended, of: entry) }
         raiseFirstOffset(to: first)
-        noteGivenUp()
+        adoptGivenUpRanges()
         reportEvictions()
         if role != self.role {
             self.role = role
-            setNeedsReview()
+            scheduleDueWork()
         }
         server.stateChanged()
     }
@@ -167,14 +170,14 @@ final class StreamReplica {
         }
     }
 
-    private func noteGivenUp() { if let ranges = state({ $0.givenUp }) { giveUp(ranges) } }
+    private func adoptGivenUpRanges() { if let ranges = state({ $0.givenUp }) { giveUp(ranges) } }
 
     func giveUp(_ ranges: OffsetRanges) {
         guard ranges != givenUp, !ranges.ranges.allSatisfy(givenUp.contains) else { return }
         let removed = OffsetRanges([0..<(state { $0.firstOffset } ?? 0)])
         givenUp = OffsetRanges(givenUp.ranges + ranges.ranges).subtracting(removed)
         repair.restartSearch()
-        setNeedsReview()
+        scheduleDueWork()
     }
 
     func raiseFirstOffset(to offset: UInt64) {
@@ -210,21 +213,21 @@ final class StreamReplica {
             }
             if isWrite || result.failure != nil { reportedFailure = result.failure }
             completion(result)
-            review()
+            runDueWork()
         }
     }
 
     // MARK: Time
 
     /// Starts the repairs, trims and verifications that are due.
-    private func review() {
-        repair.review()
-        trimmer.review()
-        handover.review()
+    private func runDueWork() {
+        repair.runDueWork()
+        trimmer.runDueWork()
+        handover.runDueWork()
     }
 
     /// Schedules a review. Call it when the leadership or the policies have changed.
-    func setNeedsReview() { wake(at: host.now) }
+    func scheduleDueWork() { wake(at: host.now) }
 
     /// Schedules `timerFired` for that time or earlier. Each component must then request its next deadline again.
     func wake(at deadline: Instant) {
@@ -238,7 +241,7 @@ final class StreamReplica {
         timerDeadline = .distantFuture
         writer.timerFired()
         server.expireWaiting()
-        review()
+        runDueWork()
     }
 }
 

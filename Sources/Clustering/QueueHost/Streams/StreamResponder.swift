@@ -17,21 +17,21 @@ final class StreamResponder {
     /// After this long without a file read's result, a consumer tries another replica. It still accepts a late answer.
     private static let fileTimeout = Interval.seconds(2)
 
-    private typealias Waiting = (query: StreamReplicaRequest, expiry: Instant)
+    private typealias WaitingRequest = (query: StreamReplicaRequest, expiry: Instant)
 
     private unowned let stream: StreamReplica
     /// The reads and the watches that cannot be answered yet, oldest first. They are kept apart, so that an append
     /// costs nothing for the inactive members of consumer groups.
-    private var reads: [Waiting] = []
-    private var watches: [Waiting] = []
+    private var reads: [WaitingRequest] = []
+    private var watches: [WaitingRequest] = []
     /// The end offset and consumer group version against which the waiting requests were last checked.
     private var seenEnd: UInt64 = 0
     private var seenGroupsVersion: UInt64 = 0
     private var lastRead: Instant?
     /// The reads of the files that are under way, oldest first.
-    private var fileReads = Ring<Waiting>()
+    private var fileReads = Ring<WaitingRequest>()
     /// How many of `fileReads` have timed out. Their senders have been told to ask another replica.
-    private var lateCount = 0
+    private var timedOutReadCount = 0
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
@@ -49,7 +49,7 @@ final class StreamResponder {
 
     /// Answers a request, now or later. If it needs the leader, a quorum has already confirmed the leadership.
     func answer(_ query: StreamReplicaRequest) {
-        guard !answersNow(query) else { return }
+        guard !tryToAnswer(query) else { return }
         guard !stream.repair.isInstalling, !stream.lag.isBehind,
             reads.count + watches.count < StreamResponder.waitingLimit
         else { return refuse(query) }
@@ -64,7 +64,7 @@ final class StreamResponder {
     }
 
     /// Answers a request if possible. Returns false if it must wait for the stream to change.
-    private func answersNow(_ query: StreamReplicaRequest) -> Bool {
+    private func tryToAnswer(_ query: StreamReplicaRequest) -> Bool {
         switch query.request {
         case .read(_, 0): reply(.chunks([], stream.status), to: query)
         case .read(let offset, let limit):
@@ -97,13 +97,13 @@ final class StreamResponder {
 
     // MARK: Reading
 
-    private func firstReadable(from wanted: UInt64) -> UInt64 {
-        let offset = max(wanted, stream.firstOffset)
+    private func firstReadable(from requestedOffset: UInt64) -> UInt64 {
+        let offset = max(requestedOffset, stream.firstOffset)
         return stream.givenUp.range(from: offset).flatMap { $0.contains(offset) ? $0.upperBound : nil } ?? offset
     }
 
-    private func read(from wanted: UInt64, byteLimit: Int, for query: StreamReplicaRequest) -> Bool {
-        let offset = max(wanted, stream.firstOffset)
+    private func read(from requestedOffset: UInt64, byteLimit: Int, for query: StreamReplicaRequest) -> Bool {
+        let offset = max(requestedOffset, stream.firstOffset)
         guard offset < stream.writer.availableEnd else { return false }
         if let chunks = stream.writer.chunks(from: offset, byteLimit: byteLimit) {
             send(chunks, from: offset, to: query)
@@ -159,7 +159,7 @@ final class StreamResponder {
         let offset = offsets.lowerBound
         stream.submit(.read(from: offset, byteLimit: byteLimit)) { [unowned self] result in
             fileReads.popFirst()
-            lateCount = max(0, lateCount - 1)
+            timedOutReadCount = max(0, timedOutReadCount - 1)
             guard offset >= stream.firstOffset else { return answer(query) }
             var chunks = Array(result.chunks.prefix { $0.endOffset <= offsets.upperBound })
             // Copy the chunks for a reader with a small memory quota, so that they do not pin whole blocks.
@@ -174,9 +174,9 @@ final class StreamResponder {
             // that can be repaired without a restart.
             var start = stream.writer.syncedEnd
             if case .read = query.request { start = stream.writer.logged.start ?? stream.writer.availableEnd }
-            let logged = start..<max(start, loggedEnd)
-            guard !logged.contains(offset) else { return refuse(query) }
-            let end = gap.overlaps(logged) ? logged.lowerBound : gap.upperBound
+            let loggedOffsets = start..<max(start, loggedEnd)
+            guard !loggedOffsets.contains(offset) else { return refuse(query) }
+            let end = gap.overlaps(loggedOffsets) ? loggedOffsets.lowerBound : gap.upperBound
             reply(.missing(until: end), to: query)
         }
     }
@@ -192,17 +192,17 @@ final class StreamResponder {
 
     private func resolve(_ position: StreamPosition, for query: StreamReplicaRequest) {
         let status = stream.status
-        func found(_ offset: UInt64) {
+        func replyWithOffset(_ offset: UInt64) {
             // If all remaining records were given up, answer with the end offset, so that the reader does not wait.
             let isAtEnd = firstReadable(from: offset) == status.nextOffset
             reply(.position(isAtEnd ? status.nextOffset : max(offset, status.firstOffset), status), to: query)
         }
         switch position {
-        case .first: found(status.firstOffset)
-        case .last: found(status.lastChunkOffset)
-        case .next: found(status.nextOffset)
-        case .offset(let offset): found(offset)
-        case .offsetOrNext(let offset): found(min(offset, status.nextOffset))
+        case .first: replyWithOffset(status.firstOffset)
+        case .last: replyWithOffset(status.lastChunkOffset)
+        case .next: replyWithOffset(status.nextOffset)
+        case .offset(let offset): replyWithOffset(offset)
+        case .offsetOrNext(let offset): replyWithOffset(min(offset, status.nextOffset))
         case .time(let time):
             // Chunks may move from memory to the files during the search, so memory is searched first.
             let inMemory = stream.writer.firstUnwritten(from: time)?.offset ?? status.nextOffset
@@ -210,8 +210,8 @@ final class StreamResponder {
             stream.submit(.findTime(time)) { [unowned self] result in
                 guard result.failure == nil, let files = result.inventory else { return refuse(query) }
                 // Records that are missing at the end of the files may qualify too.
-                let held = max(files.ranges.last?.upperBound ?? 0, stream.firstOffset)
-                let offset = min(result.offset ?? (held < end ? held : .max), inMemory)
+                let filesEnd = max(files.ranges.last?.upperBound ?? 0, stream.firstOffset)
+                let offset = min(result.offset ?? (filesEnd < end ? filesEnd : .max), inMemory)
                 reply(.position(max(offset, status.firstOffset), status), to: query)
             }
         }
@@ -231,10 +231,10 @@ final class StreamResponder {
         }
     }
 
-    private func retry(_ list: ReferenceWritableKeyPath<StreamResponder, [Waiting]>) {
+    private func retry(_ list: ReferenceWritableKeyPath<StreamResponder, [WaitingRequest]>) {
         var requests = self[keyPath: list]
         self[keyPath: list] = []
-        requests.removeAll { answersNow($0.query) }
+        requests.removeAll { tryToAnswer($0.query) }
         self[keyPath: list] = requests
     }
 
@@ -242,17 +242,17 @@ final class StreamResponder {
         if stream.lag.isCutOff(hasReaders: !reads.isEmpty) { refuseAll(\.reads) }
         expire(\.reads, with: .chunks([], stream.status))
         expire(\.watches, with: .group(nil))
-        invariant(lateCount <= fileReads.count, "only reads in progress count as late")
-        while lateCount < fileReads.count {
-            let (query, expiry) = fileReads[lateCount]
+        invariant(timedOutReadCount <= fileReads.count, "only reads in progress count as late")
+        while timedOutReadCount < fileReads.count {
+            let (query, expiry) = fileReads[timedOutReadCount]
             guard expiry <= now else { return stream.wake(at: expiry) }
             // Refuse only consumers' reads. A repairing replica adapts its own timeout, and would drop the late answer.
             if case .read = query.request { refuse(query) }
-            lateCount += 1
+            timedOutReadCount += 1
         }
     }
 
-    private func expire(_ list: ReferenceWritableKeyPath<StreamResponder, [Waiting]>, with answer: StreamReply) {
+    private func expire(_ list: ReferenceWritableKeyPath<StreamResponder, [WaitingRequest]>, with answer: StreamReply) {
         let count = self[keyPath: list].partitioningIndex { $0.expiry > now }
         // Without a leader this replica may be cut off, and the gateway should try another.
         let isCutOff = stream.queue?.replica.leader == nil
@@ -269,7 +269,7 @@ final class StreamResponder {
         refuseAll(\.watches)
     }
 
-    private func refuseAll(_ list: ReferenceWritableKeyPath<StreamResponder, [Waiting]>) {
+    private func refuseAll(_ list: ReferenceWritableKeyPath<StreamResponder, [WaitingRequest]>) {
         for (query, _) in self[keyPath: list] { refuse(query) }
         self[keyPath: list] = []
     }

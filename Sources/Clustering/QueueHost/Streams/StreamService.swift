@@ -26,7 +26,7 @@ package final class StreamService {
     /// The number of streams with a repair in progress.
     var fetchCount = 0
     /// The size of all `LoggedAppends` together.
-    var loggedCount = 0
+    var loggedAppendCount = 0
     /// The bug that the simulator has planted. `planted(…)` is always false in a server.
     package var planted = BugSwitch<StreamBug>()
 
@@ -37,7 +37,7 @@ package final class StreamService {
     }
 
     func replica(of group: GroupID) -> StreamReplica {
-        if let known = replicas[group] { return known }
+        if let existingReplica = replicas[group] { return existingReplica }
         let replica = StreamReplica(group, service: self)
         replicas[group] = replica
         startScrub()
@@ -93,7 +93,7 @@ package final class StreamService {
     }
 
     /// Sends a request to another replica, and returns the ID that its answer will have.
-    func ask(_ peer: NodeID, _ request: StreamRequest, group: GroupID) -> UInt64 {
+    func sendRequest(_ peer: NodeID, _ request: StreamRequest, group: GroupID) -> UInt64 {
         let query = StreamReplicaRequest(
             request, from: GatewayID(node: host.node, loop: StreamRepair.loop),
             host.incarnation(of: host.node) ?? Incarnation(0), serial: host.nextRequestID())

@@ -20,13 +20,13 @@ final class StreamTrimmer {
     private var searchCount = 0
     private var nextSearch = Instant.zero
     /// When this replica first saw that the queue no longer archives messages.
-    private var abandonedSince: Instant?
+    private var archivingEndedAt: Instant?
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
-    func review() {
-        guard stream.state({ $0.role }) != .formerHistory else { return reviewAbandoned() }
-        abandonedSince = nil
+    func runDueWork() {
+        guard stream.state({ $0.role }) != .formerHistory else { return trimFormerArchiveIfDue() }
+        archivingEndedAt = nil
         guard searchCount == 0, let queue = stream.queue, queue.replica.isServing, let files = stream.inventory,
             let oldest = files.firstTime
         else { return }
@@ -40,23 +40,23 @@ final class StreamTrimmer {
         let isTooOld = retention.maxAge.map { age > $0 } ?? false
         // The newest chunk stays even if it is above the size limit.
         let hasOlderChunks = stream.status.lastChunkOffset > stream.firstOffset
-        let excess = retention.maxBytes.flatMap { files.dataBytes > $0 && hasOlderChunks ? $0 : nil }
-        guard isTooOld || excess != nil else {
+        let exceededByteLimit = retention.maxBytes.flatMap { files.dataBytes > $0 && hasOlderChunks ? $0 : nil }
+        guard isTooOld || exceededByteLimit != nil else {
             if let limit = retention.maxAge { wait(limit - age + 1) }
             return
         }
         guard now >= nextSearch else { return stream.wake(at: nextSearch) }
         nextSearch = now + StreamTrimmer.interval
         let cutoff = WallTime(milliseconds: time - min(time, retention.maxAge ?? 0))
-        if isTooOld { search(.findTime(cutoff), in: queue.replica.term) }
-        if let excess { search(.findSize(excess), in: queue.replica.term) }
+        if isTooOld { findTrimOffset(.findTime(cutoff), in: queue.replica.term) }
+        if let exceededByteLimit { findTrimOffset(.findSize(exceededByteLimit), in: queue.replica.term) }
     }
 
-    private func reviewAbandoned() {
+    private func trimFormerArchiveIfDue() {
         let status = stream.status
         let now = stream.host.now
-        let since = abandonedSince ?? now
-        abandonedSince = since
+        let since = archivingEndedAt ?? now
+        archivingEndedAt = since
         guard status.recordCount > 0, let queue = stream.queue, queue.replica.isServing else { return }
         let due = max(since + StreamTrimmer.gracePeriod, nextSearch)
         guard now >= due else { return stream.wake(at: due) }
@@ -64,7 +64,7 @@ final class StreamTrimmer {
         queue.propose { $0.stream(.trim(before: status.nextOffset), isLeaderOnly: true) }
     }
 
-    private func search(_ work: StreamJob.Work, in term: Term) {
+    private func findTrimOffset(_ work: StreamJob.Work, in term: Term) {
         searchCount += 1
         let end = stream.writer.writtenEnd
         stream.submit(work) { [unowned self] result in
@@ -74,8 +74,9 @@ final class StreamTrimmer {
             else { return }
             // No result means that every chunk has expired. Records missing from the files are trimmed only together
             // with a later record, because their size and age are unknown.
-            let found = result.offset ?? .max
-            let offset = min(ranges.last { $0.lowerBound < found }.map { min($0.upperBound, found) } ?? 0, end)
+            let foundOffset = result.offset ?? .max
+            let offset = min(
+                ranges.last { $0.lowerBound < foundOffset }.map { min($0.upperBound, foundOffset) } ?? 0, end)
             guard offset > stream.firstOffset else { return }
             let first = stream.service.planted(.trimsTooMuch) ? end : offset
             queue.propose { $0.stream(.trim(before: first), isLeaderOnly: true) }

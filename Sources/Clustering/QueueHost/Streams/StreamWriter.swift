@@ -30,11 +30,11 @@ final class StreamWriter {
     private unowned let stream: StreamReplica
     private unowned let service: StreamService
     /// Appends whose messages have not been taken from the log yet.
-    private var waiting = Ring<StreamAppend>()
+    private var waitingAppends = Ring<StreamAppend>()
     /// Consecutive chunks that end at `availableEnd`. The first `writtenCount` of them are in the files.
-    private var recent = Ring<StreamChunk>()
+    private var recentChunks = Ring<StreamChunk>()
     private var writtenCount = 0
-    private var origins = ChunkOrigins()
+    private var origins = ChunkLogPositions()
     private var unwrittenBytes = 0
     private var writtenBytes = 0
     /// The end offset of the records passed to the files. Any earlier record that the files lack must be repaired.
@@ -44,11 +44,11 @@ final class StreamWriter {
 
     /// Increases with each `restart`, so that the result of an earlier write is ignored.
     private var generation = 0
-    private var isBusy = false
+    private var isJobRunning = false
     /// When the unwritten chunks are written at the latest, or a failed job is repeated.
     private var writeAt = Instant.distantFuture
     private var isFailing = false
-    private var persisting: (through: UInt64, done: () -> Void)?
+    private var pendingPersist: (through: UInt64, done: () -> Void)?
     /// The log still holds the records from this offset on.
     private(set) var syncedEnd: UInt64 = 0 { didSet { logged.forget(before: syncedEnd) } }
     var logged: LoggedAppends
@@ -58,7 +58,7 @@ final class StreamWriter {
     private var lastSync = Instant.zero
     private var source = EntrySource()
 
-    /// Entries that were read back from the log for `waiting`.
+    /// Entries that were read back from the log for `waitingAppends`.
     private struct EntrySource {
         var entries: [LogIndex: Entry] = [:]
         var read: UInt64?
@@ -73,7 +73,7 @@ final class StreamWriter {
 
     private var now: Instant { stream.host.now }
 
-    var nextOffset: UInt64 { waiting.last?.chunk.endOffset ?? availableEnd }
+    var nextOffset: UInt64 { waitingAppends.last?.chunk.endOffset ?? availableEnd }
 
     /// Discards the buffered records and continues at `offset`. The files should hold all earlier records.
     func restart(at offset: UInt64) {
@@ -81,16 +81,16 @@ final class StreamWriter {
         syncedEnd = offset
         writtenEnd = offset
         availableEnd = offset
-        advance()
+        bufferWaitingAppends()
     }
 
     func release() {
         account(unwritten: -unwrittenBytes, written: -writtenBytes)
-        waiting = Ring()
-        recent = Ring()
+        waitingAppends = Ring()
+        recentChunks = Ring()
         writtenCount = 0
         source = EntrySource()
-        origins = ChunkOrigins()
+        origins = ChunkLogPositions()
         logged.forget(before: .max)
         generation += 1
     }
@@ -110,20 +110,20 @@ final class StreamWriter {
     func add(_ appends: [StreamAppend], of entry: Entry) {
         var size = 0
         for append in appends {
-            waiting.append(append)
+            waitingAppends.append(append)
             if case .bodies(let range) = append.source { size += range.count }
         }
         // Keep slices of the entry only if its chunks fill much of the buffer, which may hold another entry too.
-        advance(entry, sharesMemory: appends.count > 1 && entry.bodies.heldByteCount <= 3 * size)
+        bufferWaitingAppends(entry, sharesMemory: appends.count > 1 && entry.bodies.heldByteCount <= 3 * size)
     }
 
     private var isOverBudget: Bool { service.unwrittenBytes >= service.memoryLimit }
 
     /// - Parameter sharesMemory: Whether the chunks of `current` may keep slices of its buffer instead of copies.
-    private func advance(_ current: Entry? = nil, sharesMemory: Bool = false) {
+    private func bufferWaitingAppends(_ current: Entry? = nil, sharesMemory: Bool = false) {
         guard let queue = stream.queue else { return }
         // A stream without unwritten chunks may buffer one even over budget, so that other streams cannot starve it.
-        while let next = waiting.first, !isOverBudget || unwrittenBytes == 0 {
+        while let next = waitingAppends.first, !isOverBudget || unwrittenBytes == 0 {
             let index = next.index
             if let entry = current?.index == index
                 ? current : source.entries[index] ?? queue.replica.cachedEntry(at: index),
@@ -145,17 +145,17 @@ final class StreamWriter {
                 syncedEnd = writtenEnd
                 stream.refreshInventory()
             }
-            waiting.popFirst()
+            waitingAppends.popFirst()
         }
         write()
         let limit = isFailing ? StreamWriter.waitingLimitWhileFailing : StreamWriter.waitingLimit
-        let isBehind = waiting.count >= limit || !isFailing && !waiting.isEmpty && isOverBudget
+        let isBehind = waitingAppends.count >= limit || !isFailing && !waitingAppends.isEmpty && isOverBudget
         queue.replica.pauseApplying(isBehind)
     }
 
     private func buffer(_ chunk: StreamChunk) {
         if unwrittenBytes == 0 && !isFailing { writeAt = now + StreamWriter.batchDelay }
-        recent.append(chunk)
+        recentChunks.append(chunk)
         availableEnd = chunk.endOffset
         account(unwritten: chunk.footprint, written: 0)
         bytesSinceSync += chunk.footprint
@@ -164,7 +164,7 @@ final class StreamWriter {
     private func readEntries(for queue: HostedQueue) {
         guard source.read == nil else { return }
         // After a failure, read only one entry, so that damage in a later entry is not counted against this one.
-        source.read = queue.replica.readFirstEntries(of: waiting.prefix(source.failures == 0 ? 1_024 : 1))
+        source.read = queue.replica.readFirstEntries(of: waitingAppends.prefix(source.failures == 0 ? 1_024 : 1))
         guard source.read == nil else { return }
         source.failures += 1
         stream.wake(at: now + .milliseconds(100))
@@ -175,9 +175,9 @@ final class StreamWriter {
         guard source.read == id else { return stream.repair.entriesRead(id, result) }
         source.read = nil
         source.entries = result.entriesByIndex(reportingDamageTo: stream.queue?.replica)
-        let isUsable = waiting.first.map { source.entries[$0.index] != nil } ?? true
+        let isUsable = waitingAppends.first.map { source.entries[$0.index] != nil } ?? true
         source.failures = isUsable ? 0 : source.failures + 1
-        if isUsable { advance() }
+        if isUsable { bufferWaitingAppends() }
         stream.wake(at: now + (isUsable ? StreamWriter.batchDelay : .milliseconds(100)))
         stream.server.stateChanged()
         return true
@@ -186,10 +186,10 @@ final class StreamWriter {
     // MARK: Writing
 
     private func write() {
-        guard !isBusy else { return }
+        guard !isJobRunning else { return }
         if isFailing && now < writeAt { return stream.wake(at: writeAt) }
-        let end = persisting.flatMap { $0.through > writtenEnd ? $0.through : nil }
-        if persisting != nil && end == nil {
+        let end = pendingPersist.flatMap { $0.through > writtenEnd ? $0.through : nil }
+        if pendingPersist != nil && end == nil {
             if now >= syncAt { return sync() }
             stream.wake(at: syncAt)
         }
@@ -199,28 +199,28 @@ final class StreamWriter {
             return stream.wake(at: writeAt)
         }
         let places = origins.places(in: stream.queue?.replica, now: now)
-        guard !places.isEmpty else { return stream.wake(at: now + ChunkOrigins.pollInterval) }
+        guard !places.isEmpty else { return stream.wake(at: now + ChunkLogPositions.pollInterval) }
         // End the batch at the pending snapshot's offset: a restart replays from there, so a write must begin there.
-        let ready = writtenCount..<writtenCount + places.count
-        let chunks = ready.lazy.map { self.recent[$0] }.prefix { $0.firstOffset < end ?? .max }
+        let readyPositions = writtenCount..<writtenCount + places.count
+        let chunks = readyPositions.lazy.map { self.recentChunks[$0] }.prefix { $0.firstOffset < end ?? .max }
         let batch = Array(chunks)
         let limits = stream.segmentLimits
         let generation = generation
-        isBusy = true
+        isJobRunning = true
         // Insert instead of appending, which would discard the later records fetched for a leader's snapshot.
         let isBehindFetched = writtenEnd < stream.repair.fetchedEnd
         let work: StreamJob.Work = isBehindFetched ? .insert(batch, limits) : .append(batch, places, limits)
         stream.submit(work) { [unowned self] result in
             finishJob(isSuccess: result.failure == nil)
             if generation == self.generation && !isFailing { noteWritten(batch) }
-            advance()
+            bufferWaitingAppends()
             stream.server.stateChanged()
         }
     }
 
     private func finishJob(isSuccess: Bool) {
-        invariant(isBusy, "a stream has one write or sync in progress at a time")
-        isBusy = false
+        invariant(isJobRunning, "a stream has one write or sync in progress at a time")
+        isJobRunning = false
         isFailing = !isSuccess
         writeAt = isFailing ? now + StreamWriter.batchDelay : min(writeAt, now + StreamWriter.batchDelay)
     }
@@ -229,29 +229,29 @@ final class StreamWriter {
         let size = chunks.reduce(0) { $0 + $1.footprint }
         account(unwritten: -size, written: size)
         writtenCount += chunks.count
-        invariant((unwrittenBytes == 0) == (writtenCount == recent.count), "the unwritten bytes match the chunks")
+        invariant((unwrittenBytes == 0) == (writtenCount == recentChunks.count), "the unwritten bytes match the chunks")
         origins.removeFirst(chunks.count)
         writtenEnd = chunks.last?.endOffset ?? writtenEnd
         writeAt = now + StreamWriter.batchDelay
-        let isWanted = stream.server.hasReaders && service.writtenBytes <= service.memoryLimit
-        evict(keeping: isWanted ? StreamWriter.cacheLimit : 0)
-        if isWanted { stream.wake(at: writeAt) }
+        let keepsCache = stream.server.hasReaders && service.writtenBytes <= service.memoryLimit
+        evict(keeping: keepsCache ? StreamWriter.cacheLimit : 0)
+        if keepsCache { stream.wake(at: writeAt) }
     }
 
     private func evict(keeping limit: Int) {
-        while writtenBytes > limit, let chunk = recent.popFirst() {
+        while writtenBytes > limit, let chunk = recentChunks.popFirst() {
             invariant(writtenCount > 0, "only chunks that are in the files are evicted")
             writtenCount -= 1
             account(unwritten: 0, written: -chunk.footprint)
         }
-        if recent.isEmpty && limit == 0 { recent.removeAll() }
+        if recentChunks.isEmpty && limit == 0 { recentChunks.removeAll() }
     }
 
     func timerFired() {
         if now >= writeAt { evict(keeping: 0) } else if writtenBytes > 0 { stream.wake(at: writeAt) }
-        advance()
-        if waiting.isEmpty {
-            waiting = Ring()
+        bufferWaitingAppends()
+        if waitingAppends.isEmpty {
+            waitingAppends = Ring()
             source.entries = [:]
         }
         stream.server.stateChanged()
@@ -269,25 +269,25 @@ final class StreamWriter {
         bytesSinceSync = 0
         lastSync = now
         guard !service.planted(.snapshotsBeforeSync) else { return done() }
-        persisting = (nextOffset, done)
+        pendingPersist = (nextOffset, done)
         write()
     }
 
     private func sync() {
         invariant(
-            !isBusy && persisting.map { $0.through <= writtenEnd } ?? false,
+            !isJobRunning && pendingPersist.map { $0.through <= writtenEnd } ?? false,
             "a snapshot's records are written before they are synced")
-        isBusy = true
+        isJobRunning = true
         stream.submit(.sync) { [unowned self] result in
             // A failed write-back may have lost records. Keep them in the log until they are repaired or replayed.
-            let gap = stream.firstGap(from: syncedEnd, to: persisting?.through ?? 0)
+            let gap = stream.firstGap(from: syncedEnd, to: pendingPersist?.through ?? 0)
             finishJob(isSuccess: result.failure == nil)
             if gap != nil { syncAt = now + StreamWriter.batchDelay }
-            if !isFailing, gap == nil, let (through, done) = persisting.take() {
+            if !isFailing, gap == nil, let (through, done) = pendingPersist.take() {
                 syncedEnd = max(syncedEnd, through)
                 done()
             }
-            advance()
+            bufferWaitingAppends()
         }
     }
 
@@ -295,13 +295,13 @@ final class StreamWriter {
 
     /// Returns about `byteLimit` bytes of chunks from an offset below `availableEnd`; nil if they have left memory.
     func chunks(from offset: UInt64, byteLimit: Int) -> [StreamChunk]? {
-        guard let first = recent.first, first.firstOffset <= offset else { return nil }
-        var position = (0..<recent.count).partitioningIndex { recent[$0].endOffset > offset }
+        guard let first = recentChunks.first, first.firstOffset <= offset else { return nil }
+        var position = (0..<recentChunks.count).partitioningIndex { recentChunks[$0].endOffset > offset }
         var chunks: [StreamChunk] = []
         var size = 0
-        while position < recent.count && size < byteLimit {
-            chunks.append(recent[position])
-            size += recent[position].footprint
+        while position < recentChunks.count && size < byteLimit {
+            chunks.append(recentChunks[position])
+            size += recentChunks[position].footprint
             position += 1
         }
         // Copy chunks that would pin a much larger buffer, because the reader's quota counts only their size.
@@ -313,9 +313,11 @@ final class StreamWriter {
 
     /// Returns the oldest chunk that is not in the files and whose time is not before `time`.
     func firstUnwritten(from time: WallTime) -> (offset: UInt64, time: WallTime)? {
-        let position = (writtenCount..<recent.count).partitioningIndex { recent[$0].time >= time }
-        let later = (0..<waiting.count).partitioningIndex { waiting[$0].chunk.time >= time }
-        let chunk = position < recent.count ? recent[position] : later < waiting.count ? waiting[later].chunk : nil
+        let position = (writtenCount..<recentChunks.count).partitioningIndex { recentChunks[$0].time >= time }
+        let later = (0..<waitingAppends.count).partitioningIndex { waitingAppends[$0].chunk.time >= time }
+        let chunk =
+            position < recentChunks.count
+            ? recentChunks[position] : later < waitingAppends.count ? waitingAppends[later].chunk : nil
         return chunk.map { ($0.firstOffset, $0.time) }
     }
 }

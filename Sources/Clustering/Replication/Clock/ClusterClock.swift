@@ -13,9 +13,9 @@ package struct ClusterClock {
     }
 
     /// The wall clock readings of the reachable peers.
-    private var others: [NodeID: Reading] = [:]
-    private var own: Int64 = 0
-    private var median: Int64 = 0
+    private var peerReadings: [NodeID: Reading] = [:]
+    private var ownOffset: Int64 = 0
+    private var medianOffset: Int64 = 0
     /// The number of nodes in the cluster, including this one.
     package var size = 1 {
         didSet { update() }
@@ -24,10 +24,10 @@ package struct ClusterClock {
     package private(set) var isKnown = false
 
     /// Changes of the local clock's offset up to this many milliseconds are ignored as jitter.
-    private static let tolerance: Int64 = 2
+    private static let jitterTolerance: Int64 = 2
     /// The assumed maximum delay of a heartbeat, in milliseconds. The fastest heartbeat gives the best offset. Both
     /// clocks run at the same rate, so an offset that drops by more than this means that the peer's clock was set back.
-    private static let latency: Int64 = 100
+    private static let maximumHeartbeatDelay: Int64 = 100
 
     /// The milliseconds by which the local clock may be ahead of the cluster's median and still be used. Heartbeat
     /// delay makes the peers' clocks look slow, especially after startup. The median then jumps forward when faster
@@ -43,41 +43,43 @@ package struct ClusterClock {
 
     package mutating func record(_ wall: WallTime, at now: Instant) {
         let offset = ClusterClock.offset(of: wall, at: now)
-        guard abs(offset - own) > ClusterClock.tolerance else { return }
-        own = offset
+        guard abs(offset - ownOffset) > ClusterClock.jitterTolerance else { return }
+        ownOffset = offset
         update()
     }
 
     /// Records a reading of a peer's wall clock. `wall` is nil if the peer sends no time.
     package mutating func record(_ wall: WallTime?, of node: NodeID, sequence: UInt64, at now: Instant) {
-        guard others[node]?.sequence != sequence else { return }
+        guard peerReadings[node]?.sequence != sequence else { return }
         let offset = wall.map { ClusterClock.offset(of: $0, at: now) }
-        let known = others.updateValue(Reading(offset: offset, sequence: sequence), forKey: node)
-        if let offset, let before = known?.offset, before - ClusterClock.latency...before ~= offset {
-            others[node]?.offset = before
+        let previousReading = peerReadings.updateValue(Reading(offset: offset, sequence: sequence), forKey: node)
+        if let offset, let previousOffset = previousReading?.offset,
+            previousOffset - ClusterClock.maximumHeartbeatDelay...previousOffset ~= offset
+        {
+            peerReadings[node]?.offset = previousOffset
             return
         }
-        if known == nil || known?.offset != offset { update() }
+        if previousReading == nil || previousReading?.offset != offset { update() }
     }
 
     package mutating func forget(_ node: NodeID) {
-        if others.removeValue(forKey: node) != nil { update() }
+        if peerReadings.removeValue(forKey: node) != nil { update() }
     }
 
     private mutating func update() {
-        let hasMajority = (others.count + 1) * 2 > size
+        let hasMajority = (peerReadings.count + 1) * 2 > size
         guard hasMajority || !isKnown else { return }
-        let offsets = (others.values.compactMap(\.offset) + [own]).sorted()
+        let offsets = (peerReadings.values.compactMap(\.offset) + [ownOffset]).sorted()
         // A minority of the nodes can serve if it has most of the voters. Three clocks suffice to outvote a wrong one.
-        median = hasMajority || offsets.count >= 3 ? offsets[(offsets.count - 1) / 2] : own
+        medianOffset = hasMajority || offsets.count >= 3 ? offsets[(offsets.count - 1) / 2] : ownOffset
         isKnown = hasMajority
     }
 
     /// The milliseconds by which this node's clock is ahead of the median; negative if it is behind.
-    package var error: Int64 { own - median }
+    package var error: Int64 { ownOffset - medianOffset }
 
     package subscript(now: Instant) -> WallTime {
-        let offset = 0...ClusterClock.agreement ~= error ? own : median
+        let offset = 0...ClusterClock.agreement ~= error ? ownOffset : medianOffset
         return WallTime(milliseconds: UInt64(max(0, Int64(now.nanoseconds / 1_000_000) + offset)))
     }
 }

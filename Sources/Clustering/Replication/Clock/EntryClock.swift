@@ -6,33 +6,33 @@ package final class EntryClock {
     private static let majorityTimeout = Interval.seconds(1)
 
     private unowned let shard: any ShardContext
-    private var cluster = ClusterClock()
+    private var clusterClock = ClusterClock()
     /// When waiting commands are proposed even without clock readings from a majority.
     private(set) var nextDeadline = Instant.distantFuture
 
     init(_ shard: any ShardContext) { self.shard = shard }
 
-    func record(_ wall: WallTime, at now: Instant) { cluster.record(wall, at: now) }
+    func record(_ wall: WallTime, at now: Instant) { clusterClock.record(wall, at: now) }
 
-    func setClusterSize(_ size: Int) { cluster.size = size }
+    func setClusterSize(_ size: Int) { clusterClock.size = size }
 
-    func forget(_ node: NodeID) { cluster.forget(node) }
+    func forget(_ node: NodeID) { clusterClock.forget(node) }
 
     /// Records the clock reading in a peer's heartbeat. `wall` is nil if the peer runs an older release.
     package func receive(_ wall: WallTime?, sequence: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
         guard shard.peers[node] != nil else { return }
         shard.workers.enqueue(.clock(node, wall, sequence: sequence))
-        let wasKnown = cluster.isKnown
-        cluster.record(wall, of: node, sequence: sequence, at: now)
-        if !wasKnown && cluster.isKnown { proposeWaiting() }
+        let wasKnown = clusterClock.isKnown
+        clusterClock.record(wall, of: node, sequence: sequence, at: now)
+        if !wasKnown && clusterClock.isKnown { proposeWaiting() }
     }
 
     /// On a leader, returns the timestamp for a new entry. It is never before the newest entry, which may come from an
     /// earlier leader whose clock was ahead.
     func time(of replica: Replica, now: Instant) -> WallTime {
-        let present = replica.groupTime[now]
-        return knowsTime(replica, now: now) ? max(cluster[now], present) : present
+        let currentGroupTime = replica.groupTime[now]
+        return knowsTime(replica, now: now) ? max(clusterClock[now], currentGroupTime) : currentGroupTime
     }
 
     private func waitEnd(of replica: Replica) -> Instant {
@@ -40,7 +40,7 @@ package final class EntryClock {
     }
 
     private func knowsTime(_ replica: Replica, now: Instant) -> Bool {
-        if cluster.isKnown || now >= waitEnd(of: replica) { return true }
+        if clusterClock.isKnown || now >= waitEnd(of: replica) { return true }
         // Use the local clock at once if no peer is reachable, because no other clock readings can arrive.
         return !shard.peerNodes.contains { peer in shard.peers[peer].map { $0.isLinked || $0.isUp } ?? false }
     }
@@ -64,9 +64,9 @@ package final class EntryClock {
 
     /// Whether some group's timestamps may come from the local clock alone, because no majority has reported its own.
     package var usesLocalClock: Bool {
-        !cluster.isKnown && shard.allReplicas.contains { $0.isLeader && knowsTime($0, now: shard.now) }
+        !clusterClock.isKnown && shard.allReplicas.contains { $0.isLeader && knowsTime($0, now: shard.now) }
     }
 
     /// The milliseconds by which this node's clock is ahead of the cluster's median; negative if it is behind.
-    package var error: Int64 { cluster.error }
+    package var error: Int64 { clusterClock.error }
 }

@@ -3,16 +3,16 @@ package import Primitives
 
 /// Items with deadlines, earliest first, in the order of insertion where deadlines are equal.
 package struct DeadlineQueue<Item> {
-    private struct Timed: Comparable {
+    private struct TimedItem: Comparable {
         var deadline: Instant
         var sequence: UInt64
         var item: Item
 
-        static func < (a: Timed, b: Timed) -> Bool { (a.deadline, a.sequence) < (b.deadline, b.sequence) }
-        static func == (a: Timed, b: Timed) -> Bool { a.sequence == b.sequence }
+        static func < (a: TimedItem, b: TimedItem) -> Bool { (a.deadline, a.sequence) < (b.deadline, b.sequence) }
+        static func == (a: TimedItem, b: TimedItem) -> Bool { a.sequence == b.sequence }
     }
 
-    private var heap = Heap<Timed>()
+    private var heap = Heap<TimedItem>()
     private var sequence: UInt64 = 0
 
     package init() {}
@@ -22,7 +22,7 @@ package struct DeadlineQueue<Item> {
 
     package mutating func insert(_ item: Item, at deadline: Instant) {
         sequence += 1
-        heap.insert(Timed(deadline: deadline, sequence: sequence, item: item))
+        heap.insert(TimedItem(deadline: deadline, sequence: sequence, item: item))
         next = min(next, deadline)
     }
 

@@ -39,7 +39,7 @@ package struct DurabilityBarriers {
     }
 
     private var current: Barrier
-    private var waiting = Ring<Barrier>()
+    private var submittedBarriers = Ring<Barrier>()
     /// Bytes of entries that are not durable yet.
     package private(set) var entryBytes = 0
     /// The part of `entryBytes` that has not been submitted to the node log yet.
@@ -76,14 +76,14 @@ package struct DurabilityBarriers {
             return count - barrier.messages.count
         }
         messageCount -= forget(in: &current)
-        for position in 0..<waiting.count { messageCount -= forget(in: &waiting[position]) }
+        for position in 0..<submittedBarriers.count { messageCount -= forget(in: &submittedBarriers[position]) }
     }
 
     /// Whether all submitted records are durable.
-    package var isClear: Bool { waiting.isEmpty }
+    package var isAllDurable: Bool { submittedBarriers.isEmpty }
 
     /// How long the oldest records that are not durable have been waiting for the disk.
-    func oldestAge(at now: Instant) -> Interval { waiting.first.map { now - $0.submittedAt } ?? .zero }
+    func oldestAge(at now: Instant) -> Interval { submittedBarriers.first.map { now - $0.submittedAt } ?? .zero }
 
     /// Ends the tick and returns the ticket that identifies its log write, or 0 if it has no records. The messages of a
     /// tick without records wait for the newest outstanding write.
@@ -91,14 +91,14 @@ package struct DurabilityBarriers {
         if hasRecords {
             current.submittedAt = now
             let ticket = current.ticket
-            waiting.append(current)
+            submittedBarriers.append(current)
             current = Barrier(ticket: ticket + 1)
             return ticket
         }
-        if !current.messages.isEmpty, let last = waiting.popLast() {
+        if !current.messages.isEmpty, let last = submittedBarriers.popLast() {
             var merged = last
             merged.messages += current.messages
-            waiting.append(merged)
+            submittedBarriers.append(merged)
             current.messages = []
         }
         return 0
@@ -106,7 +106,7 @@ package struct DurabilityBarriers {
 
     /// Removes and returns this tick's messages if the tick has no records and no log write is outstanding.
     package mutating func takeUnblocked(hasRecords: Bool) -> [(group: GroupID, to: NodeID, message: RaftMessage)] {
-        guard !hasRecords, isClear else { return [] }
+        guard !hasRecords, isAllDurable else { return [] }
         messageCount -= current.messages.count
         defer { current.messages = [] }
         return current.messages
@@ -119,13 +119,13 @@ package struct DurabilityBarriers {
         invariant(ticket < current.ticket, "only a submitted log write completes")
         var notices: [Notice] = []
         var messages: [(group: GroupID, to: NodeID, message: RaftMessage)] = []
-        while let first = waiting.first, first.ticket <= ticket {
+        while let first = submittedBarriers.first, first.ticket <= ticket {
             writeTime = (writeTime * 3 + min(now - first.submittedAt, .milliseconds(250))) / 4
             notices += first.notices
             messages += first.messages
             entryBytes -= first.entryBytes
             messageCount -= first.messages.count
-            waiting.popFirst()
+            submittedBarriers.popFirst()
         }
         precondition(entryBytes >= 0 && messageCount >= 0, "more was completed than was held")
         return (notices, messages)

@@ -46,26 +46,26 @@ package struct EntryTail {
 /// Keeps the cached entries of all groups under one memory limit by evicting the oldest entries first.
 package struct EntryCacheBudget {
     /// Identifies a cached entry. The term distinguishes it from an entry that replaced it after a truncation.
-    package typealias Arrival = (group: GroupID, index: LogIndex, term: Term)
+    package typealias CachedEntryID = (group: GroupID, index: LogIndex, term: Term)
 
     /// Below this length, the eviction queue is not scanned for entries that have already left the cache.
-    private static let fewItems = 4_096
+    private static let minimumSweepLength = 4_096
 
     /// The byte limit for the cached entries of all groups. Entries that are not durable yet may exceed it.
     package let limit: Int
     package private(set) var used = 0
     /// The eviction queue, oldest entry first. Truncations and snapshots leave stale items behind. These are dropped
     /// when they reach the front, or by `sweep`.
-    private var arrivals = Ring<Arrival>()
+    private var evictionQueue = Ring<CachedEntryID>()
     /// The front of the eviction queue while a sweep is under way: the items that it has kept so far.
-    private var swept = Ring<Arrival>()
-    private var sweepsAt = fewItems
+    private var sweptItems = Ring<CachedEntryID>()
+    private var sweepThreshold = minimumSweepLength
 
     package init(limit: Int) { self.limit = limit }
 
     package mutating func added(_ bytes: Int, group: GroupID, index: LogIndex, term: Term) {
         used += bytes
-        arrivals.append((group, index, term))
+        evictionQueue.append((group, index, term))
     }
 
     package mutating func freed(_ bytes: Int) { used -= bytes }
@@ -73,23 +73,23 @@ package struct EntryCacheBudget {
     package var isExceeded: Bool { used > limit }
 
     /// The entry to evict next. A truncation or a snapshot may already have removed it from the cache.
-    package var oldest: Arrival? { swept.first ?? arrivals.first }
+    package var oldest: CachedEntryID? { sweptItems.first ?? evictionQueue.first }
 
-    package mutating func dropOldest() { if swept.popFirst() == nil { arrivals.popFirst() } }
+    package mutating func dropOldest() { if sweptItems.popFirst() == nil { evictionQueue.popFirst() } }
 
     /// Removes entries that are no longer cached from the eviction queue, each time the queue has doubled in length.
     /// A long queue takes several calls, because each item costs a visit to its replica.
-    package mutating func sweep(_ isHeld: (GroupID, LogIndex) -> Bool) {
-        guard arrivals.count >= sweepsAt else { return }
-        for _ in 0..<max(EntryCacheBudget.fewItems, arrivals.count / 64) {
-            guard let item = arrivals.popFirst() else { break }
-            if isHeld(item.group, item.index) { swept.append(item) }
+    package mutating func sweep(_ isCached: (GroupID, LogIndex) -> Bool) {
+        guard evictionQueue.count >= sweepThreshold else { return }
+        for _ in 0..<max(EntryCacheBudget.minimumSweepLength, evictionQueue.count / 64) {
+            guard let item = evictionQueue.popFirst() else { break }
+            if isCached(item.group, item.index) { sweptItems.append(item) }
         }
-        guard arrivals.isEmpty else {
-            sweepsAt = 0
+        guard evictionQueue.isEmpty else {
+            sweepThreshold = 0
             return
         }
-        (arrivals, swept) = (swept, Ring())
-        sweepsAt = max(EntryCacheBudget.fewItems, 2 * arrivals.count)
+        (evictionQueue, sweptItems) = (sweptItems, Ring())
+        sweepThreshold = max(EntryCacheBudget.minimumSweepLength, 2 * evictionQueue.count)
     }
 }

@@ -48,14 +48,14 @@ package struct PendingCommands {
         guard let first = batches.popFirst() else { return nil }
         var commands = first.commandCount
         var bytes = first.headers.count + first.bodies.count
-        var taken = [first]
+        var takenBatches = [first]
         while let next = batches.first {
             let size = next.headers.count + next.bodies.count
             guard
                 commands + next.commandCount <= EntryHeader.commandLimit,
                 bytes + size <= min(sizeLimit, EntryHeader.sizeLimit)
             else { break }
-            taken.append(next)
+            takenBatches.append(next)
             commands += next.commandCount
             bytes += size
             batches.popFirst()
@@ -64,13 +64,15 @@ package struct PendingCommands {
         byteCount -= bytes
         precondition(batches.isEmpty == (commandCount == 0), "the command count disagrees with the batches")
         invariant(!batches.isEmpty || byteCount == 0, "the byte count covers exactly the pending batches")
-        guard taken.count > 1 else { return (first.headers, first.bodies) }
-        var headers = ByteWriter(capacity: taken.reduce(0) { $0 + $1.headers.count })
-        for batch in taken { headers.write(batch.headers) }
+        guard takenBatches.count > 1 else { return (first.headers, first.bodies) }
+        var headers = ByteWriter(capacity: takenBatches.reduce(0) { $0 + $1.headers.count })
+        for batch in takenBatches { headers.write(batch.headers) }
         let bodyBytes = bytes - headers.count
-        if let only = taken.first(where: { $0.bodies.count == bodyBytes }) { return (headers.take(), only.bodies) }
+        if let soleBatchWithBodies = takenBatches.first(where: { $0.bodies.count == bodyBytes }) {
+            return (headers.take(), soleBatchWithBodies.bodies)
+        }
         var bodies = ByteWriter(capacity: bodyBytes)
-        for batch in taken { bodies.write(batch.bodies) }
+        for batch in takenBatches { bodies.write(batch.bodies) }
         return (headers.take(), bodies.take())
     }
 

@@ -17,7 +17,7 @@ package struct ProposalWindow {
 
     /// Makes a group skip rounds after an entry that exceeded the window, because a command batch cannot be split.
     package struct Pause {
-        fileprivate var untilGranted: Int
+        fileprivate var grantedBytesAtEnd: Int
         fileprivate var deadline: Instant
         fileprivate var entryBytes: Int
     }
@@ -30,15 +30,15 @@ package struct ProposalWindow {
 
     package private(set) var size = ProposalWindow.bounds.upperBound
     /// The uncommitted bytes of all groups.
-    private var backlog = 0
+    private var uncommittedBytes = 0
     private var committed = 0
     private var hasProgressed = false
     /// The commit latency without congestion, that is, with at most `shortBacklog` bytes ahead of the entry.
     private var baseTime = Interval.zero
     /// The sum of the window's sizes in all past rounds.
-    private var granted = 0
+    private var grantedBytes = 0
     /// The largest number of uncommitted bytes in any group, in this round and in the previous one.
-    private var peak = (current: 0, previous: 0)
+    private var peakBytes = (current: 0, previous: 0)
     private var roundBegan = Instant.zero
     /// When the window last shrank. Slow commits of entries proposed before then do not shrink it again.
     private var reducedAt = Instant.zero
@@ -50,17 +50,18 @@ package struct ProposalWindow {
 
     package func sample(at now: Instant) -> Sample { Sample(time: now, committedBefore: committed) }
 
-    /// Records a new entry that follows `earlier` uncommitted bytes. Returns a pause if the entry exceeds the window.
-    package mutating func proposed(bytes: Int, after earlier: Int, now: Instant) -> Pause? {
-        backlog += bytes
-        peak.current = max(peak.current, earlier + bytes)
+    /// Records an entry that follows `earlierBytes` uncommitted bytes. Returns a pause if the entry exceeds the window.
+    package mutating func proposed(bytes: Int, after earlierBytes: Int, now: Instant) -> Pause? {
+        uncommittedBytes += bytes
+        peakBytes.current = max(peakBytes.current, earlierBytes + bytes)
         guard bytes > size, size < ProposalWindow.bounds.upperBound else { return nil }
-        return Pause(untilGranted: granted &+ bytes, deadline: now + ProposalWindow.longestPause, entryBytes: bytes)
+        return Pause(
+            grantedBytesAtEnd: grantedBytes &+ bytes, deadline: now + ProposalWindow.longestPause, entryBytes: bytes)
     }
 
     /// Records that entries have been committed, or that their leader has stepped down.
     package mutating func release(bytes: Int) {
-        backlog -= bytes
+        uncommittedBytes -= bytes
         committed &+= bytes
         hasProgressed = true
     }
@@ -73,8 +74,8 @@ package struct ProposalWindow {
 
     /// Whether a pause is still in effect. That requires other uncommitted entries, whose commit will end a round.
     package func lasts(_ pause: Pause, now: Instant) -> Bool {
-        pause.untilGranted &- granted > 0 && now < pause.deadline
-            && backlog > max(pause.entryBytes, shortBacklog)
+        pause.grantedBytesAtEnd &- grantedBytes > 0 && now < pause.deadline
+            && uncommittedBytes > max(pause.entryBytes, shortBacklog)
     }
 
     /// Adapts the window to the commit of a timed entry. Call it after `release`.
@@ -82,25 +83,25 @@ package struct ProposalWindow {
     /// - Parameter writeTime: the write latency of this node's own disk.
     package mutating func committed(_ sample: Sample, writeTime: Interval = .zero, now: Instant) {
         let time = now - sample.time
-        let isBehindBacklog = committed &- sample.committedBefore > shortBacklog
-        baseTime = isBehindBacklog ? min(baseTime, time) : min((baseTime + time) / 2, ProposalWindow.longestBaseTime)
+        let waitedForBacklog = committed &- sample.committedBefore > shortBacklog
+        baseTime = waitedForBacklog ? min(baseTime, time) : min((baseTime + time) / 2, ProposalWindow.longestBaseTime)
         // If commits are slow even with the smallest window, the disks or the network have become slower.
         if size == ProposalWindow.bounds.lowerBound {
             baseTime = min(max(baseTime, time / 2), ProposalWindow.longestBaseTime)
         }
         // Other leaders' backlogs inflate `baseTime`, so cap the tolerated latency unless local syncs are slow.
         let toleratedTime = max(ProposalWindow.longestCommit, writeTime * 3)
-        let isCongested = isBehindBacklog && time > min(baseTime * 2 + ProposalWindow.toleratedDelay, toleratedTime)
+        let isCongested = waitedForBacklog && time > min(baseTime * 2 + ProposalWindow.toleratedDelay, toleratedTime)
         guard sample.time >= (isCongested ? reducedAt : roundBegan) else { return }
-        granted &+= size
+        grantedBytes &+= size
         if isCongested {
-            size = max(min(size, max(peak.current, peak.previous)) / 3 * 2, ProposalWindow.bounds.lowerBound)
+            size = max(min(size, max(peakBytes.current, peakBytes.previous)) / 3 * 2, ProposalWindow.bounds.lowerBound)
             reducedAt = now
         } else {
             // The constant part lets the windows of shards that share a disk converge.
             size = min(size + size / 4 + (4 << 10), ProposalWindow.bounds.upperBound)
         }
-        peak = (0, peak.current)
+        peakBytes = (0, peakBytes.current)
         roundBegan = now
     }
 }

@@ -27,7 +27,7 @@ extension Shard {
     private func sendAvailable(_ outgoing: OutgoingAppend, of replica: Replica) -> OutgoingAppend? {
         var rest = outgoing.append
         while true {
-            if rest.count > 0 && isFull(outgoing.to, for: rest, of: replica) {
+            if rest.count > 0 && isSendLimitReached(outgoing.to, for: rest, of: replica) {
                 return OutgoingAppend(to: outgoing.to, append: rest)
             }
             var entries: [Entry] = []
@@ -77,18 +77,18 @@ extension Shard {
     ///
     /// Committed entries for a node that has just returned get a lower limit, to keep ticks short: no client waits for
     /// them while all members are up. That ends after 30 seconds, or heavy load could prevent the catch-up.
-    private func isFull(_ node: NodeID, for append: Append, of replica: Replica) -> Bool {
-        let isPaced =
+    private func isSendLimitReached(_ node: NodeID, for append: Append, of replica: Replica) -> Bool {
+        let isThrottled =
             append.prevIndex < replica.raft.commit && now - (peers[node]?.upSince ?? .zero) < .seconds(30)
             && replica.group != .topology && replica.peers.allSatisfy(isUp)
-        let limit = min(configuration.tickBytesLimit, isPaced ? Shard.appendLimit / 4 : .max)
+        let limit = min(configuration.tickBytesLimit, isThrottled ? Shard.appendLimit / 4 : .max)
         return peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= limit
     }
 
     /// Queues an unsent append for a disk read of its entries, or for a later tick if the peer link is congested.
     private func postpone(with rest: OutgoingAppend, of replica: Replica) {
         invariant(rest.append.count > 0, "an empty append never waits for a disk read or the peer link")
-        guard isFull(rest.to, for: rest.append, of: replica) else {
+        guard isSendLimitReached(rest.to, for: rest.append, of: replica) else {
             return catchUps.enqueue(replica, of: rest.to, from: rest.append.prevIndex.next)
         }
         // Every tick scans this list, so keep a disconnected node's groups out of it. Reconnecting retransmits.
@@ -111,12 +111,12 @@ extension Shard {
 
     /// Reserves every second tick for a peer's postponed appends. Forwarded client commands are sent first in a tick,
     /// so they could otherwise use up the peer's byte limit every time.
-    func alternateWithCommands() {
+    func alternateAppendsWithCommands() {
         for peer in peerNodes {
             guard let state = peers[peer], !state.isBackedUp else { continue }
-            let isNext = !state.isAppendsTurn && pendingWork.postponedAppends.contains { $0.to == peer }
+            let isNext = !state.appendsHavePriority && pendingWork.postponedAppends.contains { $0.to == peer }
             // Assign only on a change, because writing the peer's state costs more than reading it.
-            if isNext != state.isAppendsTurn { peers[peer]?.isAppendsTurn = isNext }
+            if isNext != state.appendsHavePriority { peers[peer]?.appendsHavePriority = isNext }
         }
     }
 

@@ -21,15 +21,15 @@ extension Shard {
             let base = max(commit, leadership.noop)
             guard last <= base || last - base < configuration.entriesInFlightLimit || isLarge else { return }
             let bytes = replica.entryBytes(after: commit, through: last)
-            let isLimited = replica.group != .topology && !replica.isVolatile
-            let limit = isLimited ? proposalWindow.size : ProposalWindow.bounds.upperBound
+            let usesWindow = replica.group != .topology && !replica.isVolatile
+            let limit = usesWindow ? proposalWindow.size : ProposalWindow.bounds.upperBound
             // Cap an entry at half the window, so that one entry can wait while another is synced. Do not cap it if a
             // linearizable read is waiting: the read expects the next entry to hold all commands that preceded it.
             let sizeLimit = replica.reads.awaitsEntry(after: last) ? EntryHeader.sizeLimit : limit / 2
             guard bytes < limit, let size = proposeEntry(replica, leadership, sizeLimit: sizeLimit) else { return }
-            guard isLimited else { continue }
+            guard usesWindow else { continue }
             invariant(replica.raft.lastIndex == last.next, "the window counts the entry that was just proposed")
-            leadership.pause = proposalWindow.proposed(bytes: size, after: bytes, now: now)
+            leadership.proposalPause = proposalWindow.proposed(bytes: size, after: bytes, now: now)
             leadership.entriesInWindow.append((last.next, size))
         }
     }
@@ -37,9 +37,9 @@ extension Shard {
     private func mayProposeEntry(_ replica: Replica, _ leadership: Leadership) -> Bool {
         // Entries stay in memory until this node's disk has them, even if the followers have committed them.
         let hasDiskCapacity = barriers.entryBytes < proposalBacklogLimit(of: replica) || replica.group == .topology
-        guard hasDiskCapacity, leadership.pause.map({ proposalWindow.lasts($0, now: now) }) != true else {
+        guard hasDiskCapacity, leadership.proposalPause.map({ proposalWindow.lasts($0, now: now) }) != true else {
             awaitDisk(replica)
-            if hasDiskCapacity { stayActive(replica) }
+            if hasDiskCapacity { scheduleSweep(replica) }
             balancer.handOverIfDiskLags(replica)
             return false
         }
@@ -51,8 +51,8 @@ extension Shard {
     /// the full limit, so that busy queues cannot starve it.
     private func proposalBacklogLimit(of replica: Replica) -> Int {
         if replica.isVolatile { return configuration.backlogLimit / 4 * 3 }
-        let isWritten = replica.raft.durableIndex >= replica.raft.lastIndex
-        return isWritten ? configuration.backlogLimit : configuration.backlogLimit / 2
+        let isLogDurable = replica.raft.durableIndex >= replica.raft.lastIndex
+        return isLogDurable ? configuration.backlogLimit : configuration.backlogLimit / 2
     }
 
     /// Makes the replica wait until fewer bytes are queued for the disk.
@@ -84,8 +84,8 @@ extension Shard {
         invariant(index == replica.tail.end, "a proposed entry directly follows the cached log")
         leadership.deferredUntil = nil
         if wasIdle { leadership.lastProgress = now }
-        if leadership.timed == nil { leadership.timed = (index, proposalWindow.sample(at: now)) }
-        if !leadership.traced.isEmpty {
+        if leadership.timedEntry == nil { leadership.timedEntry = (index, proposalWindow.sample(at: now)) }
+        if !leadership.tracedEntries.isEmpty {
             tracer.entryAppended(replica, in: index, batches: waiting - leadership.pending.batchCount)
         }
         let entry = commands.headers.withUnsafeBytes { headers in
@@ -122,17 +122,17 @@ extension Shard {
             bytes += entry.bytes.count
         }
         let quota = min(budget, max(count, 1))
-        var left = quota
-        apply(replica, budget: &left)
-        budget -= quota - left
-        return left == 0
+        var remainingQuota = quota
+        apply(replica, budget: &remainingQuota)
+        budget -= quota - remainingQuota
+        return remainingQuota == 0
     }
 
     /// Applies the committed entries that are in memory, up to the budget.
     private func apply(_ replica: Replica, budget: inout Int) {
         guard replica.machine != nil else { return }
         invariant(!replica.workFlags.isIdle, "an idle replica receives its missed events before it applies entries")
-        let before = replica.applied
+        let appliedBefore = replica.applied
         while replica.applied < replica.applicableIndex, budget > 0, !replica.isApplyPaused {
             let index = replica.applied.next
             guard let entry = replica.entry(at: index, for: .apply) else {
@@ -144,12 +144,12 @@ extension Shard {
         }
         if replica.applied == replica.raft.commit { replica.readBuffers[.apply] = nil }
         // Check soon whether a snapshot is due. Entries read from disk may be applied long after the group went idle.
-        if replica.applied > before { stayActive(replica) }
-        if replica.isCatchingUp { lifecycle.noteReplay(replica, Int(replica.applied - before)) }
+        if replica.applied > appliedBefore { scheduleSweep(replica) }
+        if replica.isCatchingUp { lifecycle.noteReplay(replica, Int(replica.applied - appliedBefore)) }
     }
 
     /// Applies committed metadata entries now instead of at the end of the tick.
-    func applyTopologySoon() {
+    func applyCommittedMetadata() {
         guard let replica = replicas[.topology], replica.applied < replica.raft.commit else { return }
         var budget = configuration.applyLimit
         apply(replica, budget: &budget)
@@ -162,14 +162,14 @@ extension Shard {
         replica.groupTime.adjust(to: entry.header.timestamp, at: now)
         replica.applied = entry.index
         replica.machine?.apply(entry, now: now)
-        awaitTimeout(replica)
+        scheduleMachineTimeout(replica)
         if entry.index == replica.leadership?.noop {
             invariant(
                 entry.header.kind == .noop && entry.term == replica.raft.term,
                 "a leader starts to serve only after its own no-op")
             // Mark the new leader as caught up. Raft steps normally do that, but an idle group may have no more.
             readiness.noteProgress(replica)
-            membership.review(replica)
+            membership.reconcileIfNeeded(replica)
             replica.machine?.startServing()
             // A draining node gives up a new leadership, unless it came by transfer: two such nodes would ping-pong.
             if balancer.isDraining && !replica.raft.isTransferCandidacy { balancer.handOver(replica) }
@@ -185,8 +185,8 @@ extension Replica {
         while index <= last {
             if let entry = tail[index] {
                 bytes += entry.bytes.count
-            } else if let evicted = locations[index] {
-                bytes += Int(evicted.length)
+            } else if let evictedLocation = locations[index] {
+                bytes += Int(evictedLocation.length)
             }
             index = index.next
         }

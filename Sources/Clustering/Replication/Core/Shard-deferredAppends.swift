@@ -16,7 +16,7 @@ extension Shard {
     /// Counts an entry that some followers were not sent yet, and sends all deferred entries at `deferredBytesLimit`.
     func deferAppend(_ replica: Replica, _ entry: Entry) {
         guard inPlace(&replica.raft, { $0.hasDeferredAppends }) else { return }
-        if replica.thrifty.heldSince == nil { scheduleDeferred(of: replica) }
+        if replica.thrifty.deferredSince == nil { scheduleDeferred(of: replica) }
         replica.thrifty.hold(bytes: entry.bytes.count, at: now)
         guard replica.thrifty.heldBytes >= ShardConfiguration.deferredBytesLimit else { return }
         flushDeferred(replica)
@@ -32,7 +32,7 @@ extension Shard {
             guard let replica = replicas[group] else { continue }
             replica.workFlags.hasDeferred = false
             if replica.leadership?.deferredUntil != nil { enqueue(replica) }
-            guard let since = replica.thrifty.heldSince else { continue }
+            guard let since = replica.thrifty.deferredSince else { continue }
             let isSlow = replica.raft.hasUncommitted && isQuorumLate(replica)
             guard isSlow || now - since >= ShardConfiguration.deferredAppendDelay else {
                 scheduleDeferred(of: replica)

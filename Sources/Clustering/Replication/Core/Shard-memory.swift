@@ -5,7 +5,7 @@ import Primitives
 extension Shard {
     /// Evicts cached entries up to the snapshot index, stopping at the first that the state machine still needs. If it
     /// needs none, as in an empty queue, evicts all applied, durable entries. A leader keeps what a follower lacks.
-    func dropUnneeded(_ replica: Replica) {
+    func evictUnneededEntries(_ replica: Replica) {
         guard !replica.tail.isEmpty else { return }
         let base = replica.locations.base
         let needed = replica.locations.first(from: replica.tail.first)?.index ?? base.next

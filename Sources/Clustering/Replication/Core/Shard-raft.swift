@@ -38,7 +38,7 @@ extension Shard {
 
     func perform(_ replica: Replica, incoming: [Entry]) {
         let hardState = ready.hardState
-        let persisted = ready.persist
+        let persistedRange = ready.persist
         if let state = hardState {
             write(.hardState(group: replica.group, term: state.term, vote: state.vote), of: replica)
             barriers.add(.hardState(replica.group, state))
@@ -86,7 +86,8 @@ extension Shard {
         for outgoing in ready.appends { send(outgoing, of: replica) }
         for node in ready.snapshotNeeded { snapshotSender.offer(replica, to: node) }
         if let change = ready.leader { leaderChanged(replica, to: change.leader) }
-        invariant(ready.persist == persisted && ready.hardState == hardState, "no nested step has overwritten `ready`")
+        invariant(
+            ready.persist == persistedRange && ready.hardState == hardState, "no nested step has overwritten `ready`")
         // Copy the step's results first: installing a metadata snapshot runs other Raft steps, which overwrite `ready`.
         let readable = ready.readable
         let failedReads = ready.failedReads
@@ -99,7 +100,7 @@ extension Shard {
             noteCommit(replica)
             enqueue(replica)
             activate(replica)
-        } else if persisted != nil && replica.verification.isWaiting {
+        } else if persistedRange != nil && replica.verification.isWaiting {
             logVerifier.resolveIfPossible(replica)
         }
         if !readable.isEmpty || !failedReads.isEmpty {
@@ -107,11 +108,11 @@ extension Shard {
                 replica, readable: readable.map { ($0.context, $0.index) }, failed: failedReads)
         }
         for violation in violations {
-            if case .forgotAcknowledged(let peer, _) = violation { rollbacks.lostAcknowledged(peer) }
+            if case .forgotAcknowledged(let peer, _) = violation { rollbacks.handleLostEntries(peer) }
             output.events.append(.violation(replica.group, violation))
         }
-        if replica.leadership?.traced.isEmpty == false { tracer.follow(replica) }
-        if replica.isVolatile { treatAsDurable(replica, hardState, persisted) }
+        if replica.leadership?.tracedEntries.isEmpty == false { tracer.recordProgress(replica) }
+        if replica.isVolatile { treatAsDurable(replica, hardState, persistedRange) }
     }
 
     /// Tells Raft that records are durable without waiting for the disk. Only for groups that do not survive a restart.
@@ -178,10 +179,10 @@ extension Shard {
         }
         if role == .leader {
             invariant(replica.leadership == nil, "the previous leadership has ended before the next begins")
-            let before = replica.election.lastLeader.map { last in
+            let previousLeader = replica.election.lastLeader.map { last in
                 LostLeader(node: last.node, isUp: isUp(last.node), gap: now - last.until)
             }
-            note(.elected(replica.group, replica.raft.term, after: before), of: replica)
+            note(.elected(replica.group, replica.raft.term, after: previousLeader), of: replica)
             reports.note(.elected(replica.raft.term), of: replica, at: now)
             if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
             replica.leadership = Leadership(now: now)
@@ -189,7 +190,7 @@ extension Shard {
             for peer in replica.peers { startHistories.send(beforeVoteTo: peer) }
             replica.machine?.didBecomeLeader()
             if !replica.isVolatile {
-                output.events.append(.becameLeader(replica.group, replica.raft.term, after: before))
+                output.events.append(.becameLeader(replica.group, replica.raft.term, after: previousLeader))
             }
             replica.election.lastLeader = nil
         } else if replica.leadership != nil {
@@ -228,7 +229,7 @@ extension Shard {
         output.leaderChanges.append((replica.group, leader, replica.raft.term))
         if replica.group == .topology {
             metadataProposer.leaderChanged(leader)
-            metadataQueries.review()
+            metadataQueries.retryNow()
         }
         // An append that was in flight when its sender died must not restore that node as the leader.
         if let leader, leader != node, peers[leader]?.isSuspected ?? false {
@@ -265,7 +266,7 @@ extension Shard {
                     snapshotReceiver.partDurable(replica, snapshot: index, through: through)
                 }
             }
-            for held in messages { send(held.message, to: held.to, group: held.group) }
+            for heldMessage in messages { send(heldMessage.message, to: heldMessage.to, group: heldMessage.group) }
         }
         resumeAwaitingDisk()
     }
@@ -307,7 +308,7 @@ extension Shard {
         invariant(trust.mayReplicate, "a node with an unverified data directory handles no Raft messages")
         let (message, entries) = try Shard.decodeRaft(content, group: group)
         // If the group is unknown here, its creation may be committed but not applied yet, so apply the metadata now.
-        if replicas[group] == nil { applyTopologySoon() }
+        if replicas[group] == nil { applyCommittedMetadata() }
         guard let replica = replicas[group] else { return }
         if replica.workFlags.isIdle { idle.wake(replica) }
         lossRecovery.skipForgottenTerms(replica)
@@ -343,10 +344,10 @@ extension Shard {
             guard !replica.reception.isInstalling, !replica.hasReplayBacklog else { return }
         } else if case .appendReply = message {
             if replica.raft.configuration.voters.contains(node) { replica.leadership?.lastProgress = now }
-            replica.followers.heard[node] = nil
+            replica.followers.unansweredSince[node] = nil
             if replica.isReconciling { enqueue(replica) }
         } else if let candidate = LogEnd(ofCandidate: message),
-            !trustKeeper.allowsLeader(of: replica, endingAt: candidate)
+            !trustEnforcer.allowsLeader(of: replica, endingAt: candidate)
         {
             return replica.knownLeader == nil ? campaigns.received(message, from: node, replica) : ()
         }

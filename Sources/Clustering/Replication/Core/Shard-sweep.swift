@@ -6,7 +6,7 @@ import Raft
 /// number of groups.
 private struct SweepTimeouts {
     /// How long a leader waits for a quorum without progress before it steps down.
-    let stall: Interval
+    let quorumTimeout: Interval
     /// The retransmission timeout for an append that a commit or a read is waiting for.
     let quorumRetransmission: Interval
     /// The retransmission timeout for an append that the quorum does not need.
@@ -19,7 +19,7 @@ private struct SweepTimeouts {
 
     init(activeGroups: Int, _ configuration: ShardConfiguration) {
         let load = UInt64(1 + activeGroups * configuration.shards / 256)
-        stall = configuration.stallLimit * min(load, 8)
+        quorumTimeout = configuration.stallLimit * min(load, 8)
         quorumRetransmission = configuration.retransmitAfter * min(load, 8)
         nonQuorumRetransmission = configuration.retransmitAfter * load
         longestBackoff = configuration.retransmitAfter * UInt64(min(activeGroups * configuration.shards / 8, 32))
@@ -30,7 +30,7 @@ private struct SweepTimeouts {
 // The sweep: one timer checks all recently active groups for retransmissions and snapshots. Idle groups cost nothing.
 extension Shard {
     /// Includes the replica in the next periodic sweep.
-    func stayActive(_ replica: Replica) {
+    func scheduleSweep(_ replica: Replica) {
         guard !replica.workFlags.isActive else { return }
         replica.workFlags.isActive = true
         pendingWork.sweep.add(replica.group, by: now + configuration.sweepInterval)
@@ -53,8 +53,8 @@ extension Shard {
                 repair.considerLeadingDamaged(replica)
             }
             logVerifier.renewTermIfDue(replica)
-            if replica.snapshots.isDamaged { snapshotTaker.renew(replica) }
-            idle.rest(replica)
+            if replica.snapshots.isDamaged { snapshotTaker.retryReplacingDamaged(replica) }
+            idle.makeIdleIfUnused(replica)
             if !replica.workFlags.isActive && !replica.hasClients { replica.releaseMemory() }
         }
         logBudget.enforce(activeGroups: groups.count)
@@ -63,32 +63,32 @@ extension Shard {
     private func sweepLeader(_ replica: Replica, _ leadership: Leadership, _ timeouts: SweepTimeouts) {
         balancer.abortIfTimedOut(replica)
         if leadership.awaitsSuccessor { balancer.handOver(replica) }
-        membership.remindVotelessMembers(replica)
+        membership.repeatConfigurationForVotelessMembers(replica)
         if replica.raft.needsCommitBroadcast { step(replica) { $0.broadcastCommit(into: &$1) } }
         let awaitsQuorum = replica.raft.hasUncommitted || replica.raft.hasPendingReads
         if awaitsQuorum {
-            stayActive(replica)
+            scheduleSweep(replica)
             // A sole voter keeps leading with a slow disk, because nobody could replace it.
-            guard now - leadership.lastProgress < timeouts.stall || replica.isAlone else {
+            guard now - leadership.lastProgress < timeouts.quorumTimeout || replica.isSoleVoter else {
                 step(replica) { $0.quorumLost(into: &$1) }
                 return
             }
         }
         // A pause must expire even if a stalled disk reports no completion.
-        if leadership.pause != nil && replica.hasPending { enqueue(replica) }
+        if leadership.proposalPause != nil && replica.hasPending { enqueue(replica) }
         if replica.isReconciling {
-            stayActive(replica)
+            scheduleSweep(replica)
             enqueue(replica)
         }
         for peer in replica.peers where peers[peer]?.isLinked ?? false && replicatesTo(peer, replica) {
             guard replica.raft.awaitsReply(from: peer) || replica.isReconciling && replica.awaitsDurableAck(peer) else {
-                replica.followers.heard[peer] = nil
+                replica.followers.unansweredSince[peer] = nil
                 continue
             }
-            stayActive(replica)
+            scheduleSweep(replica)
             // Restart the retransmission timeout while the peer link is congested: the append may still be queued here.
-            guard let heard = replica.followers.heard[peer], !(peers[peer]?.isBackedUp ?? false) else {
-                replica.followers.heard[peer] = now
+            guard let heard = replica.followers.unansweredSince[peer], !(peers[peer]?.isBackedUp ?? false) else {
+                replica.followers.unansweredSince[peer] = now
                 replica.followers.backoff[peer] = nil
                 continue
             }
@@ -96,7 +96,7 @@ extension Shard {
                 awaitsQuorum ? timeouts.quorumRetransmission : timeouts.nonQuorumRetransmission,
                 min(replica.followers.backoff[peer] ?? .zero, timeouts.longestBackoff))
             if now - heard >= timeout {
-                replica.followers.heard[peer] = now
+                replica.followers.unansweredSince[peer] = now
                 retransmit(replica, to: peer)
                 replica.followers.backoff[peer] = timeout * 2
             }

@@ -39,13 +39,13 @@ package final class Shard {
 
     var cache: EntryCacheBudget
     var barriers: DurabilityBarriers
-    var heldRecords = HeldRecords()
+    var recordDeferral = RecordDeferral()
     var proposalWindow: ProposalWindow
 
     /// The initializer sets the components last, because they refer to the shard.
     private(set) var components: ShardComponents!
     /// Whether the members of the metadata group have changed since the list of peers was last updated.
-    var areMembersNew = false
+    var haveMembersChanged = false
     private var lastRequestID: UInt64
     /// The registered kinds of state machines. Set once, by the initializer.
     private(set) var services: [(kind: GroupKind, service: any MachineService)] = []
@@ -57,7 +57,7 @@ package final class Shard {
     package var node: NodeID { identity.node }
     package var incarnation: Incarnation { identity.incarnation }
     /// The identity of this node's data directory.
-    package var store: StoreID { identity.store }
+    package var directoryID: StoreID { identity.directoryID }
     /// Index of the last metadata entry applied here.
     package var topologyApplied: LogIndex { isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied }
     var isMain: Bool { number == 0 }
@@ -70,7 +70,7 @@ package final class Shard {
     ///   - services: one for each kind of group, other than the metadata, that this node can host.
     ///   - seed: the source of all jitter.
     package convenience init(
-        node: NodeID, peers: [NodeID], recovered: RecoveredStore, configuration: ShardConfiguration,
+        node: NodeID, peers: [NodeID], recovered: RecoveredDirectory, configuration: ShardConfiguration,
         services: [any MachineService.Type], seed: UInt64, now: Instant
     ) {
         self.init(0, node: node, recovered, configuration, services: services, seed: seed, now: now)
@@ -78,12 +78,12 @@ package final class Shard {
         startHistories.restore(recovered)
         for group in recovered.groups where hosts(group.group) { lifecycle.restore(group) }
         startHistories.write()
-        followMembers()
+        syncPeersWithMembers()
         finishRestoring()
     }
 
     /// Creates a worker shard. The caller must call `finishRestoring` next.
-    convenience init(worker number: Int, of main: Shard, recovered: RecoveredStore) {
+    convenience init(worker number: Int, of main: Shard, recovered: RecoveredDirectory) {
         self.init(
             number, node: main.node, recovered, main.configuration, services: main.services.map { type(of: $1) },
             seed: main.random.next(), now: main.now)
@@ -95,10 +95,10 @@ package final class Shard {
     }
 
     private init(
-        _ number: Int, node: NodeID, _ recovered: RecoveredStore, _ configuration: ShardConfiguration,
+        _ number: Int, node: NodeID, _ recovered: RecoveredDirectory, _ configuration: ShardConfiguration,
         services: [any MachineService.Type], seed: UInt64, now: Instant
     ) {
-        self.identity = PeerIdentity(node: node, store: recovered.storeID, incarnation: recovered.incarnation)
+        self.identity = PeerIdentity(node: node, directoryID: recovered.directoryID, incarnation: recovered.incarnation)
         self.configuration = configuration
         proposalWindow = ProposalWindow(shards: configuration.shards)
         self.layout = ShardLayout(shards: configuration.shards)
@@ -117,7 +117,7 @@ package final class Shard {
     func finishRestoring() {
         // Create any replica that the metadata snapshot lists but recovery missed, because its records are damaged.
         reconcileReplicas()
-        stores.metadataRestored()
+        directories.metadataRestored()
         readiness.replicasRestored()
     }
 
@@ -159,7 +159,7 @@ package final class Shard {
         peers.noteMembers(of: replica)
         lossRecovery.replicaAdded(replica)
         readiness.replicaAdded(replica)
-        trustKeeper.restrict(replica)
+        trustEnforcer.restrict(replica)
     }
 
     /// Returns the position in `groups` at which a group is or would be inserted.
@@ -169,7 +169,7 @@ package final class Shard {
     /// of a live leader, returns any live member with term 0. That member can redirect requests to the leader.
     package func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
         if let replica = replicas[group] { return (replica.knownLeader, replica.raft.term) }
-        if let known = workers.leaders.leader(of: group, isUp: isUp) { return known }
+        if let workerLeader = workers.leaders.leader(of: group, isUp: isUp) { return workerLeader }
         if let remote = leaders.announcedLeader(of: group), isUp(remote.node) { return (remote.node, remote.term) }
         let members = topology.queue(group: group)?.members ?? []
         return (members.first { isUp($0) }, .zero)
@@ -177,7 +177,7 @@ package final class Shard {
 
     /// Creates the metadata group with these initial members. Called once: when the cluster is bootstrapped, or when
     /// this node joins it with an empty data directory.
-    package func found(members: [GroupDescriptor.Member], now: Instant) {
+    package func createMetadataGroup(members: [GroupDescriptor.Member], now: Instant) {
         invariant(isMain, "only the main shard hosts the metadata group")
         self.now = now
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
@@ -219,7 +219,7 @@ package final class Shard {
     /// Marks the replica as recently active, so that it is checked for retransmissions and snapshots.
     func activate(_ replica: Replica) {
         replica.election.lastActivity = now
-        stayActive(replica)
+        scheduleSweep(replica)
     }
 
     // MARK: The end of a tick
@@ -228,11 +228,11 @@ package final class Shard {
     package func flush(now: Instant, wall: WallTime) -> ShardOutput {
         self.now = now
         clock.record(wall, at: now)
-        if areMembersNew { followMembers() }
+        if haveMembersChanged { syncPeersWithMembers() }
         if proposalWindow.takeProgress() { resumeAwaitingDisk() }
         sendPostponedAppends()
         var budget = configuration.applyLimit
-        var postponed: [GroupID] = []
+        var postponedGroups: [GroupID] = []
         while let group = pendingWork.queued.popFirst() {
             guard let replica = replicas[group] else { continue }
             if replica.workFlags.isIdle { idle.wake(replica) }
@@ -243,22 +243,22 @@ package final class Shard {
             if !replica.reads.isEmpty { linearizableReads.answerApplied(replica) }
             if group == .topology { metadataQueries.metadataAdvanced() }
             let hasOutputLeft = replica.machine?.flush() ?? false
-            if replica.hasNoLiveEntries && !hasOutputLeft { dropUnneeded(replica) }
+            if replica.hasNoLiveEntries && !hasOutputLeft { evictUnneededEntries(replica) }
             if replica.machine?.isUrgent ?? false, replica.raft.needsCommitBroadcast {
                 step(replica) { $0.broadcastCommit(into: &$1) }
             }
             let isUnfinished = (isOutOfBudget && replica.applied < replica.raft.commit) || hasOutputLeft
             if isUnfinished && !replica.workFlags.isQueued {
                 replica.workFlags.isQueued = true
-                postponed.append(group)
+                postponedGroups.append(group)
             }
         }
-        for group in postponed { pendingWork.queued.append(group) }
+        for group in postponedGroups { pendingWork.queued.append(group) }
         reportEligibility()
         catchUps.serveWaiting()
         evict()
         entryLoader.startReads(now: now)
-        let held = holdRecordsBack()
+        let deferredRecords = takeDeferrableRecords()
         for unblocked in barriers.takeUnblocked(hasRecords: !output.records.isEmpty) {
             send(unblocked.message, to: unblocked.to, group: unblocked.group)
         }
@@ -267,24 +267,24 @@ package final class Shard {
             guard let box = peers.outboxes[peer] else { continue }
             for payload in box.outbox.take() { output.payloads.append((peer, payload)) }
         }
-        alternateWithCommands()
+        alternateAppendsWithCommands()
         output.ticket = barriers.close(hasRecords: !output.records.isEmpty, now: now)
         defer {
             output = ShardOutput()
-            output.records = held
+            output.records = deferredRecords
         }
         return output
     }
 
     func write(_ record: LogRecord, of replica: Replica) {
         output.records.append(record)
-        if replica.isVolatile { heldRecords.addDeferrable() }
+        if replica.isVolatile { recordDeferral.addDeferrable() }
     }
 
     /// Removes and returns the records that can wait for a later tick.
-    private func holdRecordsBack() -> [LogRecord] {
+    private func takeDeferrableRecords() -> [LogRecord] {
         guard !output.records.isEmpty,
-            heldRecords.holds(
+            recordDeferral.holds(
                 output.records.count, bytes: barriers.collectedBytes, now: now, delay: ShardConfiguration.volatileDelay)
         else { return [] }
         defer { output.records = [] }
@@ -299,7 +299,7 @@ package final class Shard {
 
     /// The earliest time at which a timer is due.
     package var nextDeadline: Instant {
-        var next = min(min(pendingWork.next, heldRecords.until), components.nextDeadline)
+        var next = min(min(pendingWork.next, recordDeferral.until), components.nextDeadline)
         for (_, service) in services { next = min(next, service.nextDeadline) }
         return next
     }
@@ -318,7 +318,7 @@ package final class Shard {
         absences.runTimers()
         healer.runTimers()
         balancer.runTimers()
-        stores.runTimers()
+        directories.runTimers()
         membership.runTimers()
         copyVerifier.runTimers()
         startHistories.runTimers()

@@ -16,7 +16,7 @@ final class ShardComponents {
     let copyVerifier: CopyVerifier
     let epochs: EpochStarter
     let rollbacks: RollbackDetector
-    let stores: DirectoryRegistry
+    let directories: DirectoryRegistry
     let lossRecovery: LossRecovery
     let idle: IdleReplicas
     let campaigns: CampaignScheduler
@@ -34,7 +34,7 @@ final class ShardComponents {
     let tracer: MessageTracer
     let workers: WorkerShards
 
-    init(_ shard: Shard, recovered: RecoveredStore) {
+    init(_ shard: Shard, recovered: RecoveredDirectory) {
         membership = MembershipReconciler(shard)
         readiness = ReplicaReadiness(shard)
         snapshotTaker = SnapshotTaker(shard)
@@ -48,7 +48,7 @@ final class ShardComponents {
         copyVerifier = CopyVerifier(shard)
         epochs = EpochStarter(shard)
         rollbacks = RollbackDetector(shard)
-        stores = DirectoryRegistry(shard)
+        directories = DirectoryRegistry(shard)
         lossRecovery = LossRecovery(shard)
         idle = IdleReplicas(shard)
         campaigns = CampaignScheduler(shard)
@@ -73,7 +73,7 @@ final class ShardComponents {
         next = min(next, min(entryLoader.nextDeadline, absences.nextDeadline))
         next = min(next, min(metadataProposer.nextDeadline, metadataQueries.nextDeadline))
         next = min(next, membership.nextDeadline)
-        next = min(next, min(stores.nextDeadline, copyVerifier.nextDeadline))
+        next = min(next, min(directories.nextDeadline, copyVerifier.nextDeadline))
         next = min(next, min(startHistories.nextDeadline, clock.nextDeadline))
         return min(next, idle.nextDeadline)
     }
@@ -93,7 +93,7 @@ extension Shard {
     package var copyVerifier: CopyVerifier { components.copyVerifier }
     package var epochs: EpochStarter { components.epochs }
     package var rollbacks: RollbackDetector { components.rollbacks }
-    package var stores: DirectoryRegistry { components.stores }
+    package var directories: DirectoryRegistry { components.directories }
     package var lossRecovery: LossRecovery { components.lossRecovery }
     package var idle: IdleReplicas { components.idle }
     package var campaigns: CampaignScheduler { components.campaigns }

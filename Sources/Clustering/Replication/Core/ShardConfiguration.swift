@@ -21,8 +21,8 @@ package struct ShardConfiguration: Sendable {
     /// The maximum number of entries that one tick applies, so that a long replay does not block the event loop.
     package var applyLimit = 2_048
     /// Staggers elections. A leader ranks its followers, and if it fails, follower k waits k times this to campaign.
-    package var rankStep = Interval.milliseconds(15)
-    /// The base delay before a failed campaign is retried. The first three retries normally wait only `rankStep`.
+    package var campaignStagger = Interval.milliseconds(15)
+    /// The base delay before a failed campaign is retried. The first 3 retries normally wait only `campaignStagger`.
     package var campaignRetry = Interval.milliseconds(50)
     /// The maximum number of concurrent campaigns on a node.
     package var campaignLimit = 512
@@ -67,7 +67,7 @@ package struct ShardConfiguration: Sendable {
     package var leaderReturnDelay = Interval.seconds(10)
     /// The interval between batches of transfers to preferred leaders.
     package static let leaderReturnInterval = Interval.milliseconds(100)
-    /// The longest time for which the records of volatile (non-durable) groups are deferred; see `HeldRecords`.
+    /// The longest time for which the records of volatile (non-durable) groups are deferred; see `RecordDeferral`.
     package static let volatileDelay = Interval.milliseconds(100)
     /// Bytes that a snapshot should free. Each replica picks a random threshold between this and twice this.
     package var snapshotThreshold = 4 << 20

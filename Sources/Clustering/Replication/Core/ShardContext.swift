@@ -15,7 +15,7 @@ protocol ShardContext: AnyObject {
     var allReplicas: ReplicaSequence { get }
     var idle: IdleReplicas { get }
     var trust: DirectoryTrust { get }
-    var trustKeeper: TrustKeeper { get }
+    var trustEnforcer: TrustEnforcer { get }
     var epoch: ClusterEpoch { get set }
     var peers: Peers { get set }
     var peerNodes: [NodeID] { get }
@@ -31,7 +31,7 @@ protocol ShardContext: AnyObject {
     /// Schedules the replica to propose its commands and apply its committed entries at the end of the tick.
     func enqueue(_ replica: Replica)
     func activate(_ replica: Replica)
-    func stayActive(_ replica: Replica)
+    func scheduleSweep(_ replica: Replica)
 }
 
 /// A shard's replicas in the order of their groups. A replica that is removed during the iteration is skipped.

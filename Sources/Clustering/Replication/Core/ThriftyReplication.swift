@@ -5,14 +5,14 @@ package import Raft
 /// the others. It outlives a leadership, because a slow follower is likely to stay slow.
 package struct ThriftyReplication {
     /// When the oldest deferred entry was appended; nil if none is deferred.
-    package private(set) var heldSince: Instant?
+    package private(set) var deferredSince: Instant?
     package private(set) var heldBytes = 0
     /// Selects which followers are sent entries immediately. It is incremented after a slow commit, to try others.
     private var turn: UInt64 = 0
     /// After a slow commit, all followers are sent entries immediately until this time.
     private var pausedUntil = Instant.zero
     /// How long deferring was last suspended. The time doubles with each consecutive slow quorum.
-    private var pause = Interval.zero
+    private var pauseLength = Interval.zero
 
     package init() {}
 
@@ -20,19 +20,20 @@ package struct ThriftyReplication {
 
     package mutating func hold(bytes: Int, at now: Instant) {
         heldBytes += bytes
-        if heldSince == nil { heldSince = now }
+        if deferredSince == nil { deferredSince = now }
     }
 
     package mutating func release() {
-        heldSince = nil
+        deferredSince = nil
         heldBytes = 0
     }
 
-    package mutating func quorumWasQuick() { pause = .zero }
+    package mutating func quorumWasQuick() { pauseLength = .zero }
 
     package mutating func quorumWasSlow(at now: Instant, _ configuration: ShardConfiguration) {
         turn += 1
-        pause = min(max(pause * 2, ShardConfiguration.deferredAppendDelay), ShardConfiguration.thriftyPauseLimit)
-        pausedUntil = now + pause
+        pauseLength = min(
+            max(pauseLength * 2, ShardConfiguration.deferredAppendDelay), ShardConfiguration.thriftyPauseLimit)
+        pausedUntil = now + pauseLength
     }
 }

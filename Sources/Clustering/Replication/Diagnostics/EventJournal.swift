@@ -72,7 +72,7 @@ struct LeaderlessGroups {
     /// The number of leader losses since all groups last had a leader.
     private var total = 0
     private var since = Instant.zero
-    private var lastLed = Instant.zero
+    private var lastLeaderFoundAt = Instant.zero
     /// The number of shards whose idle replicas have yet to learn of a failure. Their elections extend the failover.
     private(set) var recoveringShards = 0
 
@@ -86,7 +86,7 @@ struct LeaderlessGroups {
     mutating func remove(at now: Instant) -> JournalEvent? {
         invariant(count > 0, "a group regains a leader only after it was counted as leaderless")
         count -= 1
-        lastLed = now
+        lastLeaderFoundAt = now
         return finish()
     }
 
@@ -100,6 +100,6 @@ struct LeaderlessGroups {
     private mutating func finish() -> JournalEvent? {
         guard count == 0, recoveringShards == 0, total > 0 else { return nil }
         defer { total = 0 }
-        return .allLed(groups: total, after: lastLed - since)
+        return .allLed(groups: total, after: lastLeaderFoundAt - since)
     }
 }

@@ -30,7 +30,7 @@ package struct LeadershipSummary: Sendable {
     }
 
     /// A summary line is logged after this long without another leadership change.
-    private static let quiet = Interval.milliseconds(500)
+    private static let quietPeriod = Interval.milliseconds(500)
     /// A summary line is logged at the latest this long after its first leadership change.
     private static let maximumDelay = Interval.seconds(5)
 
@@ -42,9 +42,9 @@ package struct LeadershipSummary: Sendable {
     /// Adds the event if it is a queue's leadership change. Those of the metadata group are logged separately.
     package mutating func add(_ event: ShardEvent, at now: Instant) {
         switch event {
-        case .becameLeader(let group, let term, let before) where group != .topology:
-            let reason = before.map { Reason.succeeded($0.node, isUp: $0.isUp) } ?? .elected
-            append(reason, group, term, gap: before?.gap, at: now)
+        case .becameLeader(let group, let term, let previousLeader) where group != .topology:
+            let reason = previousLeader.map { Reason.succeeded($0.node, isUp: $0.isUp) } ?? .elected
+            append(reason, group, term, gap: previousLeader?.gap, at: now)
         case .steppedDown(let group, let term) where group != .topology:
             append(.steppedDown, group, term, gap: nil, at: now)
         default: break
@@ -64,7 +64,7 @@ package struct LeadershipSummary: Sendable {
     /// Removes and returns the lines that are ready to be logged.
     package mutating func takeDue(at now: Instant) -> [Line] {
         func isDue(_ line: Line) -> Bool {
-            now - line.last >= LeadershipSummary.quiet || now - line.began >= LeadershipSummary.maximumDelay
+            now - line.last >= LeadershipSummary.quietPeriod || now - line.began >= LeadershipSummary.maximumDelay
         }
         let due = lines.filter(isDue)
         lines.removeAll(where: isDue)

@@ -7,7 +7,7 @@ import Topology
 struct TracedEntry {
     fileprivate let trace: String
     /// The number of command batches still to be appended, up to and including the one with the traced message.
-    fileprivate var waiting: Int
+    fileprivate var batchesAhead: Int
     /// The index of the entry with the traced message; zero until it is appended.
     fileprivate var index = LogIndex.zero
     fileprivate var isCommitted = false
@@ -30,41 +30,41 @@ package final class MessageTracer {
     package func trace(_ trace: String, in group: GroupID) {
         guard shard.hosts(group) else { return shard.workers.run(for: group) { $0.tracer.trace(trace, in: group) } }
         guard let replica = shard.replicas[group], let leadership = replica.leadership else { return }
-        if leadership.traced.count == Self.tracedLimit { leadership.traced.removeFirst() }
-        leadership.traced.append(TracedEntry(trace: trace, waiting: leadership.pending.batchCount))
+        if leadership.tracedEntries.count == Self.tracedLimit { leadership.tracedEntries.removeFirst() }
+        leadership.tracedEntries.append(TracedEntry(trace: trace, batchesAhead: leadership.pending.batchCount))
         // If no command is pending, the traced message came from another node and is already in the log.
         guard leadership.pending.isEmpty else { return }
         entryAppended(replica, in: replica.raft.lastIndex, batches: 0)
-        follow(replica)
+        recordProgress(replica)
     }
 
     /// Records that the leader has appended an entry made of the next `batches` command batches.
     func entryAppended(_ replica: Replica, in index: LogIndex, batches: Int) {
         guard let leadership = replica.leadership else { return }
-        for position in leadership.traced.indices where leadership.traced[position].index == .zero {
-            leadership.traced[position].waiting -= batches
-            guard leadership.traced[position].waiting <= 0 else { continue }
-            leadership.traced[position].index = index
-            record(.appended, of: leadership.traced[position], replica)
+        for position in leadership.tracedEntries.indices where leadership.tracedEntries[position].index == .zero {
+            leadership.tracedEntries[position].batchesAhead -= batches
+            guard leadership.tracedEntries[position].batchesAhead <= 0 else { continue }
+            leadership.tracedEntries[position].index = index
+            record(.appended, of: leadership.tracedEntries[position], replica)
         }
     }
 
-    func follow(_ replica: Replica) {
-        guard let leadership = replica.leadership, !leadership.traced.isEmpty else { return }
+    func recordProgress(_ replica: Replica) {
+        guard let leadership = replica.leadership, !leadership.tracedEntries.isEmpty else { return }
         let members = [shard.node] + replica.peers
-        for position in leadership.traced.indices where leadership.traced[position].index > .zero {
-            let entry = leadership.traced[position]
+        for position in leadership.tracedEntries.indices where leadership.tracedEntries[position].index > .zero {
+            let entry = leadership.tracedEntries[position]
             for member in members where !entry.stored.contains(member) {
                 let stored = member == shard.node ? replica.raft.durableIndex : replica.match(of: member)
                 guard stored >= entry.index else { continue }
-                leadership.traced[position].stored.append(member)
+                leadership.tracedEntries[position].stored.append(member)
                 record(.stored, of: entry, replica, on: member)
             }
             guard !entry.isCommitted, replica.raft.commit >= entry.index else { continue }
-            leadership.traced[position].isCommitted = true
+            leadership.tracedEntries[position].isCommitted = true
             record(.committed, of: entry, replica)
         }
-        leadership.traced.removeAll { $0.isCommitted && $0.stored.count >= members.count }
+        leadership.tracedEntries.removeAll { $0.isCommitted && $0.stored.count >= members.count }
     }
 
     private func record(_ step: TraceStep, of entry: TracedEntry, _ replica: Replica, on member: NodeID? = nil) {

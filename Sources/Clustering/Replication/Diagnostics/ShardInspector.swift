@@ -18,8 +18,8 @@ package struct ShardInspector {
     }
 
     /// On a leader, returns the index up to which a member's acknowledgements count towards a commit.
-    package func counted(of member: NodeID, in group: GroupID) -> LogIndex? {
-        shard.replicas[group]?.raft.progress(of: member)?.counted
+    package func commitMatch(of member: NodeID, in group: GroupID) -> LogIndex? {
+        shard.replicas[group]?.raft.progress(of: member)?.commitMatch
     }
 
     /// Returns the term of an entry; nil beyond the log.
@@ -90,12 +90,12 @@ package struct ShardInspector {
     package func dismiss(_ member: NodeID, from group: GroupID) {
         shard.replicas[group].map(shard.idle.wake)
         guard let replica = shard.replicas[group], replica.isServing || replica.raft.planted(.changesBeforeBarrier),
-            replica.descriptor.member(member) != nil, shard.membership.canSpare(member, replica)
+            replica.descriptor.member(member) != nil, shard.membership.hasQuorumWithout(member, replica)
         else { return }
         var next = replica.descriptor
         next.members.removeAll { $0.node == member }
         shard.proposeConfiguration(replica, to: next)
-        shard.membership.review(replica)
+        shard.membership.reconcileIfNeeded(replica)
     }
 
     /// Makes the leader start a leadership transfer to `member`, or abort the transfer if `member` is nil.

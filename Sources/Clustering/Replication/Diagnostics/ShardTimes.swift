@@ -22,12 +22,12 @@ extension Shard {
         leadership.awaitsCommit = false
         leadership.lastProgress = now
         leadership.release(from: &proposalWindow, through: replica.raft.commit)
-        guard let timed = leadership.timed, replica.raft.commit >= timed.index else { return }
+        guard let timed = leadership.timedEntry, replica.raft.commit >= timed.index else { return }
         leadership.commitTime = now - timed.sample.time
         reports.times.commits.note(leadership.commitTime)
         if !replica.isVolatile && !planted(.ignoresSlowCommits) {
             proposalWindow.committed(timed.sample, writeTime: barriers.writeTime, now: now)
         }
-        leadership.timed = nil
+        leadership.timedEntry = nil
     }
 }

@@ -33,17 +33,17 @@ package final class NodeDriver {
     private var needsFlush = false
     private var timerDeadline = Instant.distantFuture
     /// The peers' log positions as last read from, or submitted to, the disk.
-    private var savedPositions: [StoreID: ProcessFrame]
+    private var savedPositions: [StoreID: ProcessLogPosition]
     private var nextSave = Instant.zero
 
     /// - Parameters:
     ///   - shard: a main shard whose workers have been started.
-    ///   - mayHaveJoiners: see `NodeConfiguration`.
+    ///   - mayHaveUnlistedPeers: see `NodeConfiguration`.
     package init(_ shard: Shard, directory: DirectoryInfo, mayHaveUnlistedPeers: Bool = false, shell: any NodeShell) {
         self.shard = shard
         self.shell = shell
         savedPositions = directory.peerLogPositions
-        shard.startHistories.remember(directory.peerLogPositions)
+        shard.startHistories.restorePeerPositions(directory.peerLogPositions)
         shard.copyVerifier.start(isCopy: directory.isCopy, isTrusted: directory.isTrusted)
         peers = PeerDriver(self, mayHaveUnlistedPeers: mayHaveUnlistedPeers)
     }
@@ -129,11 +129,13 @@ package final class NodeDriver {
     private func savePeerLogPositions() {
         nextSave = shell.now + peerLogPositionsInterval
         peers.noteFrames()
-        guard case let known = shard.rollbacks.peerLogPositions, known != savedPositions else { return }
-        savedPositions = known
+        guard case let knownPositions = shard.rollbacks.peerLogPositions, knownPositions != savedPositions else {
+            return
+        }
+        savedPositions = knownPositions
         // Renew the stamp, so that a backup restored over the existing files is detected by its outdated stamp.
         if shard.trust.mayVote && !shard.trust.awaitsVerification { shell.renewStamp() }
-        shell.save(known)
+        shell.save(knownPositions)
     }
 
     // MARK: Output
@@ -201,8 +203,8 @@ package final class NodeDriver {
 /// Information about a data directory, read at startup from the files next to the log.
 package struct DirectoryInfo: Sendable {
     /// The log positions of the peers' data directories, as saved by an earlier process.
-    let peerLogPositions: [StoreID: ProcessFrame]
-    /// Whether the data directory is a file-level copy; see `DirectoryStamp`.
+    let peerLogPositions: [StoreID: ProcessLogPosition]
+    /// Whether the data directory is a file-level copy; see `CopyDetectionStamp`.
     let isCopy: Bool
     /// Whether an operator has run `warren recover` since the last start.
     let isTrusted: Bool

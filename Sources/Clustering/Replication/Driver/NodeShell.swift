@@ -16,10 +16,10 @@ package protocol NodeShell: AnyObject {
     var lastFrame: UInt64 { get }
     func setDiskAlarm(_ isRaised: Bool)
     func lendSegment()
-    /// Rewrites the file `stamp` in the background; see `DirectoryStamp`. It may fail.
+    /// Rewrites the file `stamp` in the background; see `CopyDetectionStamp`. It may fail.
     func renewStamp()
     /// Writes ``PeerLogPositions`` in the background, after the stamp. It may fail.
-    func save(_ peerLogPositions: [StoreID: ProcessFrame])
+    func save(_ peerLogPositions: [StoreID: ProcessLogPosition])
 
     /// Adds the shard's new peers to the peer links, and removes the peers that are not in `kept`.
     func updatePeers(keeping kept: [NodeID])
@@ -45,7 +45,7 @@ package protocol PeerTransport: AnyObject {
     func liveness(of node: NodeID) -> LivenessStatus
     func silence(of node: NodeID) -> Interval
     func lastHeartbeat(of node: NodeID) -> Heartbeat?
-    func frames(of store: StoreID) -> [ProcessFrame]
+    func frames(of directoryID: StoreID) -> [ProcessLogPosition]
     func isRolledBack(_ process: PeerIdentity) -> Bool
     func isListening(_ node: NodeID) -> Bool
 }

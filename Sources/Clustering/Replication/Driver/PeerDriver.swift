@@ -24,7 +24,8 @@ package final class PeerDriver: PeerLinksDelegate {
         startedAt = node.shell.now
         admission = PeerAdmission(node.shard)
         guard shard.initialMembers.isEmpty else { return }
-        formation = Formation(node: shard.node, store: shard.store, configured: shard.peerNodes + [shard.node])
+        formation = Formation(
+            node: shard.node, directoryID: shard.directoryID, configured: shard.peerNodes + [shard.node])
     }
 
     func start(_ links: any PeerTransport) {
@@ -36,7 +37,7 @@ package final class PeerDriver: PeerLinksDelegate {
         if let decision = formation?.decision { act(on: decision) }
         receiveHeartbeats()
         admitUnlistedPeers()
-        shard.copyVerifier.review(isListening: { links?.isListening($0) ?? false }, now: shell.now)
+        shard.copyVerifier.endVoterWaitIfDue(isListening: { links?.isListening($0) ?? false }, now: shell.now)
     }
 
     // MARK: Formation
@@ -48,18 +49,18 @@ package final class PeerDriver: PeerLinksDelegate {
         var high = SeededRandom(seed: 0)
         var low = SeededRandom(seed: 1)
         for member in members {
-            high = SeededRandom(seed: high.next() ^ member.store.high ^ UInt64(member.node.rawValue))
-            low = SeededRandom(seed: low.next() ^ member.store.low ^ UInt64(member.node.rawValue))
+            high = SeededRandom(seed: high.next() ^ member.directoryID.high ^ UInt64(member.node.rawValue))
+            low = SeededRandom(seed: low.next() ^ member.directoryID.low ^ UInt64(member.node.rawValue))
         }
         return ClusterID(high: high.next(), low: low.next())
     }
 
     private func act(on decision: Formation.Decision) {
-        let delay = mayHaveUnlistedPeers ? Formation.joinersTimeout : formation?.bootstrapDelay ?? .zero
+        let delay = mayHaveUnlistedPeers ? Formation.existingMembersTimeout : formation?.bootstrapDelay ?? .zero
         switch decision {
         case .wait: break
-        case .found where shell.now - startedAt < delay: break
-        case .found(let members):
+        case .bootstrap where shell.now - startedAt < delay: break
+        case .bootstrap(let members):
             shell.note(.founding(members))
             join(members)
         case .join(let initialMembers):
@@ -71,7 +72,7 @@ package final class PeerDriver: PeerLinksDelegate {
     private func join(_ initialMembers: [GroupDescriptor.Member]) {
         let waiting = formation?.waiting ?? []
         formation = nil
-        shard.found(members: initialMembers, now: shell.now)
+        shard.createMetadataGroup(members: initialMembers, now: shell.now)
         shell.announce(DirectoryReport(members: initialMembers), cluster: clusterID)
         // Reconnect to the peers that are still waiting for a cluster: the handshake tells them its initial members.
         shell.execute { [self] in for peer in waiting { reset(peer, .closed) } }
@@ -84,19 +85,19 @@ package final class PeerDriver: PeerLinksDelegate {
         // A detected rollback may invalidate the peer's earlier acknowledgements, which the worker shards must learn.
         node.setNeedsFlush()
         return admission.refusal(
-            of: peer.identity, found: peer.found, level: FeatureLevel(bits: peer.features),
-            heard: links?.frames(of: peer.identity.store) ?? [],
+            of: peer.identity, positionAtStartup: peer.positionAtStartup, level: FeatureLevel(bits: peer.features),
+            heard: links?.frames(of: peer.identity.directoryID) ?? [],
             isRolledBack: links?.isRolledBack(peer.identity) ?? false)
     }
 
     /// Decides whether an unknown node may connect. A cluster member may, because this node's member list can be
     /// incomplete. A node from outside the cluster must first be added to the metadata.
-    package func admits(_ unknown: AuthenticatedPeer, at address: PeerAddress) -> Bool {
-        if let cluster = unknown.cluster, cluster == clusterID || formation != nil {
-            shard.addPeer(unknown.identity.node)
+    package func admits(_ unknownPeer: AuthenticatedPeer, at address: PeerAddress) -> Bool {
+        if let cluster = unknownPeer.cluster, cluster == clusterID || formation != nil {
+            shard.addPeer(unknownPeer.identity.node)
             return true
         }
-        if unknown.cluster == nil && formation == nil { proposeJoin(for: unknown.identity, at: address) }
+        if unknownPeer.cluster == nil && formation == nil { proposeJoin(for: unknownPeer.identity, at: address) }
         return false
     }
 
@@ -135,7 +136,7 @@ package final class PeerDriver: PeerLinksDelegate {
     }
 
     /// Adjusts the peer links after a change of the cluster's members or of their addresses.
-    private func followPeers() {
+    private func updatePeerLinks() {
         shard.peers.haveChanged = false
         let level = shard.topology.featureLevel
         guard level <= shard.configuration.featureLevel else { return shell.end(.newerMetadata) }
@@ -151,7 +152,7 @@ package final class PeerDriver: PeerLinksDelegate {
     func send(_ output: ShardOutput) { for (peer, payload) in output.payloads { links?.send(payload, to: peer) } }
 
     func flush() {
-        if shard.peers.haveChanged { followPeers() }
+        if shard.peers.haveChanged { updatePeerLinks() }
         links?.flush()
     }
 
@@ -179,7 +180,7 @@ package final class PeerDriver: PeerLinksDelegate {
         if formation != nil {
             do throws(DecodingFailure) {
                 let report = try DirectoryReport(decoding: bootstrap)
-                if let decision = formation?.reported(by: peer.node, store: peer.store, report: report) {
+                if let decision = formation?.reported(by: peer.node, directoryID: peer.directoryID, report: report) {
                     act(on: decision)
                 }
             } catch {
@@ -232,7 +233,7 @@ package final class PeerDriver: PeerLinksDelegate {
                 shard.journal.note(.nodeSuspected(peer, reason), at: now)
                 let silence = links?.silence(of: peer) ?? .zero
                 shard.reports.elections.note(.suspected(peer, reason, silence: silence), of: nil, at: now)
-                shard.nodeSuspected(peer, hasEnded: reason.isEnd, now: now)
+                shard.nodeSuspected(peer, hasEnded: reason.indicatesExit, now: now)
                 node.delegate?.observe(.nodeDown(peer))
             case .stalled(let time):
                 shard.journal.note(.stoodStill(time), at: now)
@@ -246,11 +247,11 @@ package final class PeerDriver: PeerLinksDelegate {
     private func receiveHeartbeats() {
         guard let links else { return }
         for peer in shard.peerNodes {
-            let linked = links.linkedPeer(peer)
-            if let linked, links.isRolledBack(linked) { shard.rollbacks.noteRollback(linked) }
+            let linkedIdentity = links.linkedPeer(peer)
+            if let linkedIdentity, links.isRolledBack(linkedIdentity) { shard.rollbacks.noteRollback(linkedIdentity) }
             guard case .up = links.liveness(of: peer), let heartbeat = links.lastHeartbeat(of: peer) else { continue }
-            if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
-                shard.startHistories.heard(linked, frame: frame)
+            if let linkedIdentity, linkedIdentity.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
+                shard.startHistories.recordPosition(linkedIdentity, frame: frame)
             }
             shard.clock.receive(heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: shell.now)
             shard.leaders.receive(digest: heartbeat.digest, from: peer, now: shell.now)
@@ -262,7 +263,7 @@ package final class PeerDriver: PeerLinksDelegate {
 
     /// Gives the rollback detector the latest log positions that heartbeats have reported for a data directory.
     package func noteFrames(of peer: PeerIdentity) {
-        shard.startHistories.heard(links?.frames(of: peer.store) ?? [], of: peer)
+        shard.startHistories.recordPosition(links?.frames(of: peer.directoryID) ?? [], of: peer)
     }
 
     func noteFrames() {

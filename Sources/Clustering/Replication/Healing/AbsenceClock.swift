@@ -18,10 +18,11 @@ package struct AbsenceClock {
     package mutating func observe(away: [NodeID], of total: Int, ignoring ignored: [NodeID] = [], now: Instant)
         -> [NodeID]
     {
-        let counted = away.filter { !ignored.contains($0) }
-        let timed = Self.suggestsPartition(away: counted.count, of: total) ? away.filter(ignored.contains) : away
-        awaySince = Dictionary(timed.map { ($0, awaySince[$0] ?? now) }, uniquingKeysWith: min)
-        return counted
+        let partitionEvidence = away.filter { !ignored.contains($0) }
+        let timedNodes =
+            Self.suggestsPartition(away: partitionEvidence.count, of: total) ? away.filter(ignored.contains) : away
+        awaySince = Dictionary(timedNodes.map { ($0, awaySince[$0] ?? now) }, uniquingKeysWith: min)
+        return partitionEvidence
     }
 
     /// The nodes that have been unreachable for at least `time`, sorted.

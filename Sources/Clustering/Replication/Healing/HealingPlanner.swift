@@ -21,18 +21,22 @@ package struct HealingPlanner {
     /// Returns the queue's new members, sorted: the same number as before, with at least one lost node replaced.
     /// Returns nil if the queue has no majority to commit the change, or if every choice would worsen its zone spread.
     package mutating func heal(_ queue: QueueRecord) -> [NodeID]? {
-        let before = queue.members
-        let working = before.count { live.contains($0) && !topology.isReplicaLost(ofQueue: queue.id, on: $0) }
-        guard working > before.count / 2 else { return nil }
-        var members = before
-        for gone in before where lost.contains(gone) {
-            let others = members.filter { $0 != gone }
-            let inSameZone = placer.neighbors(of: gone, in: others)
+        let originalMembers = queue.members
+        let workingCount = originalMembers.count {
+            live.contains($0) && !topology.isReplicaLost(ofQueue: queue.id, on: $0)
+        }
+        guard workingCount > originalMembers.count / 2 else { return nil }
+        var members = originalMembers
+        for lostNode in originalMembers where lost.contains(lostNode) {
+            let others = members.filter { $0 != lostNode }
+            let inSameZone = placer.neighbors(of: lostNode, in: others)
             // A node that has just joined may not have recorded its zone yet.
-            let zoned = hosts.filter { topology.zone(of: $0) != nil || topology.zone(of: gone) == nil }
-            let candidates = zoned.filter { !others.contains($0) && placer.neighbors(of: $0, in: others) <= inSameZone }
+            let zonedHosts = hosts.filter { topology.zone(of: $0) != nil || topology.zone(of: lostNode) == nil }
+            let candidates = zonedHosts.filter {
+                !others.contains($0) && placer.neighbors(of: $0, in: others) <= inSameZone
+            }
             if let successor = placer.addReplica(to: others, among: candidates) { members = others + [successor] }
         }
-        return members == before ? nil : members.sorted()
+        return members == originalMembers ? nil : members.sorted()
     }
 }

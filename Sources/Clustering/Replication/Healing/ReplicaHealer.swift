@@ -23,15 +23,15 @@ package final class ReplicaHealer {
     /// One round over all queues.
     private struct Pass {
         let lost: [NodeID]
-        var unscanned: ArraySlice<GroupID>
-        var affected = Ring<GroupID>()
-        var skipped = 0
+        var unscannedGroups: ArraySlice<GroupID>
+        var affectedGroups = Ring<GroupID>()
+        var skippedCount = 0
     }
 
     /// A queue whose members are being changed.
     private struct Move {
         /// The revision that this node's proposal replaces; nil if the change was found in the metadata.
-        let basis: UInt64?
+        let replacedRevision: UInt64?
         let began: Instant
     }
 
@@ -67,11 +67,13 @@ package final class ReplicaHealer {
         }
         defer { nextDeadline = shard.now + (pass == nil ? Self.idleInterval : Self.busyInterval) }
         // Use the cluster-wide state, because a peer may be cut off from this node only.
-        let absent = shard.clusterMembers.filter { shard.states[$0] == .down }
+        let absentNodes = shard.clusterMembers.filter { shard.states[$0] == .down }
         // A node whose replicas have all been rebuilt no longer counts as evidence of a partition.
-        let healed = absences.nodes(awayFor: delay, now: shard.now).filter { shard.topology.replicaCount(on: $0) == 0 }
+        let healedNodes = absences.nodes(awayFor: delay, now: shard.now).filter {
+            shard.topology.replicaCount(on: $0) == 0
+        }
         let total = shard.planted(.healsDuringPartition) ? .max : shard.clusterMembers.count
-        let away = absences.observe(away: absent, of: total, ignoring: healed, now: shard.now)
+        let away = absences.observe(away: absentNodes, of: total, ignoring: healedNodes, now: shard.now)
         guard shard.replicas[.topology]?.isServing ?? false, shard.topology.isEnabled(.largeClusters) else {
             (pass, moves, lastEvent) = (nil, [:], nil)
             return
@@ -88,24 +90,26 @@ package final class ReplicaHealer {
         moves = moves.filter { isRunning($0.value, of: $0.key, lost: lost) }
         if pass?.lost != lost { pass = nil }
         if pass == nil, shard.now >= nextPass, lost.contains(where: { shard.topology.replicaCount(on: $0) > 0 }) {
-            pass = Pass(lost: lost, unscanned: shard.topology.groupIDs[...])
+            pass = Pass(lost: lost, unscannedGroups: shard.topology.groupIDs[...])
         }
         guard var current = pass.take() else { return }
         scan(&current)
         // The scan also finds the moves of an earlier leader, which count towards the concurrency.
-        if current.unscanned.isEmpty { startMoves(&current) }
-        guard current.unscanned.isEmpty, current.affected.isEmpty, moves.isEmpty else {
+        if current.unscannedGroups.isEmpty { startMoves(&current) }
+        guard current.unscannedGroups.isEmpty, current.affectedGroups.isEmpty, moves.isEmpty else {
             pass = current
             return
         }
         nextPass = shard.now + Self.passInterval
-        report(.finished(remaining: current.skipped))
+        report(.finished(remaining: current.skippedCount))
     }
 
     private func isRunning(_ move: Move, of group: GroupID, lost: [NodeID]) -> Bool {
         guard let queue = shard.topology.queue(group: group) else { return false }
         let age = shard.now - move.began
-        guard queue.membershipRevision != move.basis else { return age <= shard.configuration.topologyTimeout }
+        guard queue.membershipRevision != move.replacedRevision else {
+            return age <= shard.configuration.topologyTimeout
+        }
         guard let membership = queue.membership, !membership.leaving.isEmpty else { return false }
         let hasLostNewMember = membership.replicas.contains {
             $0.since == membership.revision && lost.contains($0.node)
@@ -115,17 +119,17 @@ package final class ReplicaHealer {
     }
 
     private func scan(_ pass: inout Pass) {
-        for group in pass.unscanned.prefix(Self.stepLimit) {
+        for group in pass.unscannedGroups.prefix(Self.stepLimit) {
             guard let queue = shard.topology.queue(group: group), !queue.isTransient else { continue }
-            if queue.members.contains(where: pass.lost.contains) { pass.affected.append(group) }
-            let found = Move(basis: nil, began: shard.now)
+            if queue.members.contains(where: pass.lost.contains) { pass.affectedGroups.append(group) }
+            let existingMove = Move(replacedRevision: nil, began: shard.now)
             if moves[group] == nil, queue.membership?.leaving.contains(where: { !shard.reaches($0) }) ?? false,
-                isRunning(found, of: group, lost: pass.lost)
+                isRunning(existingMove, of: group, lost: pass.lost)
             {
-                moves[group] = found
+                moves[group] = existingMove
             }
         }
-        pass.unscanned = pass.unscanned.dropFirst(Self.stepLimit)
+        pass.unscannedGroups = pass.unscannedGroups.dropFirst(Self.stepLimit)
     }
 
     private func startMoves(_ pass: inout Pass) {
@@ -135,7 +139,8 @@ package final class ReplicaHealer {
             at: shard.clock.time(of: metadata, now: shard.now))
         var planner = HealingPlanner(shard.topology, lost: pass.lost, among: nodes)
         for _ in 0..<Self.stepLimit {
-            guard moves.count < shard.configuration.healing.concurrency, let group = pass.affected.popFirst() else {
+            guard moves.count < shard.configuration.healing.concurrency, let group = pass.affectedGroups.popFirst()
+            else {
                 return
             }
             guard let queue = shard.topology.queue(group: group), queue.members.contains(where: pass.lost.contains)
@@ -143,7 +148,7 @@ package final class ReplicaHealer {
             guard moves[group] == nil,
                 let members = plantedMembers(of: queue, lost: pass.lost, live: nodes.live) ?? planner.heal(queue)
             else {
-                pass.skipped += 1
+                pass.skippedCount += 1
                 continue
             }
             report(.started(lost: pass.lost))
@@ -154,14 +159,14 @@ package final class ReplicaHealer {
     /// Requires a registered data directory. Otherwise the queue's leader would remove the old replica but add none.
     private func canHoldReplicas(_ node: NodeID) -> Bool {
         node == shard.node
-            || shard.states[node] == .serving && shard.peers[node]?.store == shard.registeredDirectory(of: node)
+            || shard.states[node] == .serving && shard.peers[node]?.directoryID == shard.registeredDirectory(of: node)
     }
 
     private func move(_ queue: QueueRecord, to members: [NodeID]) {
         let successor = members.first { !queue.members.contains($0) } ?? members[0]
         let leader = members.contains(queue.preferredLeader) ? queue.preferredLeader : successor
         let revision = queue.membershipRevision
-        moves[queue.group] = Move(basis: revision, began: shard.now)
+        moves[queue.group] = Move(replacedRevision: revision, began: shard.now)
         let change = TopologyCommand.setQueueMembers(queue.id, members, preferredLeader: leader)
         _ = shard.propose(.ifUnchanged(.queueMembers(queue.id, revision: revision), change), now: shard.now)
     }
@@ -169,9 +174,10 @@ package final class ReplicaHealer {
     /// Returns the wrong member list that a planted bug chooses; nil if none is active.
     private func plantedMembers(of queue: QueueRecord, lost: [NodeID], live: [NodeID]) -> [NodeID]? {
         guard shard.planted(.healsByShrinking) || shard.planted(.healsWithoutZones) else { return nil }
-        let kept = queue.members.filter { !lost.contains($0) }
-        let added = shard.planted(.healsByShrinking) ? 0 : queue.members.count - kept.count
-        return kept.isEmpty ? nil : (kept + live.filter { !kept.contains($0) }.prefix(added)).sorted()
+        let keptMembers = queue.members.filter { !lost.contains($0) }
+        let addedCount = shard.planted(.healsByShrinking) ? 0 : queue.members.count - keptMembers.count
+        return keptMembers.isEmpty
+            ? nil : (keptMembers + live.filter { !keptMembers.contains($0) }.prefix(addedCount)).sorted()
     }
 
     private func report(_ event: HealingEvent) {

@@ -18,25 +18,25 @@ protocol CopyVerifierHost: ShardContext {
 /// replicating. With `cluster.verify_every_start`, every start is treated as a copy.
 package final class CopyVerifier {
     /// Long enough for every member to connect, because members redial at least every half second.
-    private static let listeningTime = Interval.milliseconds(700)
+    private static let connectWait = Interval.milliseconds(700)
     private static let silentVoterDelay = Interval.seconds(5)
 
     private unowned let shard: any CopyVerifierHost
     private var isCopy = false
     /// The end of the wait for silent voters.
-    private var silenceLimit = Instant.zero
-    private var confirmed: Set<NodeID> = []
+    private var silentVoterDeadline = Instant.zero
+    private var confirmingNodes: Set<NodeID> = []
     /// The members according to the latest metadata log that a peer has reported, if that is ahead of the copy's.
-    private var roster: StartHistoryMessage.Roster?
+    private var memberList: StartHistoryMessage.MemberList?
     /// The nodes that run on a copied or new data directory, and so may not know that a later node was admitted.
     private var copiedOrNewNodes: Set<NodeID> = []
     /// The end of each peer's logs, as first reported to this process. The start histories alone are not enough: a peer
     /// may have committed entries with this node's lost writes before it recorded this node's log position.
-    private var reports: [NodeID: (store: StoreID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
+    private var reports: [NodeID: (directoryID: StoreID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
     /// The peers that have confirmed the directory but have not reported the ends of their logs yet.
     private var awaitedReporters: Set<NodeID> = []
     /// The number of timer runs. Members that no configuration lists have until the second run to connect.
-    private var reviews = 0
+    private var timerRuns = 0
     private(set) var nextDeadline = Instant.distantFuture
 
     init(_ shard: any CopyVerifierHost) { self.shard = shard }
@@ -46,30 +46,30 @@ package final class CopyVerifier {
     /// Decides which peers this node must hear from before it replicates.
     ///
     /// - Parameters:
-    ///   - isCopy: whether the files were copied; see `DirectoryStamp`.
+    ///   - isCopy: whether the files were copied; see `CopyDetectionStamp`.
     ///   - isTrusted: whether an operator has just run `warren recover` on them.
     package func start(isCopy: Bool, isTrusted: Bool) {
         self.isCopy = isCopy
         guard !isCopy else { return begin() }
         guard !isTrusted, let metadata = shard.replicas[.topology], metadata.raft.lastIndex > .zero else { return }
         guard !shard.configuration.verifiesEveryStart else { return begin() }
-        silenceLimit = shard.now + Self.silentVoterDelay
-        if !metadata.peers.isEmpty { shard.trustKeeper.report(.restarted) }
+        silentVoterDeadline = shard.now + Self.silentVoterDelay
+        if !metadata.peers.isEmpty { shard.trustEnforcer.report(.restarted) }
     }
 
     /// Ends the wait for silent voters, unless an unconfirmed voter accepts connections and the wait has not expired.
-    package func review(isListening: (NodeID) -> Bool, now: Instant) {
+    package func endVoterWaitIfDue(isListening: (NodeID) -> Bool, now: Instant) {
         guard shard.trust.state == .listening, let metadata = shard.replicas[.topology] else { return }
         shard.now = now
         let voters = metadata.raft.configuration.voters
-        let isAwaited = voters.contains { $0 != shard.node && !confirmed.contains($0) && isListening($0) }
-        if !isAwaited || now >= silenceLimit { shard.trustKeeper.report(.votersHeard) }
+        let isAwaited = voters.contains { $0 != shard.node && !confirmingNodes.contains($0) && isListening($0) }
+        if !isAwaited || now >= silentVoterDeadline { shard.trustEnforcer.report(.voterWaitEnded) }
     }
 
     /// Isolates the node. It rejoins, and emits `ShardEvent.copyVerified`, once no peer is `missing`.
     package func begin() {
-        shard.trustKeeper.report(.mayBeCopy)
-        (confirmed, copiedOrNewNodes) = ([], [shard.node])
+        shard.trustEnforcer.report(.mayBeCopy)
+        (confirmingNodes, copiedOrNewNodes) = ([], [shard.node])
         nextDeadline = shard.now
         confirm(by: shard.node)
     }
@@ -78,12 +78,12 @@ package final class CopyVerifier {
     package var missing: [NodeID] {
         guard isPending, let metadata = shard.replicas[.topology] else { return [] }
         // A configured or connected node that the copy has never heard of may have been admitted since.
-        let unknown = shard.peerNodes.filter {
+        let unknownNodes = shard.peerNodes.filter {
             shard.registeredDirectory(of: $0) == nil && !shard.topology.isForgotten($0)
         }
-        let lost = metadata.descriptor.members.filter { shard.lossRecovery.isLost($0.store) }.map(\.node)
-        let needed = (roster?.nodes ?? metadata.peers) + (hasIntactVoters ? [] : unknown)
-        return Set(needed).subtracting(confirmed.subtracting(awaitedReporters)).subtracting(lost).sorted()
+        let lost = metadata.descriptor.members.filter { shard.lossRecovery.isLost($0.directoryID) }.map(\.node)
+        let requiredNodes = (memberList?.nodes ?? metadata.peers) + (hasIntactVoters ? [] : unknownNodes)
+        return Set(requiredNodes).subtracting(confirmingNodes.subtracting(awaitedReporters)).subtracting(lost).sorted()
     }
 
     /// Whether every majority of the voters includes a node with its original data, which knows all admitted nodes.
@@ -95,11 +95,11 @@ package final class CopyVerifier {
     /// Records that a peer has found no sign of a rollback in this node's data directory.
     /// - Parameter isReplicating: whether entries were appended with the peer since its start.
     func confirm(
-        by peer: NodeID, naming named: StartHistoryMessage.Roster? = nil, mayLackWrites: Bool = false,
+        by peer: NodeID, naming reportedRoster: StartHistoryMessage.MemberList? = nil, mayLackWrites: Bool = false,
         isReplicating: Bool = true
     ) {
-        confirmed.insert(peer)
-        review(isListening: { _ in !isReplicating }, now: shard.now)
+        confirmingNodes.insert(peer)
+        endVoterWaitIfDue(isListening: { _ in !isReplicating }, now: shard.now)
         guard isPending else { return }
         if mayLackWrites { copiedOrNewNodes.insert(peer) }
         let canReport = shard.peers.hasAdmitted(peer) && shard.linkedPeer(peer, knows: .returningStores)
@@ -109,8 +109,12 @@ package final class CopyVerifier {
         } else {
             awaitedReporters.remove(peer)
         }
-        if let named, let own = shard.replicas[.topology], roster?.end ?? LogEnd(of: own) < named.end { roster = named }
-        finish()
+        if let reportedRoster, let metadataReplica = shard.replicas[.topology],
+            memberList?.end ?? LogEnd(of: metadataReplica) < reportedRoster.end
+        {
+            memberList = reportedRoster
+        }
+        finishIfVerified()
     }
 
     /// Accepts the confirmation of a peer that is itself rolled back, because replacing that peer needs this node's
@@ -121,8 +125,8 @@ package final class CopyVerifier {
 
     package func note(_ ends: [GroupID: LogEnd], from peer: NodeID) {
         guard shard.configuration.verifiesEveryStart, reports[peer] == nil else { return }
-        reports[peer] = (shard.peers[peer]?.store, shard.epoch.range, ends.filter(\.value.mayLead))
-        if awaitedReporters.remove(peer) != nil { finish() }
+        reports[peer] = (shard.peers[peer]?.directoryID, shard.epoch.range, ends.filter(\.value.mayLead))
+        if awaitedReporters.remove(peer) != nil { finishIfVerified() }
     }
 
     /// Whether no peer has reported a log that is ahead of `end`. A report no longer counts after a forced recovery, or
@@ -130,22 +134,23 @@ package final class CopyVerifier {
     package func allowsLeader(of group: GroupID, endingAt end: LogEnd) -> Bool {
         reports.allSatisfy { peer, report in
             guard let reported = report.ends[group], reported > end, report.epoch == shard.epoch.range,
-                let store = report.store
+                let directoryID = report.directoryID
             else { return true }
             // The metadata group needs a leader to record a replacement, so use the peer's connection instead.
-            return group == .topology ? store != shard.peers[peer]?.store : shard.topology.isReplaced(store, of: peer)
+            return group == .topology
+                ? directoryID != shard.peers[peer]?.directoryID : shard.topology.isReplaced(directoryID, of: peer)
         }
     }
 
     func runTimers() {
         guard nextDeadline <= shard.now else { return }
-        reviews += 1
-        nextDeadline = isPending ? shard.now + Self.listeningTime : .distantFuture
+        timerRuns += 1
+        nextDeadline = isPending ? shard.now + Self.connectWait : .distantFuture
         if isPending && !awaitedReporters.isEmpty { shard.lossRecovery.askForLogEnds() }
-        finish()
+        finishIfVerified()
     }
 
-    private func finish() {
-        if missing.isEmpty, hasIntactVoters || reviews > 1 { shard.trustKeeper.report(.copyVerified) }
+    private func finishIfVerified() {
+        if missing.isEmpty, hasIntactVoters || timerRuns > 1 { shard.trustEnforcer.report(.copyVerified) }
     }
 }

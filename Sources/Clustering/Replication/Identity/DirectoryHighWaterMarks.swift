@@ -12,7 +12,7 @@ package struct DirectoryHighWaterMarks {
         /// The highest log position that the peer has reported as synced since its latest start.
         var frame: UInt64
         /// The highest log position that the peer reported as synced before its latest start.
-        var earlier: UInt64 = 0
+        var earlierFrame: UInt64 = 0
     }
 
     private var marks: [StoreID: DurableMark] = [:]
@@ -24,58 +24,65 @@ package struct DirectoryHighWaterMarks {
 
     package init() {}
 
-    package mutating func restore(_ saved: [StoreID: ProcessFrame]) {
+    package mutating func restore(_ saved: [StoreID: ProcessLogPosition]) {
         isRestored = !saved.isEmpty
-        for (store, last) in saved { marks[store] = DurableMark(incarnation: last.incarnation, frame: last.frame) }
+        for (directoryID, last) in saved {
+            marks[directoryID] = DurableMark(incarnation: last.incarnation, frame: last.frame)
+        }
     }
 
     /// The peers' log positions to save for this node's next start.
-    package var known: [StoreID: ProcessFrame] {
-        marks.mapValues { ProcessFrame(incarnation: $0.incarnation, frame: max($0.frame, $0.earlier)) }
+    package var known: [StoreID: ProcessLogPosition] {
+        marks.mapValues { ProcessLogPosition(incarnation: $0.incarnation, frame: max($0.frame, $0.earlierFrame)) }
     }
 
     /// Forgets the log positions that earlier processes on this data directory have reported.
     package mutating func accept(_ identity: PeerIdentity) {
-        guard let known = marks[identity.store], known.incarnation <= identity.incarnation else { return }
+        guard let known = marks[identity.directoryID], known.incarnation <= identity.incarnation else { return }
         let frame = known.incarnation == identity.incarnation ? known.frame : 0
-        marks[identity.store] = DurableMark(incarnation: identity.incarnation, frame: frame)
-        rolledBack[identity.store] = nil
+        marks[identity.directoryID] = DurableMark(incarnation: identity.incarnation, frame: frame)
+        rolledBack[identity.directoryID] = nil
     }
 
     /// Records a process's report that its log is durable up to `frame`.
     package mutating func heard(_ identity: PeerIdentity, frame: UInt64) {
-        guard var known = marks[identity.store] else {
-            marks[identity.store] = DurableMark(incarnation: identity.incarnation, frame: frame)
+        guard var known = marks[identity.directoryID] else {
+            marks[identity.directoryID] = DurableMark(incarnation: identity.incarnation, frame: frame)
             return
         }
         guard identity.incarnation >= known.incarnation else { return }
         if identity.incarnation > known.incarnation {
-            known = DurableMark(incarnation: identity.incarnation, frame: 0, earlier: max(known.earlier, known.frame))
+            known = DurableMark(
+                incarnation: identity.incarnation, frame: 0, earlierFrame: max(known.earlierFrame, known.frame))
         }
         known.frame = max(known.frame, frame)
-        marks[identity.store] = known
+        marks[identity.directoryID] = known
     }
 
-    package mutating func markRolledBack(_ identity: PeerIdentity) { rolledBack[identity.store] = identity.incarnation }
+    package mutating func markRolledBack(_ identity: PeerIdentity) {
+        rolledBack[identity.directoryID] = identity.incarnation
+    }
 
     package func isMarkedRolledBack(_ identity: PeerIdentity) -> Bool {
-        rolledBack[identity.store] == identity.incarnation
+        rolledBack[identity.directoryID] == identity.incarnation
     }
 
     /// Returns how far a peer's log was synced, and which run of the peer reported that; nil if there was no report.
-    package func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
-        marks[store].map { ($0.incarnation, $0.frame) }
+    package func highWaterMark(of directoryID: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
+        marks[directoryID].map { ($0.incarnation, $0.frame) }
     }
 
     /// Whether a process lacks writes that were reported as durable in its data directory.
-    /// - Parameter found: the directory's state when the process started; nil if its release does not report it.
-    package func hasRolledBack(_ identity: PeerIdentity, found: StartupLogPosition?) -> Bool {
+    /// - Parameter positionAtStartup: where the log ended when the process started; nil if its release does not report it.
+    package func hasRolledBack(_ identity: PeerIdentity, positionAtStartup: StartupLogPosition?) -> Bool {
         if isMarkedRolledBack(identity) { return true }
-        guard let found, let known = marks[identity.store], known.incarnation <= identity.incarnation else {
+        guard let positionAtStartup, let known = marks[identity.directoryID], known.incarnation <= identity.incarnation
+        else {
             return false
         }
-        let before = known.incarnation < identity.incarnation ? max(known.earlier, known.frame) : known.earlier
-        return found.frame < before
+        let syncedFrame =
+            known.incarnation < identity.incarnation ? max(known.earlierFrame, known.frame) : known.earlierFrame
+        return positionAtStartup.frame < syncedFrame
     }
 }
 

@@ -3,7 +3,7 @@ import Raft
 import Topology
 
 protocol DirectoryRegistryHost: ShardContext {
-    var store: StoreID { get }
+    var directoryID: StoreID { get }
     var initialMembers: [GroupDescriptor.Member] { get }
     var membership: MembershipReconciler { get }
     var lossRecovery: LossRecovery { get }
@@ -37,47 +37,50 @@ package final class DirectoryRegistry {
     package var localDirectoryOwner: NodeID? {
         let members =
             (shard.replicas[.topology]?.configurations ?? []).flatMap(\.descriptor.members) + shard.initialMembers
-        return shard.topology.owner(of: shard.store) ?? members.first { $0.store == shard.store }?.node
+        return shard.topology.owner(of: shard.directoryID)
+            ?? members.first { $0.directoryID == shard.directoryID }?.node
     }
 
     /// Whether a node's data directory is permanently excluded from the metadata group and all local groups.
-    package func isRetired(_ store: StoreID, of node: NodeID) -> Bool {
-        shard.lossRecovery.isLost(store, of: node)
-            || shard.topology.isRetired(store, of: node) && !isMetadataVoter(store)
+    package func isRetired(_ directoryID: StoreID, of node: NodeID) -> Bool {
+        shard.lossRecovery.isLost(directoryID, of: node)
+            || shard.topology.isRetired(directoryID, of: node) && !isMetadataVoter(directoryID)
     }
 
     /// Whether a node's data directory was replaced or declared lost. A replaced one may still be allowed to rejoin.
-    func isReplaced(_ store: StoreID, of node: NodeID) -> Bool {
-        shard.topology.isReplaced(store, of: node) || shard.lossRecovery.isLost(store, of: node)
+    func isReplaced(_ directoryID: StoreID, of node: NodeID) -> Bool {
+        shard.topology.isReplaced(directoryID, of: node) || shard.lossRecovery.isLost(directoryID, of: node)
     }
 
     /// Whether a data directory is a voter in the metadata group's last committed configuration or in a later one.
-    private func isMetadataVoter(_ store: StoreID) -> Bool {
+    private func isMetadataVoter(_ directoryID: StoreID) -> Bool {
         guard let metadata = shard.replicas[.topology] else { return false }
         let known = metadata.configurations
-        let inForce = known.lastIndex { $0.index <= metadata.raft.commit } ?? 0
-        return known.dropFirst(inForce).contains { configuration in
-            configuration.descriptor.members.contains { $0.store == store && $0.role == .voter }
+        let committedPosition = known.lastIndex { $0.index <= metadata.raft.commit } ?? 0
+        return known.dropFirst(committedPosition).contains { configuration in
+            configuration.descriptor.members.contains { $0.directoryID == directoryID && $0.role == .voter }
         }
     }
 
     /// Returns the data directory that a node runs on; nil if unknown, or permanently excluded from the cluster.
     private func currentDirectory(of peer: NodeID) -> StoreID? {
-        guard peer != shard.node else { return isRetired(shard.store, of: shard.node) ? nil : shard.store }
+        guard peer != shard.node else { return isRetired(shard.directoryID, of: shard.node) ? nil : shard.directoryID }
         // A connection can stay open long after the process behind it has ended.
         guard let state = shard.peers[peer], state.isLinked, state.isUp, state.process == state.incarnation,
             !state.isRetiredDirectory,
             state.directoryDistrustedUntil <= shard.now
         else { return nil }
-        return state.store
+        return state.directoryID
     }
 
     /// Ignores a connected peer's messages from now on if its data directory is permanently excluded from the cluster.
     func checkRetired(_ peer: NodeID) {
-        guard shard.isMain, let state = shard.peers[peer], state.isLinked, let store = state.store else { return }
-        let isRetiredDirectory = isRetired(store, of: peer)
+        guard shard.isMain, let state = shard.peers[peer], state.isLinked, let directoryID = state.directoryID else {
+            return
+        }
+        let isRetiredDirectory = isRetired(directoryID, of: peer)
         if isRetiredDirectory && !state.isRetiredDirectory {
-            shard.output.events.append(.foreignStore(node: peer, store: store))
+            shard.output.events.append(.foreignStore(node: peer, directoryID: directoryID))
         }
         shard.peers[peer]?.isRetiredDirectory = isRetiredDirectory
     }
@@ -86,13 +89,13 @@ package final class DirectoryRegistry {
 
     /// On the metadata leader, proposes to register a node's new data directory. Does nothing on other nodes.
     func checkDirectory(of peer: NodeID) {
-        guard let replica = shard.replicas[.topology], replica.isServing, let store = currentDirectory(of: peer),
-            let known = shard.registeredDirectory(of: peer), known != store,
+        guard let replica = shard.replicas[.topology], replica.isServing, let directoryID = currentDirectory(of: peer),
+            let known = shard.registeredDirectory(of: peer), known != directoryID,
             // A data directory that was started with another node's ID is a misconfiguration, not a replaced disk.
-            shard.topology.owner(of: store) ?? peer == peer,
-            !shard.initialMembers.contains(where: { $0.store == store && $0.node != peer })
+            shard.topology.owner(of: directoryID) ?? peer == peer,
+            !shard.initialMembers.contains(where: { $0.directoryID == directoryID && $0.node != peer })
         else { return }
-        _ = shard.propose(.replaceStore(peer, known, by: store), now: shard.now)
+        _ = shard.propose(.replaceStore(peer, known, by: directoryID), now: shard.now)
     }
 
     /// Checks the data directories of all nodes, and reports those that are permanently lost.
@@ -102,13 +105,13 @@ package final class DirectoryRegistry {
     }
 
     /// Handles the cluster metadata's decision that a node now runs on a different data directory.
-    func storeReplaced(of peer: NodeID, by store: StoreID) {
+    func directoryReplaced(of peer: NodeID, by directoryID: StoreID) {
         // Do not log replacements of data directories that are only being replayed at startup.
         if shard.isMain && !(shard.replicas[.topology]?.isCatchingUp ?? false) {
-            shard.output.events.append(.storeReplaced(node: peer, by: store))
+            shard.output.events.append(.storeReplaced(node: peer, by: directoryID))
         }
         checkRetired(peer)
-        shard.idle.broadcast(.storeReplaced)
+        shard.idle.broadcast(.directoryReplaced)
         if let metadata = shard.replicas[.topology], metadata.isLeader, shard.replicatesTo(peer, metadata) {
             shard.retransmit(metadata, to: peer)
         }
@@ -122,8 +125,8 @@ package final class DirectoryRegistry {
     // MARK: Directories that may return
 
     /// If a peer connects with a disk that was already replaced, schedules a check of whether that disk may rejoin.
-    func peerLinkUp(_ peer: NodeID, on store: StoreID) {
-        if isReplaced(store, of: peer) { nextReview = min(nextReview, shard.now + Self.reviewInterval) }
+    func peerLinkUp(_ peer: NodeID, on directoryID: StoreID) {
+        if isReplaced(directoryID, of: peer) { nextReview = min(nextReview, shard.now + Self.reviewInterval) }
     }
 
     /// After the cluster metadata is loaded, schedules a check of which queues still need the nodes' former disks.
@@ -135,7 +138,7 @@ package final class DirectoryRegistry {
     /// a connected peer runs on a disk that is now permanently excluded from the cluster.
     func runTimers() {
         guard nextReview <= shard.now else { return }
-        let returning = shard.topology.returningStores
+        let returningDirectories = shard.topology.returningStores
         for peer in shard.peerNodes {
             checkRetired(peer)
             checkDirectory(of: peer)
@@ -143,38 +146,39 @@ package final class DirectoryRegistry {
         let isAnyDistrusted = shard.peerNodes.contains {
             (shard.peers[$0]?.directoryDistrustedUntil ?? .zero) > shard.now
         }
-        let isOver = returning.isEmpty && !hasReturnedDirectory && !isAnyDistrusted
-        nextReview = isOver ? .distantFuture : shard.now + Self.reviewInterval
-        for (store, queues) in returning {
-            let left = queues.filter { hasLeft(store, GroupID($0)) }.sorted()
-            for start in stride(from: 0, to: left.count, by: Self.batchLimit) {
-                let batch = Array(left[start..<min(start + Self.batchLimit, left.count)])
-                _ = shard.propose(.storeLeft(store, queues: batch), now: shard.now)
+        let isReviewFinished = returningDirectories.isEmpty && !hasReturnedDirectory && !isAnyDistrusted
+        nextReview = isReviewFinished ? .distantFuture : shard.now + Self.reviewInterval
+        for (directoryID, queues) in returningDirectories {
+            let releasedQueues = queues.filter { hasReleasedDirectory(directoryID, GroupID($0)) }.sorted()
+            for start in stride(from: 0, to: releasedQueues.count, by: Self.batchLimit) {
+                let batch = Array(releasedQueues[start..<min(start + Self.batchLimit, releasedQueues.count)])
+                _ = shard.propose(.storeLeft(directoryID, queues: batch), now: shard.now)
             }
         }
-        if let metadata = shard.replicas[.topology] { shard.membership.review(metadata) }
+        if let metadata = shard.replicas[.topology] { shard.membership.reconcileIfNeeded(metadata) }
     }
 
     /// Whether a connected peer has come back with a data directory that the cluster has already replaced.
     private var hasReturnedDirectory: Bool {
         shard.peerNodes.contains { peer in
-            guard let state = shard.peers[peer], state.isLinked, !state.isRetiredDirectory, let store = state.store
+            guard let state = shard.peers[peer], state.isLinked, !state.isRetiredDirectory,
+                let directoryID = state.directoryID
             else {
                 return false
             }
-            return isReplaced(store, of: peer)
+            return isReplaced(directoryID, of: peer)
         }
     }
 
     /// Whether a Raft group has removed the replica on a node's former disk, and any replica on the new disk is a
     /// voter. False unless this node leads the group.
-    private func hasLeft(_ store: StoreID, _ group: GroupID) -> Bool {
+    private func hasReleasedDirectory(_ directoryID: StoreID, _ group: GroupID) -> Bool {
         guard let replica = shard.replicas[group], replica.isServing, !replica.isReconciling,
             replica.raft.configurationIndex <= replica.raft.commit
         else { return false }
-        let owner = shard.topology.owner(of: store)
+        let owner = shard.topology.owner(of: directoryID)
         return replica.descriptor.members.allSatisfy { member in
-            member.store != store && (member.role == .voter || owner != nil && member.node != owner)
+            member.directoryID != directoryID && (member.role == .voter || owner != nil && member.node != owner)
         }
     }
 }

@@ -19,7 +19,7 @@ package struct DirectoryTrust: Hashable, Sendable {
 
     package enum Evidence: CaseIterable, Sendable {
         case restarted, mayBeCopy, recoveryOrdered
-        case votersHeard, copyVerified, epochEntered
+        case voterWaitEnded, copyVerified, epochEntered
         case refusedByPeer, contradictedByPeer
     }
 
@@ -35,7 +35,7 @@ package struct DirectoryTrust: Hashable, Sendable {
             case (.trusted, .recoveryOrdered): .recovering
             case (.recovering, .mayBeCopy): .recoveringCopy
 
-            case (.listening, .votersHeard), (.unverified, .copyVerified), (.recovering, .epochEntered): .trusted
+            case (.listening, .voterWaitEnded), (.unverified, .copyVerified), (.recovering, .epochEntered): .trusted
             case (.recoveringCopy, .copyVerified): .recovering
             case (.recoveringCopy, .epochEntered): .unverified
 

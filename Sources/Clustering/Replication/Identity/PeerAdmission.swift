@@ -6,7 +6,7 @@ protocol PeerAdmissionHost: ShardContext {
     var topologyLeader: NodeID? { get }
     var admissionBlockingReason: String? { get }
     var rollbacks: RollbackDetector { get }
-    var stores: DirectoryRegistry { get }
+    var directories: DirectoryRegistry { get }
     var startHistories: StartHistoryExchange { get }
     var planted: BugSwitch<ShardBug> { get }
 
@@ -38,8 +38,8 @@ package final class PeerAdmission {
     private static let joinInterval = Interval.seconds(2)
 
     private unowned let shard: any PeerAdmissionHost
-    private var nextJoins: [NodeID: Instant] = [:]
-    private var wasRefusedAsOlder = false
+    private var nextJoinTimes: [NodeID: Instant] = [:]
+    private var wasRefusedAsOlderCopy = false
 
     package init(_ shard: Shard) { self.shard = shard }
 
@@ -50,32 +50,32 @@ package final class PeerAdmission {
     /// directory may replace a lost one, so it may connect, but counts towards no quorum until the metadata admits it.
     ///
     /// - Parameters:
-    ///   - found: where the peer's log ended at its start; nil during a forced recovery, and for an older release.
+    ///   - positionAtStartup: where the peer's log ended; nil during a forced recovery, and for an older release.
     ///   - heard: the log positions that heartbeats have reported for the peer's data directory.
     ///   - isRolledBack: whether the heartbeats of this process have reported a decreasing position.
     package func refusal(
-        of peer: PeerIdentity, found: StartupLogPosition?, level: FeatureLevel, heard: [ProcessFrame],
+        of peer: PeerIdentity, positionAtStartup: StartupLogPosition?, level: FeatureLevel, heard: [ProcessLogPosition],
         isRolledBack: Bool
     ) -> PeerRefusal? {
         let node = peer.node.rawValue
-        if let reason = retirement(of: peer.store, peer.node) { return PeerRefusal(.retired, reason) }
+        if let reason = retirementReason(of: peer.directoryID, peer.node) { return PeerRefusal(.retired, reason) }
         guard level >= requiredLevel else {
             return PeerRefusal(
                 .retired,
                 "node \(node) runs an older release than the rest of the cluster: start it with the newer release")
         }
         guard !shard.planted(.trustsRollbacks) else { return nil }
-        shard.startHistories.heard(heard, of: peer)
-        if found == nil && level >= ClusterFeature.returningStores.level { shard.rollbacks.accepted(peer) }
+        shard.startHistories.recordPosition(heard, of: peer)
+        if positionAtStartup == nil && level >= ClusterFeature.returningStores.level { shard.rollbacks.accepted(peer) }
         if isRolledBack { shard.rollbacks.noteRollback(peer) }
         let older = "the data directory of node \(node) was rolled back to an older copy"
-        switch shard.rollbacks.verdict(on: peer, found: found, knowing: level) {
-        case .welcome, .awaitsHistory: return nil
+        switch shard.rollbacks.verdict(on: peer, positionAtStartup: positionAtStartup, knowing: level) {
+        case .welcome, .awaitsStartHistories: return nil
         case .staleIncarnation(let known): return .staleIncarnation(peer, by: known)
         case .isReplaceable: return PeerRefusal(.wentBack, older)
-        case .isOlder:
+        case .isRolledBackButNeeded:
             return PeerRefusal(
-                found == nil ? .stale : .older,
+                positionAtStartup == nil ? .stale : .older,
                 "\(older), and there is no majority without it: start all other nodes. Only if their data is "
                     + "lost or restored too, see 'warren recover --help'; recovery can lose confirmed messages")
         }
@@ -87,24 +87,24 @@ package final class PeerAdmission {
     }
 
     /// Returns why a retired data directory is refused; nil if the directory may connect.
-    private func retirement(of store: StoreID, _ node: NodeID) -> String? {
-        let isEarly = shard.planted(.retiresAtOnce) && shard.topology.isReplaced(store, of: node)
-        guard isEarly || shard.stores.isRetired(store, of: node) else { return nil }
-        guard let current = shard.topology.store(of: node) else {
+    private func retirementReason(of directoryID: StoreID, _ node: NodeID) -> String? {
+        let isRetiredEarly = shard.planted(.retiresAtOnce) && shard.topology.isReplaced(directoryID, of: node)
+        guard isRetiredEarly || shard.directories.isRetired(directoryID, of: node) else { return nil }
+        guard let current = shard.topology.directoryID(of: node) else {
             // A removed node may connect as long as it is still a member of the metadata group.
             if shard.isMetadataMember(node) { return nil }
             return
                 "node \(node.rawValue) was removed from the cluster. To add it again, delete its data "
                 + "directory and start it"
         }
-        guard !current.isAwaited, current != store else {
+        guard !current.isAwaited, current != directoryID else {
             return
                 "this data directory was declared lost with 'warren recover' and can never rejoin. Delete it "
                 + "and start the node, which then copies all data from the other nodes"
         }
         return
             "this data directory was replaced: node \(node.rawValue) now uses directory ID \(current), and "
-            + "this directory has ID \(store). Start the node with that directory or with an empty one"
+            + "this directory has ID \(directoryID). Start the node with that directory or with an empty one"
     }
 
     /// The connected peers that the metadata does not list. Such a peer could connect because it is in the
@@ -124,11 +124,12 @@ package final class PeerAdmission {
 
     /// Proposes to add a node to the metadata. Returns nil without a metadata leader, or if the node has just asked.
     package func join(_ peer: PeerIdentity, host: String, address: String, now: Instant) -> Join? {
-        guard shard.topologyLeader != nil, nextJoins[peer.node] ?? .zero <= now else { return nil }
-        nextJoins[peer.node] = now + Self.joinInterval
+        guard shard.topologyLeader != nil, nextJoinTimes[peer.node] ?? .zero <= now else { return nil }
+        nextJoinTimes[peer.node] = now + Self.joinInterval
         if let reason = shard.admissionBlockingReason { return .postponed(reason: reason) }
         let record = NodeRecord(
-            id: peer.node, name: "node-\(peer.node.rawValue)@\(host)", store: peer.store, peerAddress: address,
+            id: peer.node, name: "node-\(peer.node.rawValue)@\(host)", directoryID: peer.directoryID,
+            peerAddress: address,
             clientAddress: "", managementAddress: "")
         _ = shard.propose(.admitNode(record), now: now)
         return .proposed
@@ -146,9 +147,9 @@ package final class PeerAdmission {
         case .retired: return .exit(reason: refusal.text)
         case .notAdmitted:
             return isMember ? .logError("a peer refused this node: \(refusal.text)") : .exit(reason: refusal.text)
-        case .older where !wasRefusedAsOlder:
-            (shard.now, wasRefusedAsOlder) = (now, true)
-            shard.trustKeeper.report(.refusedByPeer)
+        case .older where !wasRefusedAsOlderCopy:
+            (shard.now, wasRefusedAsOlderCopy) = (now, true)
+            shard.trustEnforcer.report(.refusedByPeer)
             return .logError("this node will not vote until this is resolved: \(refusal.text)")
         default: return nil
         }
@@ -157,8 +158,9 @@ package final class PeerAdmission {
     /// Returns the action that an event of any shard requires; nil if it requires none.
     package static func action(for event: ShardEvent) -> Action? {
         switch event {
-        case .foreignStore(let node, let store), .wentBack(let node, let store), .leftOutOfEpoch(let node, let store):
-            .resetLink(node, store)
+        case .foreignStore(let node, let directoryID), .wentBack(let node, let directoryID),
+            .leftOutOfEpoch(let node, let directoryID):
+            .resetLink(node, directoryID)
         case .staleIncarnation(let known): .restart(above: known)
         case .historyAbandoned:
             .setAside(

@@ -10,24 +10,24 @@ package enum PeerLogPositions {
     private static let sizeLimit = 1 << 16
 
     /// Reads the saved log positions. If the file is missing or unreadable, the node relies on what its peers report.
-    package static func read(from disk: some Disk) -> [StoreID: ProcessFrame] {
-        var stores: [StoreID: ProcessFrame] = [:]
-        guard let text = try? disk.text(of: fileName, limit: sizeLimit) else { return stores }
+    package static func read(from disk: some Disk) -> [StoreID: ProcessLogPosition] {
+        var positions: [StoreID: ProcessLogPosition] = [:]
+        guard let text = try? disk.text(of: fileName, limit: sizeLimit) else { return positions }
         for line in text.split(separator: "\n") {
             let numbers = line.split(separator: " ").compactMap { UInt64($0) }
             guard numbers.count == 4, let incarnation = UInt32(exactly: numbers[2]) else { continue }
-            stores[StoreID(high: numbers[0], low: numbers[1])] = ProcessFrame(
+            positions[StoreID(high: numbers[0], low: numbers[1])] = ProcessLogPosition(
                 incarnation: Incarnation(incarnation), frame: numbers[3])
         }
-        return stores
+        return positions
     }
 
     static func remove(from disk: some Disk) throws(DiskFailure) { try disk.removeIfPresent(fileName) }
 
     /// Replaces the file atomically. A power failure may restore the previous version, which is a few seconds older.
-    package static func write(_ stores: [StoreID: ProcessFrame], to disk: some Disk) throws(DiskFailure) {
-        let lines = stores.sorted { $0.key < $1.key }.map { store, last in
-            "\(store.high) \(store.low) \(last.incarnation.rawValue) \(last.frame)\n"
+    package static func write(_ positions: [StoreID: ProcessLogPosition], to disk: some Disk) throws(DiskFailure) {
+        let lines = positions.sorted { $0.key < $1.key }.map { directoryID, last in
+            "\(directoryID.high) \(directoryID.low) \(last.incarnation.rawValue) \(last.frame)\n"
         }
         try disk.replace(fileName, with: lines.joined(), isDurable: false)
     }

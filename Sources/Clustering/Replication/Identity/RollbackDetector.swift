@@ -19,10 +19,10 @@ package enum RollbackVerdict: Hashable, Sendable {
     /// its files to a subdirectory and replicate the data again from its peers.
     case isReplaceable
     /// The data directory was rolled back, and some group has no majority without it. The node must not vote.
-    case isOlder
+    case isRolledBackButNeeded
     /// The connecting node's data appears rolled back, but a majority may have committed entries with it since. To find
     /// out, both nodes compare their lists of past node starts. Other messages are ignored until then.
-    case awaitsHistory
+    case awaitsStartHistories
     /// The connecting node's start counter is below one already seen for its data directory. The check therefore cannot
     /// tell whether the writes of that higher-numbered run are still there.
     case staleIncarnation(by: Incarnation)
@@ -31,7 +31,7 @@ package enum RollbackVerdict: Hashable, Sendable {
 /// Detects data directories that were rolled back, by remembering how far each node's log was durable.
 package final class RollbackDetector {
     private unowned let shard: any RollbackDetectorHost
-    private var marks = DirectoryHighWaterMarks()
+    private var highWaterMarks = DirectoryHighWaterMarks()
     /// Peers whose data looked rolled back in the handshake. They may connect only to compare lists of past starts.
     private var suspectedProcesses: Set<PeerIdentity> = []
 
@@ -40,27 +40,27 @@ package final class RollbackDetector {
     // MARK: Log positions
 
     /// Whether rollback detection is enabled in the cluster. After a start, the local metadata may not show that yet.
-    private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || marks.isRestored }
+    private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || highWaterMarks.isRestored }
 
     /// Records how far a peer has synced its log, as reported in its heartbeat.
-    package func heard(_ identity: PeerIdentity, frame: UInt64) { marks.heard(identity, frame: frame) }
+    package func heard(_ identity: PeerIdentity, frame: UInt64) { highWaterMarks.heard(identity, frame: frame) }
 
     /// Returns how far the log in a peer's data directory was synced, and which run of the peer reported that.
-    func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
-        marks.highWaterMark(of: store)
+    func highWaterMark(of directoryID: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
+        highWaterMarks.highWaterMark(of: directoryID)
     }
 
     /// The peers' durable log positions, to be saved across a restart. Empty until rollback detection is enabled.
-    package var peerLogPositions: [StoreID: ProcessFrame] { isEnabled ? marks.known : [:] }
+    package var peerLogPositions: [StoreID: ProcessLogPosition] { isEnabled ? highWaterMarks.known : [:] }
 
     /// Restores the peers' log positions that an earlier process of this node saved.
-    package func restore(_ saved: [StoreID: ProcessFrame]) { marks.restore(saved) }
+    package func restore(_ saved: [StoreID: ProcessLogPosition]) { highWaterMarks.restore(saved) }
 
     /// Forgets how far a peer's log once reached, because an operator has recovered the peer's data directory.
     package func accepted(_ identity: PeerIdentity) {
-        guard !marks.isMarkedRolledBack(identity) else { return }
-        suspectedProcesses = suspectedProcesses.filter { $0.store != identity.store }
-        marks.accept(identity)
+        guard !highWaterMarks.isMarkedRolledBack(identity) else { return }
+        suspectedProcesses = suspectedProcesses.filter { $0.directoryID != identity.directoryID }
+        highWaterMarks.accept(identity)
     }
 
     // MARK: Other nodes
@@ -68,51 +68,52 @@ package final class RollbackDetector {
     /// Decides whether a node may be connected.
     ///
     /// - Parameters:
-    ///   - found: what the node found in its data directory when it started; nil for an older release.
+    ///   - positionAtStartup: what the node found in its data directory when it started; nil for an older release.
     ///   - level: the feature level of its release.
     package func verdict(
-        on identity: PeerIdentity, found: StartupLogPosition?, knowing level: FeatureLevel = .first
+        on identity: PeerIdentity, positionAtStartup: StartupLogPosition?, knowing level: FeatureLevel = .first
     ) -> RollbackVerdict {
         guard isEnabled else { return .welcome }
-        if let known = marks.highWaterMark(of: identity.store)?.incarnation, known > identity.incarnation {
+        if let known = highWaterMarks.highWaterMark(of: identity.directoryID)?.incarnation, known > identity.incarnation
+        {
             return .staleIncarnation(by: known)
         }
-        guard marks.hasRolledBack(identity, found: found) else { return .welcome }
+        guard highWaterMarks.hasRolledBack(identity, positionAtStartup: positionAtStartup) else { return .welcome }
         shard.distrust(identity.node)
-        if level >= ClusterFeature.storeHistories.level && !marks.isMarkedRolledBack(identity) {
+        if level >= ClusterFeature.storeHistories.level && !highWaterMarks.isMarkedRolledBack(identity) {
             suspectedProcesses = suspectedProcesses.filter { $0.node != identity.node }.union([identity])
-            return .awaitsHistory
+            return .awaitsStartHistories
         }
-        return canReplace(identity.node) ? .isReplaceable : .isOlder
+        return canReplace(identity.node) ? .isReplaceable : .isRolledBackButNeeded
     }
 
     package func suspects(_ process: PeerIdentity) -> Bool { suspectedProcesses.contains(process) }
 
     /// Whether this node would detect a rollback if a peer's process started with its log ending at `mark`.
     package func wouldDetectRollback(_ identity: PeerIdentity, finding mark: StartupLogPosition) -> Bool {
-        shard.topology.isEnabled(.returningStores) && marks.hasRolledBack(identity, found: mark)
+        shard.topology.isEnabled(.returningStores) && highWaterMarks.hasRolledBack(identity, positionAtStartup: mark)
     }
 
     /// Handles a peer that lacks entries which it acknowledged before it restarted.
-    func lostAcknowledged(_ peer: NodeID) {
-        if let process = shard.peers.process(on: peer) { lostWrites(process) }
+    func handleLostEntries(_ peer: NodeID) {
+        if let process = shard.peers.process(on: peer) { handleLostWrites(process) }
     }
 
-    func lostWrites(_ process: PeerIdentity) {
+    func handleLostWrites(_ process: PeerIdentity) {
         guard shard.isMain else { return shard.requests.append(.forgot(process)) }
-        marks.markRolledBack(process)
-        shard.output.events.append(.wentBack(node: process.node, store: process.store))
+        highWaterMarks.markRolledBack(process)
+        shard.output.events.append(.wentBack(node: process.node, directoryID: process.directoryID))
     }
 
     /// Handles a running process whose durable log position has decreased, as after a virtual machine is restored.
     package func noteRollback(_ process: PeerIdentity) {
         guard isEnabled else { return }
-        marks.markRolledBack(process)
+        highWaterMarks.markRolledBack(process)
         guard let peer = shard.peers[process.node], peer.isLinked, !peer.isDistrusted,
             peer.process == process.incarnation
         else { return }
         shard.peers[process.node]?.isDistrusted = true
-        shard.output.events.append(.wentBack(node: process.node, store: process.store))
+        shard.output.events.append(.wentBack(node: process.node, directoryID: process.directoryID))
     }
 
     /// Whether this node reaches a leader and a majority of the metadata group without counting `peer`.
@@ -135,14 +136,14 @@ package final class RollbackDetector {
     private func remoteQueue(_ queue: QueueRecord, needs peer: NodeID) -> Bool {
         let nodes = queue.replicas.map(\.node)
         guard nodes.count > 2, nodes.contains(peer), !nodes.contains(shard.node) else { return false }
-        let intact = nodes.count { node in
+        let intactCount = nodes.count { node in
             guard node != peer, shard.reaches(node), shard.peers.hasAdmitted(node) else { return false }
-            return shard.peers[node]?.store == shard.topology.store(of: node)
+            return shard.peers[node]?.directoryID == shard.topology.directoryID(of: node)
                 && !shard.topology.isReplicaLost(ofQueue: queue.id, on: node)
         }
         // The metadata does not say whether an added replica votes yet, or whether a leaving one still does.
         let hasChanged = queue.replicas.contains { $0.since > 0 || $0.isLeaving }
-        return hasChanged ? intact < nodes.count - 1 : intact <= nodes.count / 2
+        return hasChanged ? intactCount < nodes.count - 1 : intactCount <= nodes.count / 2
     }
 
     private func groupsThatNeed(_ peer: NodeID) -> Int {

@@ -7,23 +7,23 @@ package struct NodeStart: Hashable, Sendable {
     /// A random ID for this start of the node. The start counter is not unique, because a restore rolls it back.
     package var nonce: UInt32
     /// The state of the disk at startup: the number of the previous run, and the position where the log ended.
-    package var found: StartupLogPosition
+    package var positionAtStartup: StartupLogPosition
     /// The highest log position that the node is known to have synced during this run.
     package var frame: UInt64
     /// Whether any node has appended Raft entries while working with this run of the node. Until then the start is
     /// *pending*: if the node turns out to have started from an old backup, no other node is affected.
-    package var isFollowed = false
+    package var hasLaterEntries = false
 
-    package init(incarnation: Incarnation, nonce: UInt32, found: StartupLogPosition) {
+    package init(incarnation: Incarnation, nonce: UInt32, positionAtStartup: StartupLogPosition) {
         self.incarnation = incarnation
         self.nonce = nonce
-        self.found = found
-        frame = found.frame
+        self.positionAtStartup = positionAtStartup
+        frame = positionAtStartup.frame
     }
 
     /// Whether the node's log, at this start, still held everything that the `earlier` run is known to have written.
     fileprivate func continues(_ earlier: NodeStart) -> Bool {
-        found.incarnation >= earlier.incarnation && found.frame >= earlier.frame
+        positionAtStartup.incarnation >= earlier.incarnation && positionAtStartup.frame >= earlier.frame
     }
 }
 
@@ -46,37 +46,39 @@ package struct StartHistories: Hashable, Sendable {
 
     package init() {}
 
-    package subscript(store: StoreID) -> [NodeStart] { starts[store] ?? [] }
+    package subscript(directoryID: StoreID) -> [NodeStart] { starts[directoryID] ?? [] }
 
     package var directoryCount: Int { starts.count }
 
-    package var hasPending: Bool { starts.values.contains { $0.contains { !$0.isFollowed } } }
+    package var hasPending: Bool { starts.values.contains { $0.contains { !$0.hasLaterEntries } } }
 
     /// Whether both values list the same node starts. Log positions and flags are ignored.
     func hasSameStarts(as other: StartHistories) -> Bool {
         starts.mapValues { $0.map(\.nonce) } == other.starts.mapValues { $0.map(\.nonce) }
     }
 
-    package var followed: StartHistories { filter { _, start in start.isFollowed } }
+    package var startsWithEntries: StartHistories { filter { _, start in start.hasLaterEntries } }
 
     /// Returns a copy in which each data directory's list of node starts begins at the given start counter.
     package func dropping(before first: [StoreID: Incarnation]) -> StartHistories {
         guard !first.isEmpty else { return self }
-        return filter { store, start in first[store].map { start.incarnation >= $0 } ?? true }
+        return filter { directoryID, start in first[directoryID].map { start.incarnation >= $0 } ?? true }
     }
 
     /// The histories of the directories that have a pending start.
-    var unsettled: StartHistories { selecting { _, known in known.contains { !$0.isFollowed } } }
+    var withPendingStarts: StartHistories {
+        selecting { _, directoryStarts in directoryStarts.contains { !$0.hasLaterEntries } }
+    }
 
     /// Drops the directories with the lowest start counters. Directories that are `inUse` are dropped last.
     package func limited(to limit: Int, keeping inUse: @autoclosure () -> Set<StoreID>) -> StartHistories {
         guard starts.count > limit else { return self }
         let kept = inUse()
-        let ranks: [(Int, Incarnation, StoreID)] = starts.map { store, known in
-            (kept.contains(store) ? 1 : 0, known[known.count - 1].incarnation, store)
+        let ranks: [(Int, Incarnation, StoreID)] = starts.map { directoryID, directoryStarts in
+            (kept.contains(directoryID) ? 1 : 0, directoryStarts[directoryStarts.count - 1].incarnation, directoryID)
         }
         var result = self
-        for (_, _, store) in ranks.sorted(by: { $0 < $1 }).dropLast(limit) { result.starts[store] = nil }
+        for (_, _, directoryID) in ranks.sorted(by: { $0 < $1 }).dropLast(limit) { result.starts[directoryID] = nil }
         return result
     }
 
@@ -88,10 +90,12 @@ package struct StartHistories: Hashable, Sendable {
     package func changes(
         since shared: StartHistories, including required: [StoreID], heard: [StoreID: Incarnation]
     ) -> StartHistories {
-        selecting { store, known in
-            guard !required.contains(store), var last = shared[store].last, let own = known.last else { return true }
-            if heard[store] == own.incarnation { last.frame = own.frame }
-            return last != own || shared[store].dropLast() != known.dropLast()
+        selecting { directoryID, directoryStarts in
+            guard !required.contains(directoryID), var last = shared[directoryID].last,
+                let lastStart = directoryStarts.last
+            else { return true }
+            if heard[directoryID] == lastStart.incarnation { last.frame = lastStart.frame }
+            return last != lastStart || shared[directoryID].dropLast() != directoryStarts.dropLast()
         }
     }
 
@@ -106,23 +110,23 @@ package struct StartHistories: Hashable, Sendable {
 
     private func filter(_ isKept: (StoreID, NodeStart) -> Bool) -> StartHistories {
         var result = StartHistories()
-        for (store, known) in starts {
-            let kept = known.filter { isKept(store, $0) }
-            if !kept.isEmpty { result.starts[store] = kept }
+        for (directoryID, directoryStarts) in starts {
+            let kept = directoryStarts.filter { isKept(directoryID, $0) }
+            if !kept.isEmpty { result.starts[directoryID] = kept }
         }
         return result
     }
 
-    package mutating func add(_ start: NodeStart, on store: StoreID) {
-        let earlier = self[store].filter { $0.incarnation < start.incarnation }
-        starts[store] = Array((earlier + [start]).suffix(StartHistories.startLimit))
+    package mutating func add(_ start: NodeStart, on directoryID: StoreID) {
+        let earlier = self[directoryID].filter { $0.incarnation < start.incarnation }
+        starts[directoryID] = Array((earlier + [start]).suffix(StartHistories.startLimit))
     }
 
-    package mutating func followAll() {
-        starts = starts.mapValues { known in
-            known.map { start in
+    package mutating func markAllAsHavingEntries() {
+        starts = starts.mapValues { directoryStarts in
+            directoryStarts.map { start in
                 var start = start
-                start.isFollowed = true
+                start.hasLaterEntries = true
                 return start
             }
         }
@@ -130,23 +134,23 @@ package struct StartHistories: Hashable, Sendable {
 
     /// Records that a run of a node has synced its log up to `frame`. Returns whether that is further than was known.
     package mutating func raise(frame: UInt64, of process: PeerIdentity) -> Bool {
-        raise(frame: frame, of: process.incarnation, on: process.store)
+        raise(frame: frame, of: process.incarnation, on: process.directoryID)
     }
 
-    mutating func raise(frame: UInt64, of incarnation: Incarnation, on store: StoreID) -> Bool {
-        guard let position = starts[store]?.lastIndex(where: { $0.incarnation == incarnation }),
-            frame > self[store][position].frame
+    mutating func raise(frame: UInt64, of incarnation: Incarnation, on directoryID: StoreID) -> Bool {
+        guard let position = starts[directoryID]?.lastIndex(where: { $0.incarnation == incarnation }),
+            frame > self[directoryID][position].frame
         else { return false }
-        starts[store]?[position].frame = frame
+        starts[directoryID]?[position].frame = frame
         return true
     }
 
     /// Merges two lists of past node starts. Returns nil if they conflict, which means that a disk was rolled back.
     package func merged(with other: StartHistories) -> StartHistories? {
         var result = self
-        for (store, theirs) in other.starts {
-            guard let chain = StartHistories.chain(of: self[store] + theirs) else { return nil }
-            result.starts[store] = Array(chain.suffix(StartHistories.startLimit))
+        for (directoryID, otherStarts) in other.starts {
+            guard let chain = StartHistories.chain(of: self[directoryID] + otherStarts) else { return nil }
+            result.starts[directoryID] = Array(chain.suffix(StartHistories.startLimit))
         }
         return result
     }
@@ -160,23 +164,23 @@ package struct StartHistories: Hashable, Sendable {
             }
             guard last.nonce == start.nonce else { return nil }
             chain[chain.count - 1].frame = max(last.frame, start.frame)
-            chain[chain.count - 1].isFollowed = last.isFollowed || start.isFollowed
+            chain[chain.count - 1].hasLaterEntries = last.hasLaterEntries || start.hasLaterEntries
         }
         return zip(chain, chain.dropFirst()).allSatisfy { $1.continues($0) } ? chain : nil
     }
 
     package func encode(into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(starts.count))
-        for store in starts.keys.sorted() {
-            writer.write(store: store)
-            writer.writeVarint(UInt64(self[store].count))
-            for start in self[store] {
+        for directoryID in starts.keys.sorted() {
+            writer.write(store: directoryID)
+            writer.writeVarint(UInt64(self[directoryID].count))
+            for start in self[directoryID] {
                 writer.write(start.incarnation.rawValue)
                 writer.write(start.nonce)
-                writer.write(start.found.incarnation.rawValue)
-                writer.writeVarint(start.found.frame)
+                writer.write(start.positionAtStartup.incarnation.rawValue)
+                writer.writeVarint(start.positionAtStartup.frame)
                 writer.writeVarint(start.frame)
-                writer.write(UInt8(start.isFollowed ? 1 : 0))
+                writer.write(UInt8(start.hasLaterEntries ? 1 : 0))
             }
         }
     }
@@ -186,17 +190,17 @@ package struct StartHistories: Hashable, Sendable {
         // Allow one data directory more than the limit, because a node adds its own to a list that may be full.
         guard count <= StartHistories.directoryLimit + 1 else { throw .invalid("directory count") }
         for _ in 0..<count {
-            let store = try reader.readStore()
+            let directoryID = try reader.readStore()
             let length = try reader.readVarint()
-            guard (1...UInt64(StartHistories.startLimit)).contains(length), starts[store] == nil else {
+            guard (1...UInt64(StartHistories.startLimit)).contains(length), starts[directoryID] == nil else {
                 throw .invalid("start count")
             }
             for _ in 0..<length {
                 let start = try StartHistories.start(from: &reader)
-                guard self[store].last.map({ $0.incarnation < start.incarnation }) ?? true else {
+                guard self[directoryID].last.map({ $0.incarnation < start.incarnation }) ?? true else {
                     throw .invalid("order of starts")
                 }
-                starts[store, default: []].append(start)
+                starts[directoryID, default: []].append(start)
             }
         }
     }
@@ -204,10 +208,11 @@ package struct StartHistories: Hashable, Sendable {
     private static func start(from reader: inout ByteReader) throws(DecodingFailure) -> NodeStart {
         var start = NodeStart(
             incarnation: Incarnation(try reader.read()), nonce: try reader.read(),
-            found: StartupLogPosition(incarnation: Incarnation(try reader.read()), frame: try reader.readVarint()))
+            positionAtStartup: StartupLogPosition(
+                incarnation: Incarnation(try reader.read()), frame: try reader.readVarint()))
         start.frame = try reader.readVarint()
         // Releases up to 0.3.0 set flag 2 for an accepted older copy. It is ignored.
-        start.isFollowed = try reader.read(UInt8.self) & 1 != 0
+        start.hasLaterEntries = try reader.read(UInt8.self) & 1 != 0
         return start
     }
 }

@@ -7,7 +7,7 @@ import Topology
 protocol StartHistoryExchangeHost: ShardContext {
     var identity: PeerIdentity { get }
     var incarnation: Incarnation { get }
-    var store: StoreID { get }
+    var directoryID: StoreID { get }
     var initialMembers: [GroupDescriptor.Member] { get }
     var random: SeededRandom { get set }
     var planted: BugSwitch<ShardBug> { get }
@@ -27,7 +27,7 @@ protocol StartHistoryExchangeHost: ShardContext {
 /// Exchanges with every peer the list of recent node starts on each data directory. The lists conflict if logs diverged
 /// after a backup was restored, and the two nodes then do not replicate to each other; see the page "Lost disks".
 ///
-/// Only the main shard (replication thread) holds the lists. Others ask it to write or send via `StartHistoryNeeds`.
+/// Only the main shard (replication thread) holds the lists. Others ask it to write or send via `StartHistoryRequest`.
 package final class StartHistoryExchange {
     /// The interval at which changes of the nodes' durable log positions are sent to peers.
     private static let messageInterval = Interval.seconds(1)
@@ -39,12 +39,12 @@ package final class StartHistoryExchange {
     private(set) var known = StartHistories()
     /// The lists of past node starts from peers, if they include a start that no Raft entry has followed yet. They are
     /// merged into this node's list before it appends its next entry.
-    private var offered: [NodeID: StartHistories] = [:]
+    private var pendingPeerHistories: [NodeID: StartHistories] = [:]
     /// In a large cluster, the start histories as last sent to or received from each peer over its current link.
-    private var shared: [NodeID: StartHistories] = [:]
+    private var sharedHistories: [NodeID: StartHistories] = [:]
     /// Where the log ended at startup, which peers check for a rollback; nil if an operator has recovered it.
-    package private(set) var found: StartupLogPosition?
-    private var hadQueues = false
+    package private(set) var positionAtStartup: StartupLogPosition?
+    private var hadQueuesAtStart = false
     /// Whether a stored or received list was too long for an older release, which proves that no node runs one.
     private var hasSeenLongList = false
     /// Whether the list of past node starts was found on disk, which implies that all nodes support that format.
@@ -54,50 +54,54 @@ package final class StartHistoryExchange {
     private var nextRecord = Instant.zero
     private var nextMessage = Instant.distantFuture
     private var hasNewStarts = false
-    private var needs = StartHistoryNeeds()
+    private var needs = StartHistoryRequest()
 
     init(_ shard: any StartHistoryExchangeHost) { self.shard = shard }
 
     var nextDeadline: Instant { min(nextMessage, shard.epochs.nextDeadline) }
     private var awaitsEpoch: Bool { shard.trust.awaitsEpoch }
-    private var isEmpty: Bool { !hadQueues && shard.replicas[.topology]?.raft.lastIndex ?? .zero == .zero }
+    private var isEmpty: Bool { !hadQueuesAtStart && shard.replicas[.topology]?.raft.lastIndex ?? .zero == .zero }
     /// Whether a newly learned start of some node must be saved before the next Raft entry, without the usual delay.
-    var hasUnrecordedStarts: Bool { needsRecord && (hasNewStarts || known.hasPending || !offered.isEmpty) }
+    var hasUnrecordedStarts: Bool { needsRecord && (hasNewStarts || known.hasPending || !pendingPeerHistories.isEmpty) }
 
     // MARK: This node's start
 
     /// Loads the list of past node starts and adds the current one. The list is stored in the metadata group's
     /// `ReplicaMetadata`, so call this before that record can be overwritten.
-    func restore(_ recovered: RecoveredStore) {
-        let stored = recovered.groups.first { $0.group == .topology }.map { ReplicaMetadata(storedIn: $0) }
-        if let recorded = stored?.startHistories {
+    func restore(_ recovered: RecoveredDirectory) {
+        let storedMetadata = recovered.groups.first { $0.group == .topology }.map { ReplicaMetadata(storedIn: $0) }
+        if let recorded = storedMetadata?.startHistories {
             known = recorded
             noteLength(of: recorded)
             isRecorded = true
         }
-        shard.epochs.enter(stored?.epoch ?? .first, awaitingNext: stored?.awaitsEpoch ?? false)
-        hadQueues = recovered.groups.contains { $0.group != .topology }
+        shard.epochs.enter(storedMetadata?.epoch ?? .first, awaitingNext: storedMetadata?.awaitsEpoch ?? false)
+        hadQueuesAtStart = recovered.groups.contains { $0.group != .topology }
         let end = StartupLogPosition(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
-        found = awaitsEpoch ? nil : end
+        positionAtStartup = awaitsEpoch ? nil : end
         let nonce = UInt32(truncatingIfNeeded: shard.random.next())
-        known.add(NodeStart(incarnation: shard.incarnation, nonce: nonce, found: end), on: shard.store)
+        known.add(
+            NodeStart(incarnation: shard.incarnation, nonce: nonce, positionAtStartup: end), on: shard.directoryID)
     }
 
     /// Moves this node into a later epoch, which cancels the earlier starts of the recovered directories.
     func enter(_ epoch: ClusterEpoch) {
         shard.epochs.enter(epoch)
         known = known.dropping(before: epoch.recoveredStarts)
-        (offered, shared, isRecorded) = ([:], [:], true)
+        (pendingPeerHistories, sharedHistories, isRecorded) = ([:], [:], true)
         for initialMember in epoch.initialMembers where initialMember.recovery?.range == epoch.range {
             shard.rollbacks.accepted(
                 PeerIdentity(
-                    node: initialMember.node, store: initialMember.store, incarnation: initialMember.incarnation))
+                    node: initialMember.node, directoryID: initialMember.directoryID,
+                    incarnation: initialMember.incarnation))
         }
         shard.output.events.append(.epochEntered(epoch.range.number, initialMembers: epoch.initialMembers.map(\.node)))
         for peer in shard.peerNodes where shard.peers.hasAdmitted(peer) {
-            guard let store = shard.peers[peer]?.store, epoch.initialMember(on: store) == nil else { continue }
+            guard let directoryID = shard.peers[peer]?.directoryID, epoch.initialMember(on: directoryID) == nil else {
+                continue
+            }
             shard.distrust(peer)
-            shard.output.events.append(.leftOutOfEpoch(node: peer, store: store))
+            shard.output.events.append(.leftOutOfEpoch(node: peer, directoryID: directoryID))
         }
         write()
         rejoin()
@@ -111,24 +115,24 @@ package final class StartHistoryExchange {
     }
 
     /// Lists the members for a peer, whose data may be a copy from before some of them were admitted or removed.
-    private func roster(for peer: NodeID) -> StartHistoryMessage.Roster? {
+    private func memberList(for peer: NodeID) -> StartHistoryMessage.MemberList? {
         guard shard.linkedPeer(peer, knows: .largeClusters), let metadata = shard.replicas[.topology] else {
             return nil
         }
         let nodes = awaitsEpoch ? shard.epochs.ownMembers(of: metadata) : metadata.descriptor.members.map(\.node)
         let isOriginal = nodes == shard.initialMembers.map(\.node) && !shard.topology.hasForgottenNodes
         guard nodes.count > 3 || !isOriginal || awaitsEpoch else { return nil }
-        return StartHistoryMessage.Roster(end: LogEnd(of: metadata), nodes: nodes)
+        return StartHistoryMessage.MemberList(end: LogEnd(of: metadata), nodes: nodes)
     }
 
     #if TEST_HOOKS
         /// Returns the first broken invariant of the lists; nil if all hold.
         package func checkInvariants() -> String? {
-            guard let own = known[shard.store].last, own.incarnation >= shard.incarnation else {
+            guard let own = known[shard.directoryID].last, own.incarnation >= shard.incarnation else {
                 return "the list has this start"
             }
-            if own.isFollowed && awaitsEpoch { return "a recovered node appends nothing before its epoch" }
-            let isOffered = offered.keys.allSatisfy { shard.peers[$0]?.startHistoryCheck == .compatible }
+            if own.hasLaterEntries && awaitsEpoch { return "a recovered node appends nothing before its epoch" }
+            let isOffered = pendingPeerHistories.keys.allSatisfy { shard.peers[$0]?.startHistoryCheck == .compatible }
             return isOffered ? nil : "only compatible peers have offered their starts"
         }
     #endif
@@ -138,15 +142,17 @@ package final class StartHistoryExchange {
     package func noteDurable(frame: UInt64) { noteFrame(frame, of: shard.identity) }
 
     /// Records how far a peer has synced its log, as reported in its heartbeat.
-    package func heard(_ process: PeerIdentity, frame: UInt64) {
+    package func recordPosition(_ process: PeerIdentity, frame: UInt64) {
         shard.rollbacks.heard(process, frame: frame)
         noteFrame(frame, of: process)
     }
 
     /// Records the positions that the processes on a peer's data directory have reported.
-    package func heard(_ frames: [ProcessFrame], of peer: PeerIdentity) {
+    package func recordPosition(_ frames: [ProcessLogPosition], of peer: PeerIdentity) {
         for last in frames {
-            heard(PeerIdentity(node: peer.node, store: peer.store, incarnation: last.incarnation), frame: last.frame)
+            recordPosition(
+                PeerIdentity(node: peer.node, directoryID: peer.directoryID, incarnation: last.incarnation),
+                frame: last.frame)
         }
     }
 
@@ -157,12 +163,12 @@ package final class StartHistoryExchange {
     }
 
     /// Updates how far each peer has synced its log, from positions that this node saved separately before restarting.
-    func remember(_ saved: [StoreID: ProcessFrame]) {
+    func restorePeerPositions(_ saved: [StoreID: ProcessLogPosition]) {
         // The file may be older than the last forced recovery.
-        let cancelled = shard.epoch.recoveredStarts
-        let frames = saved.filter { $0.value.incarnation >= cancelled[$0.key] ?? $0.value.incarnation }
+        let recoveryStarts = shard.epoch.recoveredStarts
+        let frames = saved.filter { $0.value.incarnation >= recoveryStarts[$0.key] ?? $0.value.incarnation }
         shard.rollbacks.restore(frames)
-        for (store, last) in frames { _ = known.raise(frame: last.frame, of: last.incarnation, on: store) }
+        for (directoryID, last) in frames { _ = known.raise(frame: last.frame, of: last.incarnation, on: directoryID) }
     }
 
     // MARK: Recording
@@ -185,8 +191,8 @@ package final class StartHistoryExchange {
 
     private var directoriesInUse: Set<StoreID> {
         let recorded = shard.peerNodes.compactMap { shard.registeredDirectory(of: $0) }
-        let connected = shard.peerNodes.compactMap { shard.peers[$0]?.store }
-        return Set(recorded + connected + [shard.store])
+        let connected = shard.peerNodes.compactMap { shard.peers[$0]?.directoryID }
+        return Set(recorded + connected + [shard.directoryID])
     }
 
     func write() {
@@ -200,8 +206,8 @@ package final class StartHistoryExchange {
     func recordBeforeEntries(isNewTerm: Bool) {
         guard shard.isMain else { return askForRecord(isNewTerm: isNewTerm) }
         guard isNewTerm || shard.now >= nextRecord, shard.trust.mayReplicate else { return }
-        let hasPending = known.hasPending || !offered.isEmpty
-        if hasPending { followPendingStarts() }
+        let hasPending = known.hasPending || !pendingPeerHistories.isEmpty
+        if hasPending { adoptPendingStarts() }
         needsRecord = false
         hasNewStarts = false
         nextRecord = shard.now + Self.recordInterval
@@ -217,31 +223,31 @@ package final class StartHistoryExchange {
 
     /// Returns a worker thread's requests that the main replication thread save or send the list of past node starts.
     /// They must be served before the worker's entries and votes go out.
-    func takeNeeds() -> StartHistoryNeeds? {
-        defer { needs = StartHistoryNeeds() }
-        return needs == StartHistoryNeeds() ? nil : needs
+    func takeRequest() -> StartHistoryRequest? {
+        defer { needs = StartHistoryRequest() }
+        return needs == StartHistoryRequest() ? nil : needs
     }
 
     /// Saves the list of past node starts, or sends it to peers, at the request of a worker thread.
-    func meet(_ needs: StartHistoryNeeds) {
+    func handleRequest(_ needs: StartHistoryRequest) {
         invariant(shard.isMain, "only the main shard holds the start histories")
         if needs.hasEntries && needsRecord { recordBeforeEntries(isNewTerm: needs.isNewTerm || hasUnrecordedStarts) }
         for peer in needs.voters { send(beforeVoteTo: peer) }
     }
 
-    private func followPendingStarts() {
-        for (peer, offer) in offered.sorted(by: { $0.key < $1.key }) {
+    private func adoptPendingStarts() {
+        for (peer, offer) in pendingPeerHistories.sorted(by: { $0.key < $1.key }) {
             guard let merged = known.merged(with: offer) else { continue }
             known = bounded(merged)
             if let process = shard.peers.process(on: peer),
-                let reach = shard.rollbacks.highWaterMark(of: process.store),
-                reach.incarnation == process.incarnation
+                let peerMark = shard.rollbacks.highWaterMark(of: process.directoryID),
+                peerMark.incarnation == process.incarnation
             {
-                noteFrame(reach.frame, of: process)
+                noteFrame(peerMark.frame, of: process)
             }
         }
-        offered = [:]
-        known.followAll()
+        pendingPeerHistories = [:]
+        known.markAllAsHavingEntries()
         sendToAll()
     }
 
@@ -255,14 +261,14 @@ package final class StartHistoryExchange {
             return shard.copyVerifier.confirm(by: peer)
         }
         shard.peers[peer]?.startHistoryCheck = .awaited
-        shared[peer] = nil
+        sharedHistories[peer] = nil
         send(to: peer)
     }
 
     func peerLinkDown(_ peer: NodeID) {
         shard.peers[peer]?.startHistoryCheck = .unchecked
-        shared[peer] = nil
-        offered[peer] = nil
+        sharedHistories[peer] = nil
+        pendingPeerHistories[peer] = nil
         shard.epochs.peerLinkDown(peer)
         // The disconnected peer may restart from a backup. Tell all nodes now how far its log went, so they can notice.
         nextMessage = shard.now
@@ -278,7 +284,7 @@ package final class StartHistoryExchange {
         send(to: peer)
     }
 
-    private var ownFrame: UInt64 { known[shard.store].last?.frame ?? 0 }
+    private var ownFrame: UInt64 { known[shard.directoryID].last?.frame ?? 0 }
 
     private func sendToAll() {
         nextMessage = .distantFuture
@@ -291,22 +297,23 @@ package final class StartHistoryExchange {
         guard shard.peers[peer]?.featureLevel ?? .first >= ClusterFeature.largeClusters.level else {
             return known.limited(to: StartHistories.smallDirectoryLimit + 1, keeping: directoriesInUse)
         }
-        guard shard.peers.isLargeCluster, shard.peers[peer]?.startHistoryCheck == .compatible, let base = shared[peer],
+        guard shard.peers.isLargeCluster, shard.peers[peer]?.startHistoryCheck == .compatible,
+            let base = sharedHistories[peer],
             base.directoryCount <= 2 * StartHistories.directoryLimit, let receiver = shard.peers.process(on: peer)
         else {
-            shared[peer] = nil
+            sharedHistories[peer] = nil
             return known
         }
         var heard: [StoreID: Incarnation] = [:]
         for node in shard.balancer.nodesAlsoReached(by: peer) {
-            if let other = shard.peers.process(on: node) { heard[other.store] = other.incarnation }
+            if let other = shard.peers.process(on: node) { heard[other.directoryID] = other.incarnation }
         }
-        let update = known.changes(since: base, including: [shard.store, receiver.store], heard: heard)
-        shared[peer]?.overwrite(with: update)
+        let update = known.changes(since: base, including: [shard.directoryID, receiver.directoryID], heard: heard)
+        sharedHistories[peer]?.overwrite(with: update)
         return update
     }
 
-    private func ownMessage(with startHistories: StartHistories) -> StartHistoryMessage {
+    private func makeMessage(with startHistories: StartHistories) -> StartHistoryMessage {
         var message = StartHistoryMessage(startHistories)
         message.isUnverified = shard.trust.mayBeOutdated
         (message.epoch, message.awaitsEpoch, message.isEmpty) = (shard.epoch, awaitsEpoch, isEmpty)
@@ -314,8 +321,8 @@ package final class StartHistoryExchange {
     }
 
     private func send(to peer: NodeID) {
-        var message = ownMessage(with: takeUpdate(for: peer))
-        message.roster = roster(for: peer)
+        var message = makeMessage(with: takeUpdate(for: peer))
+        message.memberList = memberList(for: peer)
         message.suspectsReceiver = shard.peers.process(on: peer).map(shard.rollbacks.suspects) ?? false
         if shard.peers[peer]?.startHistoryCheck == .diverged {
             message.replacesReceiver = shard.rollbacks.canReplace(peer)
@@ -338,40 +345,41 @@ package final class StartHistoryExchange {
         guard let process = shard.peers.process(on: peer), shard.peers[peer]?.startHistoryCheck != .unchecked else {
             return
         }
-        if message.epoch.admits(shard.store, in: ownMessage(with: known)) { enter(message.epoch) }
+        if message.epoch.admits(shard.directoryID, in: makeMessage(with: known)) { enter(message.epoch) }
         let epoch = shard.epoch
-        let isInEpoch = message.epoch == epoch || epoch.admits(process.store, in: message)
+        let isInEpoch = message.epoch == epoch || epoch.admits(process.directoryID, in: message)
         // A node that missed the last forced recovery has seen no later write, so it cannot contradict this node.
         if !isInEpoch && message.epoch.range.number < epoch.range.number {
             shard.copyVerifier.confirm(by: peer, mayLackWrites: true, isReplicating: false)
         }
-        let theirs = message.startHistories.dropping(before: epoch.recoveredStarts)
+        let peerHistories = message.startHistories.dropping(before: epoch.recoveredStarts)
         guard shard.peers[peer]?.startHistoryCheck != .diverged, isInEpoch,
-            known.followed.merged(with: theirs.followed) != nil
+            known.startsWithEntries.merged(with: peerHistories.startsWithEntries) != nil
         else { return diverge(from: peer, isReplaced: message.replacesReceiver) }
         // A recovered directory is expected to lack writes. It is checked and merged once the next epoch exists.
         guard !awaitsEpoch, !message.awaitsEpoch || message.epoch != epoch else {
             shard.peers[peer]?.startHistoryCheck = .compatible
-            return shard.epochs.note(message, from: peer)
+            return shard.epochs.recordReport(message, from: peer)
         }
-        let merged = message.suspectsReceiver ? nil : known.merged(with: theirs.followed)
-        if merged == nil { shard.trustKeeper.report(.contradictedByPeer) }
-        if shard.rollbacks.suspects(process) || known.followed.merged(with: theirs) == nil {
+        let merged = message.suspectsReceiver ? nil : known.merged(with: peerHistories.startsWithEntries)
+        if merged == nil { shard.trustEnforcer.report(.contradictedByPeer) }
+        if shard.rollbacks.suspects(process) || known.startsWithEntries.merged(with: peerHistories) == nil {
             if merged != nil { shard.copyVerifier.confirm(byRolledBack: peer) }
             return refuseRollback(of: peer)
         }
         guard let merged else { return }
         shard.peers[peer]?.startHistoryCheck = .compatible
-        offered[peer] = theirs.hasPending && !message.isUnverified ? theirs.unsettled : nil
+        pendingPeerHistories[peer] =
+            peerHistories.hasPending && !message.isUnverified ? peerHistories.withPendingStarts : nil
         if shard.peers.isLargeCluster {
-            shared[peer, default: StartHistories()].overwrite(with: message.startHistories)
+            sharedHistories[peer, default: StartHistories()].overwrite(with: message.startHistories)
         }
         noteLength(of: message.startHistories)
         adopt(bounded(merged))
-        let mayLackWrites = message.isUnverified || shard.registeredDirectory(of: peer) != process.store
-        let isReplicating = theirs[process.store].last?.isFollowed ?? false
+        let mayLackWrites = message.isUnverified || shard.registeredDirectory(of: peer) != process.directoryID
+        let isReplicating = peerHistories[process.directoryID].last?.hasLaterEntries ?? false
         shard.copyVerifier.confirm(
-            by: peer, naming: message.roster, mayLackWrites: mayLackWrites, isReplicating: isReplicating)
+            by: peer, naming: message.memberList, mayLackWrites: mayLackWrites, isReplicating: isReplicating)
     }
 
     private func adopt(_ merged: StartHistories) {
@@ -387,11 +395,12 @@ package final class StartHistoryExchange {
             nextRecord = shard.now
             hasNewStarts = true
         }
-        guard !offered.isEmpty else { return }
+        guard !pendingPeerHistories.isEmpty else { return }
         needsRecord = true
         nextRecord = shard.now
-        let followed = merged.followed
-        for (peer, offer) in offered.sorted(by: { $0.key < $1.key }) where followed.merged(with: offer) == nil {
+        let startsWithEntries = merged.startsWithEntries
+        for (peer, offer) in pendingPeerHistories.sorted(by: { $0.key < $1.key })
+        where startsWithEntries.merged(with: offer) == nil {
             refuseRollback(of: peer)
         }
     }
@@ -401,9 +410,9 @@ package final class StartHistoryExchange {
     private func refuseRollback(of peer: NodeID) {
         // The peer must learn of its rollback before it is disconnected, or it could continue with other nodes.
         send(to: peer)
-        offered[peer] = nil
+        pendingPeerHistories[peer] = nil
         shard.distrust(peer)
-        shard.rollbacks.lostAcknowledged(peer)
+        shard.rollbacks.handleLostEntries(peer)
     }
 
     /// Handles a peer whose logs diverged from this node's after a backup was restored. Replication between them stops.

@@ -7,7 +7,7 @@ package import Primitives
 /// With flag 64, a `ClusterEpoch` follows.
 package struct StartHistoryMessage: Hashable, Sendable {
     /// The members of the metadata group according to the sender's log, and where that log ends.
-    struct Roster: Hashable, Sendable {
+    struct MemberList: Hashable, Sendable {
         var end: LogEnd
         var nodes: [NodeID]
     }
@@ -19,7 +19,7 @@ package struct StartHistoryMessage: Hashable, Sendable {
     package var suspectsReceiver = false
     /// Tells the receiver to start over empty: its log diverged from the sender's, which has a majority without it.
     package var replacesReceiver = false
-    var roster: Roster?
+    var memberList: MemberList?
     var epoch = ClusterEpoch.first
     /// Whether `warren recover` was run on the sender's data directory, and the sender waits for the next epoch.
     var awaitsEpoch = false
@@ -30,15 +30,15 @@ package struct StartHistoryMessage: Hashable, Sendable {
 
     package func encode(into writer: inout ByteWriter) {
         let flags = [
-            isUnverified, suspectsReceiver, replacesReceiver, roster != nil, awaitsEpoch, isEmpty, !epoch.isFirst,
+            isUnverified, suspectsReceiver, replacesReceiver, memberList != nil, awaitsEpoch, isEmpty, !epoch.isFirst,
         ]
         writer.write(flags.reversed().reduce(UInt8(0)) { $0 << 1 | ($1 ? 1 : 0) })
         startHistories.encode(into: &writer)
-        if let roster {
-            writer.write(roster.end.term.rawValue)
-            writer.write(roster.end.index.rawValue)
-            writer.write(UInt8(roster.nodes.count))
-            for node in roster.nodes { writer.write(node.rawValue) }
+        if let memberList {
+            writer.write(memberList.end.term.rawValue)
+            writer.write(memberList.end.index.rawValue)
+            writer.write(UInt8(memberList.nodes.count))
+            for node in memberList.nodes { writer.write(node.rawValue) }
         }
         if !epoch.isFirst { epoch.encode(into: &writer) }
     }
@@ -55,9 +55,9 @@ package struct StartHistoryMessage: Hashable, Sendable {
             message.isEmpty = flags & 32 != 0
             if flags & 8 != 0 {
                 let end = LogEnd(term: Term(try reader.read()), index: LogIndex(try reader.read()), mayLead: true)
-                var roster = Roster(end: end, nodes: [])
-                for _ in 0..<(try reader.read(UInt8.self)) { roster.nodes.append(NodeID(try reader.read())) }
-                message.roster = roster
+                var memberList = MemberList(end: end, nodes: [])
+                for _ in 0..<(try reader.read(UInt8.self)) { memberList.nodes.append(NodeID(try reader.read())) }
+                message.memberList = memberList
             }
             if flags & 64 != 0 { message.epoch = try ClusterEpoch(decoding: &reader) }
             return message

@@ -7,20 +7,20 @@ import Raft
 /// logged for the idle ones. An idle replica receives its missed events in order, before any other input or when the
 /// background pass reaches it. Replicas idle only on shards with more than `ShardConfiguration.sweepLimit`.
 package final class IdleReplicas {
-    private struct Logged {
+    private struct LoggedEvent {
         let event: ReplicaEvent
         let number: UInt64
         /// The position at which the background pass has delivered the event to every replica.
-        let end: (lap: Int, group: GroupID)
+        let end: (round: Int, group: GroupID)
     }
 
     private unowned let shard: Shard
-    private var used: Set<GroupID> = []
+    private var groupsInUse: Set<GroupID> = []
     /// Ascending by number. A repeated event replaces its earlier occurrence, so there are only a few for each peer.
-    private var log: [Logged] = []
+    private var eventLog: [LoggedEvent] = []
     private var lastNumber: UInt64 = 0
     /// The next position of the background pass, which cycles through the groups until the event log is empty.
-    private var position = (lap: 0, group: GroupID.topology)
+    private var position = (round: 0, group: GroupID.topology)
     private(set) var nextDeadline = Instant.distantFuture
     private var isRecovering = false
 
@@ -30,14 +30,14 @@ package final class IdleReplicas {
     var isEnabled: Bool { shard.replicas.count > shard.configuration.sweepLimit }
 
     /// Whether no replica is idle.
-    var isEmpty: Bool { used.count == shard.replicas.count }
+    var isEmpty: Bool { groupsInUse.count == shard.replicas.count }
 
     /// The replicas that are not idle, in the order of their groups.
-    var inUse: [Replica] { used.sorted().compactMap { shard.replicas[$0] } }
+    var inUse: [Replica] { groupsInUse.sorted().compactMap { shard.replicas[$0] } }
 
-    func replicaAdded(_ group: GroupID) { used.insert(group) }
+    func replicaAdded(_ group: GroupID) { groupsInUse.insert(group) }
 
-    func replicaRemoved(_ group: GroupID) { used.remove(group) }
+    func replicaRemoved(_ group: GroupID) { groupsInUse.remove(group) }
 
     // MARK: Events
 
@@ -51,22 +51,22 @@ package final class IdleReplicas {
     func record(_ event: ReplicaEvent) {
         guard !isEmpty else { return }
         // Delay the background pass, so that the groups in use hold their elections first.
-        if log.isEmpty { nextDeadline = shard.now + shard.configuration.startDelay }
+        if eventLog.isEmpty { nextDeadline = shard.now + shard.configuration.startDelay }
         let groups = shard.replicas.count * shard.configuration.shards
         if case .linkUp(_, isNewProcess: true, _) = event, groups > 4_096 {
             // Give a restarted peer time to replay the declarations of all queues. It cannot serve before that.
             nextDeadline = max(nextDeadline, shard.now + .microseconds(40) * UInt64(groups))
         }
         lastNumber += 1
-        log.removeAll { $0.event == event }
-        log.append(Logged(event: event, number: lastNumber, end: (position.lap + 1, position.group)))
+        eventLog.removeAll { $0.event == event }
+        eventLog.append(LoggedEvent(event: event, number: lastNumber, end: (position.round + 1, position.group)))
         reportRecovery()
     }
 
     /// Whether an idle replica has missed a peer's failure or reconnection, so that its view of its group is stale.
     func isOutdated(_ replica: Replica, ignoring peer: NodeID? = nil) -> Bool {
         replica.workFlags.isIdle
-            && log.contains { $0.number > replica.workFlags.lastEvent && $0.event.outdates(ignoring: peer) }
+            && eventLog.contains { $0.number > replica.workFlags.lastEvent && $0.event.outdates(ignoring: peer) }
     }
 
     /// Whether a group has no reachable leader, and its election may be waiting for a shard's background pass.
@@ -75,7 +75,7 @@ package final class IdleReplicas {
     }
 
     private func reportRecovery() {
-        guard isRecovering != log.contains(where: { $0.event.outdates() }) else { return }
+        guard isRecovering != eventLog.contains(where: { $0.event.outdates() }) else { return }
         isRecovering.toggle()
         shard.campaigns.countShard(isRecovering: isRecovering)
     }
@@ -87,21 +87,21 @@ package final class IdleReplicas {
         guard replica.workFlags.isIdle else { return }
         replay(replica)
         // Add the replica to the periodic sweep, which makes it idle again later.
-        shard.stayActive(replica)
+        shard.scheduleSweep(replica)
     }
 
     private func replay(_ replica: Replica) {
-        invariant(!used.contains(replica.group), "missed events are replayed only to an idle replica")
+        invariant(!groupsInUse.contains(replica.group), "missed events are replayed only to an idle replica")
         replica.workFlags.isIdle = false
-        used.insert(replica.group)
+        groupsInUse.insert(replica.group)
         guard !shard.planted(.skipsMissedEvents) else { return }
-        for logged in log where logged.number > replica.workFlags.lastEvent {
+        for logged in eventLog where logged.number > replica.workFlags.lastEvent {
             logged.event.deliver(to: replica, in: shard)
         }
     }
 
     /// Makes a replica idle, unless it is in use.
-    func rest(_ replica: Replica) {
+    func makeIdleIfUnused(_ replica: Replica) {
         guard !replica.workFlags.isIdle, isEnabled, canBecomeIdle(replica) else { return }
         markIdle(replica, after: lastNumber)
     }
@@ -110,15 +110,15 @@ package final class IdleReplicas {
     func makeRestoredIdle(_ replica: Replica, among count: Int) -> Bool {
         guard count > shard.configuration.sweepLimit, canBecomeIdle(replica) else { return false }
         markIdle(replica, after: 0)
-        if log.isEmpty { record(.started) }
+        if eventLog.isEmpty { record(.started) }
         return true
     }
 
     private func markIdle(_ replica: Replica, after event: UInt64) {
-        invariant(used.contains(replica.group), "marking an idle replica again would skip its missed events")
+        invariant(groupsInUse.contains(replica.group), "marking an idle replica again would skip its missed events")
         replica.workFlags.isIdle = true
         replica.workFlags.lastEvent = event
-        used.remove(replica.group)
+        groupsInUse.remove(replica.group)
     }
 
     private func canBecomeIdle(_ replica: Replica) -> Bool {
@@ -143,22 +143,22 @@ package final class IdleReplicas {
         guard nextDeadline <= shard.now else { return }
         // A visit can cause an election or a catch-up on every member, which costs far more than the visit itself.
         for _ in 0..<max(shard.configuration.sweepLimit / 4, min(shard.configuration.sweepLimit, 2), 1) { visitNext() }
-        log.removeAll { [position] in $0.end <= position }
-        nextDeadline = log.isEmpty ? .distantFuture : shard.now + shard.configuration.sweepInterval
+        eventLog.removeAll { [position] in $0.end <= position }
+        nextDeadline = eventLog.isEmpty ? .distantFuture : shard.now + shard.configuration.sweepInterval
         reportRecovery()
     }
 
     private func visitNext() {
         let index = shard.position(of: position.group)
         guard index < shard.groups.count else {
-            position = (position.lap + 1, .topology)
+            position = (position.round + 1, .topology)
             return
         }
         let group = shard.groups[index]
         position.group = GroupID(group.rawValue + 1)
         guard let replica = shard.replicas[group], replica.workFlags.isIdle else { return }
         replay(replica)
-        rest(replica)
-        if !replica.workFlags.isIdle { shard.stayActive(replica) }
+        makeIdleIfUnused(replica)
+        if !replica.workFlags.isIdle { shard.scheduleSweep(replica) }
     }
 }

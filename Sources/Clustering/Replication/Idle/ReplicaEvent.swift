@@ -10,18 +10,18 @@ enum ReplicaEvent: Equatable {
     case nodeUp(NodeID, isNewProcess: Bool)
     case suspected(NodeID)
     /// A peer's heartbeats disagree with this node about which groups the peer leads, and the peer link is down.
-    case leadershipsDoubted(NodeID)
+    case leadershipDigestMismatch(NodeID)
     case stalled
     /// A peer has to be told of the queues that this node leads and the peer has no replica of.
     case announcementDue(NodeID)
     /// Leaderships may now be transferred back to this peer, in the groups whose preferred leader it is.
-    case returnDue(NodeID)
+    case leadershipReturnDue(NodeID)
     /// Some peer has been connected to more nodes than this node for a while.
     case connectivityDiffers
     /// This node may campaign again, after draining or after its data directory was verified.
     case campaignsAllowed
     /// The metadata has registered a different data directory for some node.
-    case storeReplaced
+    case directoryReplaced
 
     /// Whether a replica that has missed the event may be wrong about its leader or its followers.
     ///
@@ -30,9 +30,9 @@ enum ReplicaEvent: Equatable {
         switch self {
         case .started, .stalled: true
         case .linkUp(let peer, _, _), .linkDown(let peer), .nodeUp(let peer, _), .suspected(let peer),
-            .leadershipsDoubted(let peer):
+            .leadershipDigestMismatch(let peer):
             peer != ignored
-        case .announcementDue, .returnDue, .connectivityDiffers, .campaignsAllowed, .storeReplaced: false
+        case .announcementDue, .leadershipReturnDue, .connectivityDiffers, .campaignsAllowed, .directoryReplaced: false
         }
     }
 
@@ -45,7 +45,7 @@ enum ReplicaEvent: Equatable {
                 replica.raft.peerRestarted(peer, isSameDirectory: isSameDirectory)
                 replica.followers.membership.memberRestarted(peer)
             }
-            shard.membership.review(replica)
+            shard.membership.reconcileIfNeeded(replica)
             guard shard.replicatesTo(peer, replica) || replica.knownLeader == peer else { return }
             shard.retransmit(replica, to: peer)
             if replica.isLeader { shard.activate(replica) } else { Self.seekLeader(replica, shard) }
@@ -56,15 +56,15 @@ enum ReplicaEvent: Equatable {
                 Self.seekLeader(replica, shard)
             }
             if replica.isLeader { replica.machine?.peerChanged(peer, .returned) }
-            shard.membership.review(replica)
+            shard.membership.reconcileIfNeeded(replica)
         case .suspected(let peer): Self.suspect(peer, replica, shard)
-        case .leadershipsDoubted(let peer): if replica.knownLeader == peer { shard.leaderSuspected(replica) }
-        case .stalled: if replica.isLeader && !replica.isAlone { shard.step(replica) { $0.quorumLost(into: &$1) } }
+        case .leadershipDigestMismatch(let peer): if replica.knownLeader == peer { shard.leaderSuspected(replica) }
+        case .stalled: if replica.isLeader && !replica.isSoleVoter { shard.step(replica) { $0.quorumLost(into: &$1) } }
         case .announcementDue(let peer): shard.leaders.announce([replica], to: peer)
-        case .returnDue(let peer): shard.balancer.queueReturn(of: replica, to: peer)
-        case .connectivityDiffers: shard.balancer.reviewConnectivity(of: replica)
+        case .leadershipReturnDue(let peer): shard.balancer.queueTransferToPreferred(of: replica, to: peer)
+        case .connectivityDiffers: shard.balancer.checkConnectivity(of: replica)
         case .campaignsAllowed: if replica.knownLeader == nil { shard.campaigns.scheduleFirst(replica) }
-        case .storeReplaced: shard.membership.review(replica)
+        case .directoryReplaced: shard.membership.reconcileIfNeeded(replica)
         }
     }
 
@@ -85,7 +85,7 @@ enum ReplicaEvent: Equatable {
         // A suspicion that ended before it reached an idle replica is no reason for an election.
         guard !shard.isUp(peer) else { return }
         if replica.knownLeader == peer { shard.leaderSuspected(replica) }
-        if replica.isLeader && !shard.hearsMajority(replica) { shard.step(replica) { $0.quorumLost(into: &$1) } }
+        if replica.isLeader && !shard.isMajorityUp(replica) { shard.step(replica) { $0.quorumLost(into: &$1) } }
         if replica.isLeader { replica.machine?.peerChanged(peer, .suspected) }
     }
 }

@@ -4,28 +4,28 @@ import Primitives
 /// the answers would arrive after the next attempts had begun, and no election would succeed.
 struct ActiveCampaigns {
     /// The deadline of each election.
-    private var open: [GroupID: Instant] = [:]
-    private var ends = DeadlineQueue<GroupID>()
+    private var deadlines: [GroupID: Instant] = [:]
+    private var expiryQueue = DeadlineQueue<GroupID>()
 
-    var count: Int { open.count }
+    var count: Int { deadlines.count }
 
-    func contains(_ group: GroupID) -> Bool { open[group] != nil }
+    func contains(_ group: GroupID) -> Bool { deadlines[group] != nil }
 
     /// Returns when another election may start: at once below `limit`, or else when the next one times out.
-    func nextFreeSlot(below limit: Int) -> Instant { count < limit ? .zero : ends.next }
+    func nextFreeSlot(below limit: Int) -> Instant { count < limit ? .zero : expiryQueue.next }
 
     mutating func begin(_ group: GroupID, until end: Instant) {
-        open[group] = end
-        ends.insert(group, at: end)
+        deadlines[group] = end
+        expiryQueue.insert(group, at: end)
     }
 
     mutating func end(_ group: GroupID) {
-        if !open.isEmpty { open[group] = nil }
+        if !deadlines.isEmpty { deadlines[group] = nil }
     }
 
     mutating func expire(now: Instant) {
-        while let group = ends.pop(due: now) {
-            if let end = open[group], end <= now { open[group] = nil }
+        while let group = expiryQueue.pop(due: now) {
+            if let end = deadlines[group], end <= now { deadlines[group] = nil }
         }
     }
 }

@@ -9,7 +9,7 @@ protocol CampaignSchedulerHost: ShardContext {
     var planted: BugSwitch<ShardBug> { get }
     var barriers: DurabilityBarriers { get set }
 
-    func hearsMajority(_ replica: Replica) -> Bool
+    func isMajorityUp(_ replica: Replica) -> Bool
     func reaches(_ other: NodeID) -> Bool
     func reachableVoters(of replica: Replica) -> [NodeID]
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
@@ -37,12 +37,12 @@ package final class CampaignScheduler {
     private var idleLimit: IdleElectionLimit
     private var deadlines = DeadlineQueue<GroupID>()
     // Due campaigns that wait for an election slot, by priority. Those that are no longer due are skipped.
-    private var urgent = Ring<GroupID>()
-    private var idle = Ring<GroupID>()
+    private var urgentGroups = Ring<GroupID>()
+    private var idleGroups = Ring<GroupID>()
     /// Leaderless idle groups for which this node delays its campaign, because another node is the preferred candidate.
-    private var standby = Ring<(group: GroupID, since: Instant)>()
+    private var standbyGroups = Ring<(group: GroupID, since: Instant)>()
     private var standbyUntil = Instant.zero
-    private var active = ActiveCampaigns()
+    private var activeCampaigns = ActiveCampaigns()
     private var electionTime = ElectionTime()
     private var leaderless = LeaderlessGroups()
 
@@ -68,7 +68,8 @@ package final class CampaignScheduler {
         let rank = UInt64((position + count - preferred) % count)
         schedule(
             replica,
-            campaignAfter: shard.configuration.startDelay + (shard.configuration.rankStep + loadDelay) * rank + jitter()
+            campaignAfter: shard.configuration.startDelay + (shard.configuration.campaignStagger + loadDelay) * rank
+                + jitter()
         )
     }
 
@@ -79,7 +80,7 @@ package final class CampaignScheduler {
             return
         }
         // A former leader with an unreadable entry waits: its longer log would win every election and stall again.
-        if !replica.damaged.isEmpty, !replica.isAlone, replica.election.lastLeader?.node == shard.node,
+        if !replica.damaged.isEmpty, !replica.isSoleVoter, replica.election.lastLeader?.node == shard.node,
             !shard.planted(.campaignsWhileDamaged)
         {
             return schedule(replica, campaignAfter: Self.yieldDelay)
@@ -88,9 +89,10 @@ package final class CampaignScheduler {
         // A replica that is still replaying its log lets the others campaign first. The target of a leadership transfer
         // also waits, because it has just asked for votes.
         let isWaiting = replica.isCatchingUp || replica.raft.role == .candidate
-        let extraDelay = isWaiting ? shard.configuration.rankStep * 4 + loadDelay : .zero
+        let extraDelay = isWaiting ? shard.configuration.campaignStagger * 4 + loadDelay : .zero
         schedule(
-            replica, campaignAfter: extraDelay + (rank == 0 ? .zero : shard.configuration.rankStep * rank + jitter()))
+            replica,
+            campaignAfter: extraDelay + (rank == 0 ? .zero : shard.configuration.campaignStagger * rank + jitter()))
     }
 
     func schedule(_ replica: Replica, campaignAfter delay: Interval) {
@@ -106,7 +108,7 @@ package final class CampaignScheduler {
     /// Returns how long after an unsuccessful campaign the next one starts.
     private func retryDelay(_ replica: Replica) -> Interval {
         let attempts = replica.election.attempts
-        var base = attempts <= 3 ? shard.configuration.rankStep : shard.configuration.campaignRetry
+        var base = attempts <= 3 ? shard.configuration.campaignStagger : shard.configuration.campaignRetry
         if isMassElection, replica.group != .topology {
             base = shard.configuration.campaignRetry * (1 << UInt64(min(attempts, isUrgent(replica) ? 2 : 5)))
         }
@@ -117,37 +119,37 @@ package final class CampaignScheduler {
 
     /// When the next replica asks for votes.
     var nextDeadline: Instant {
-        if urgent.isEmpty && idle.isEmpty && standby.isEmpty { return deadlines.next }
-        let slotAt = max(active.nextFreeSlot(below: urgent.isEmpty ? idleLimit.value : limit), shard.now)
-        return min(deadlines.next, urgent.isEmpty && idle.isEmpty ? max(slotAt, standbyEnd) : slotAt)
+        if urgentGroups.isEmpty && idleGroups.isEmpty && standbyGroups.isEmpty { return deadlines.next }
+        let slotAt = max(activeCampaigns.nextFreeSlot(below: urgentGroups.isEmpty ? idleLimit.value : limit), shard.now)
+        return min(deadlines.next, urgentGroups.isEmpty && idleGroups.isEmpty ? max(slotAt, standbyEnd) : slotAt)
     }
 
     func runTimers() {
-        active.expire(now: shard.now)
+        activeCampaigns.expire(now: shard.now)
         while let group = deadlines.pop(due: shard.now) {
             if let replica = dueReplica(group) { enqueue(replica) }
         }
-        while active.count < limit, let group = urgent.popFirst() {
-            if let replica = dueReplica(group) { run(replica) }
+        while activeCampaigns.count < limit, let group = urgentGroups.popFirst() {
+            if let replica = dueReplica(group) { startCampaign(replica) }
         }
         // Campaign first for groups whose preferred candidate has not won in time, so that retries cannot starve them.
         runStandby { $0 + Self.standbyLimit <= shard.now }
-        while active.count < idleLimit.value, let group = idle.popFirst() {
+        while activeCampaigns.count < idleLimit.value, let group = idleGroups.popFirst() {
             guard let replica = dueReplica(group) else { continue }
-            if isFirstChoice(replica) {
-                run(replica)
+            if isPreferredCandidate(replica) {
+                startCampaign(replica)
             } else {
-                if standby.isEmpty { extendStandby() }
-                standby.append((group, shard.now))
+                if standbyGroups.isEmpty { extendStandby() }
+                standbyGroups.append((group, shard.now))
             }
         }
         runStandby { _ in standbyUntil <= shard.now }
     }
 
     private func runStandby(while isDue: (_ since: Instant) -> Bool) {
-        while active.count < idleLimit.value, let next = standby.first, isDue(next.since) {
-            standby.popFirst()
-            if let replica = dueReplica(next.group) { run(replica) }
+        while activeCampaigns.count < idleLimit.value, let next = standbyGroups.first, isDue(next.since) {
+            standbyGroups.popFirst()
+            if let replica = dueReplica(next.group) { startCampaign(replica) }
         }
     }
 
@@ -157,25 +159,29 @@ package final class CampaignScheduler {
 
     private func enqueue(_ replica: Replica) {
         // The metadata group does not wait for an election slot, because everything else depends on it.
-        guard replica.group != .topology else { return run(replica) }
-        if isMassElection, active.contains(replica.group), awaitsAnswer(replica) {
+        guard replica.group != .topology else { return startCampaign(replica) }
+        if isMassElection, activeCampaigns.contains(replica.group), awaitsAnswer(replica) {
             return schedule(replica, campaignAfter: retryDelay(replica))
         }
-        active.end(replica.group)
-        if !isMassElection || isUrgent(replica) { urgent.append(replica.group) } else { idle.append(replica.group) }
+        activeCampaigns.end(replica.group)
+        if !isMassElection || isUrgent(replica) {
+            urgentGroups.append(replica.group)
+        } else {
+            idleGroups.append(replica.group)
+        }
     }
 
     private func isUrgent(_ replica: Replica) -> Bool { replica.election.isExpedited || replica.hasClients }
 
     /// Whether this node should campaign first: it is the preferred leader, or next in line if that is unreachable.
     /// Electing the preferred leader now saves a leadership transfer later.
-    private func isFirstChoice(_ replica: Replica) -> Bool {
+    private func isPreferredCandidate(_ replica: Replica) -> Bool {
         let preferred = replica.descriptor.preferredLeader
         return shard.reaches(preferred) ? preferred == shard.node : replica.raft.successorRank == 0
     }
 
     private var standbyEnd: Instant {
-        standby.first.map { min(standbyUntil, $0.since + Self.standbyLimit) } ?? .distantFuture
+        standbyGroups.first.map { min(standbyUntil, $0.since + Self.standbyLimit) } ?? .distantFuture
     }
 
     private func extendStandby() { standbyUntil = shard.now + Self.standbyDelay + loadDelay }
@@ -183,7 +189,7 @@ package final class CampaignScheduler {
     // MARK: Campaigning
 
     /// Asks for votes if the campaign can succeed.
-    private func run(_ replica: Replica) {
+    private func startCampaign(_ replica: Replica) {
         shard.idle.wake(replica)
         replica.election.campaignAt = nil
         guard replica.knownLeader == nil, shard.lossRecovery.isCandidate(replica), !replica.reception.isInstalling
@@ -191,18 +197,18 @@ package final class CampaignScheduler {
             return
         }
         // The `campaignsAllowed` event schedules another campaign once the data directory is trusted.
-        guard shard.trustKeeper.mayLead(replica) else { return }
-        guard shard.trustKeeper.allowsLeader(of: replica) else {
+        guard shard.trustEnforcer.mayLead(replica) else { return }
+        guard shard.trustEnforcer.allowsLeader(of: replica) else {
             return schedule(replica, campaignAfter: shard.configuration.campaignRetry)
         }
         // A draining node lets the other nodes campaign first. It still campaigns later, because it may be the only one
         // whose log is recent enough to win.
-        if shard.balancer.isDraining, !replica.isAlone, replica.election.attempts == 0 {
+        if shard.balancer.isDraining, !replica.isSoleVoter, replica.election.attempts == 0 {
             replica.election.attempts = 1
             return schedule(replica, campaignAfter: Self.yieldDelay)
         }
         // A campaign cannot win without a reachable majority. It is rescheduled when the next node comes up.
-        guard shard.hearsMajority(replica) else {
+        guard shard.isMajorityUp(replica) else {
             // Stop timing the round: if it wins after a reconnect, it would measure the outage instead of the load.
             replica.election.roundBegan = nil
             return
@@ -212,20 +218,20 @@ package final class CampaignScheduler {
         replica.election.roundBegan = shard.now
         shard.step(replica) { $0.campaign(into: &$1) }
         guard !replica.isLeader else { return }
-        active.begin(replica.group, until: shard.now + Self.answerTimeout + loadDelay)
+        activeCampaigns.begin(replica.group, until: shard.now + Self.answerTimeout + loadDelay)
         schedule(replica, campaignAfter: retryDelay(replica))
     }
 
     /// Lets a new group's preferred leader campaign immediately, so that one fsync covers both the group's creation
     /// record and the node's vote for itself.
     func campaignAtOnce(_ replica: Replica) {
-        guard !shard.balancer.isDraining, shard.hearsMajority(replica), !shard.lossRecovery.predatesEpoch(replica),
-            shard.trustKeeper.mayLead(replica)
+        guard !shard.balancer.isDraining, shard.isMajorityUp(replica), !shard.lossRecovery.predatesEpoch(replica),
+            shard.trustEnforcer.mayLead(replica)
         else {
             return schedule(replica, campaignAfter: .zero)
         }
         replica.election.attempts += 1
-        if !replica.isAlone { replica.election.roundBegan = shard.now }
+        if !replica.isSoleVoter { replica.election.roundBegan = shard.now }
         shard.step(replica) { $0.firstCampaign(into: &$1) }
         if !replica.isLeader { schedule(replica, campaignAfter: retryDelay(replica)) }
     }
@@ -239,7 +245,7 @@ package final class CampaignScheduler {
         if isOverdue && replica.knownLeader == nil { schedule(replica, campaignAfter: .zero) }
         guard replica.knownLeader == nil, !replica.election.isExpedited else { return }
         replica.election.isExpedited = true
-        if !isOverdue && dueReplica(group) != nil { urgent.append(group) }
+        if !isOverdue && dueReplica(group) != nil { urgentGroups.append(group) }
     }
 
     /// Adjusts the campaign schedule of a leaderless group after Raft has handled an election message.
@@ -253,14 +259,14 @@ package final class CampaignScheduler {
         case .vote(let request) where request.term == replica.raft.term && replica.raft.vote == node:
             // After granting a vote, postpone this replica's own campaign so that the candidate has time to win.
             replica.election.roundBegan = shard.now
-            var delay = shard.configuration.rankStep * 4 + loadDelay + shard.barriers.writeTime * 2 + jitter()
+            var delay = shard.configuration.campaignStagger * 4 + loadDelay + shard.barriers.writeTime * 2 + jitter()
             // In a leadership transfer the candidate may be taking over many groups. Give it more time for idle ones.
             if request.isTransfer, replica.group != .topology, !isUrgent(replica) {
                 delay = delay + ShardConfiguration.transferLimit
             }
             if replica.election.campaignAt ?? .zero < shard.now + delay { schedule(replica, campaignAfter: delay) }
         case .preVoteReply, .voteReply:
-            if active.contains(replica.group), !awaitsAnswer(replica) { active.end(replica.group) }
+            if activeCampaigns.contains(replica.group), !awaitsAnswer(replica) { activeCampaigns.end(replica.group) }
         default: break
         }
     }
@@ -286,14 +292,14 @@ package final class CampaignScheduler {
 
     /// Ends a group's election, because its leader is known or the group was removed.
     func endElection(_ replica: Replica) {
-        active.end(replica.group)
+        activeCampaigns.end(replica.group)
         replica.election.campaignAt = nil
         replica.election.isExpedited = false
         if let began = replica.election.roundBegan.take() {
             electionTime.record(shard.now - began, now: shard.now)
             if !isMassElection {
                 idleLimit.reset()
-            } else if replica.isLeader, !replica.isAlone {
+            } else if replica.isLeader, !replica.isSoleVoter {
                 idleLimit.recordElection(taking: shard.now - began)
             }
         }
@@ -307,16 +313,16 @@ package final class CampaignScheduler {
     func countGroup(isLeaderless: Bool) {
         if !shard.isMain { shard.requests.append(.leaderless(isLeaderless)) }
         if isLeaderless { return leaderless.add(at: shard.now) }
-        noteEnd(leaderless.remove(at: shard.now))
+        recordFailoverEnd(leaderless.remove(at: shard.now))
     }
 
     /// Counts a shard that begins or ends delivering a failure, a reconnection or a start to its idle replicas.
     func countShard(isRecovering: Bool) {
         if !shard.isMain { shard.requests.append(.recovering(isRecovering)) }
-        noteEnd(leaderless.countShard(isRecovering: isRecovering))
+        recordFailoverEnd(leaderless.countShard(isRecovering: isRecovering))
     }
 
-    private func noteEnd(_ event: JournalEvent?) {
+    private func recordFailoverEnd(_ event: JournalEvent?) {
         guard let event, shard.isMain else { return }
         shard.note(event)
         if case .allLed(_, let time) = event { shard.reports.times.failovers.note(time) }

@@ -8,13 +8,13 @@ package import Primitives
 package struct Connectivity {
     /// How long a peer must be connected to more nodes than this node before leaderships move to it. A brief difference
     /// means nothing, because nodes notice a failure at different times.
-    static let settlingTime = Interval.seconds(2)
+    static let requiredStableTime = Interval.seconds(2)
 
     /// How long a node of a large cluster collects new connections before it reports them to all peers.
     static let reportDelay = Interval.milliseconds(250)
 
     private(set) var own: Set<NodeID> = []
-    private var reports: [NodeID: Set<NodeID>] = [:]
+    private var reachedByPeer: [NodeID: Set<NodeID>] = [:]
     /// The peers that are connected to more or fewer nodes than the local node is, and since when.
     private var differences: [NodeID: (isBetter: Bool, since: Instant)] = [:]
     /// When the leaderships are next checked for a better connected voter.
@@ -23,7 +23,7 @@ package struct Connectivity {
     var nextReport = Instant.distantFuture
 
     /// How many more nodes a peer reaches than this node does; zero if the peer has not reported.
-    func advantage(of peer: NodeID) -> Int { reports[peer].map { $0.count - own.count } ?? 0 }
+    func extraReachableNodes(of peer: NodeID) -> Int { reachedByPeer[peer].map { $0.count - own.count } ?? 0 }
 
     /// The peers that have been connected to more nodes than the local node for at least `time`.
     func betterPeers(for time: Interval, now: Instant) -> [NodeID] {
@@ -32,15 +32,15 @@ package struct Connectivity {
 
     var hasBetterPeer: Bool { differences.values.contains(where: \.isBetter) }
 
-    mutating func report(_ nodes: Set<NodeID>, by peer: NodeID) { reports[peer] = nodes }
+    mutating func report(_ nodes: Set<NodeID>, by peer: NodeID) { reachedByPeer[peer] = nodes }
 
     /// The peers that have reported that they reach a node.
-    func witnesses(of node: NodeID) -> [NodeID] { reports.filter { $0.value.contains(node) }.map(\.key) }
+    func peersReaching(of node: NodeID) -> [NodeID] { reachedByPeer.filter { $0.value.contains(node) }.map(\.key) }
 
-    func nodesAlsoReached(by peer: NodeID) -> Set<NodeID> { own.intersection(reports[peer] ?? []) }
+    func nodesAlsoReached(by peer: NodeID) -> Set<NodeID> { own.intersection(reachedByPeer[peer] ?? []) }
 
     mutating func forget(_ peer: NodeID) {
-        reports[peer] = nil
+        reachedByPeer[peer] = nil
         differences[peer] = nil
     }
 
@@ -48,18 +48,20 @@ package struct Connectivity {
     /// - Returns: the peers that are no longer worse connected than this node, and so may get their leaderships back.
     mutating func update(own nodes: Set<NodeID>, now: Instant) -> [NodeID] {
         own = nodes
-        var recovered: [NodeID] = []
-        for peer in reports.keys.sorted() {
-            let isBetter = advantage(of: peer) == 0 ? nil : advantage(of: peer) > 0
-            let before = differences[peer]
-            guard isBetter != before?.isBetter else { continue }
+        var recoveredPeers: [NodeID] = []
+        for peer in reachedByPeer.keys.sorted() {
+            let isBetter = extraReachableNodes(of: peer) == 0 ? nil : extraReachableNodes(of: peer) > 0
+            let previousDifference = differences[peer]
+            guard isBetter != previousDifference?.isBetter else { continue }
             differences[peer] = isBetter.map { ($0, now) }
-            if let before, !before.isBetter, now - before.since >= Connectivity.settlingTime / 2 {
-                recovered.append(peer)
+            if let previousDifference, !previousDifference.isBetter,
+                now - previousDifference.since >= Connectivity.requiredStableTime / 2
+            {
+                recoveredPeers.append(peer)
             }
         }
-        nextReview = hasBetterPeer ? min(nextReview, now + Connectivity.settlingTime) : .distantFuture
-        return recovered
+        nextReview = hasBetterPeer ? min(nextReview, now + Connectivity.requiredStableTime) : .distantFuture
+        return recoveredPeers
     }
 
     package static func decode(_ content: Bytes) throws(DecodingFailure) -> Set<NodeID> {

@@ -4,7 +4,7 @@ import Primitives
 struct ElectionTime {
     /// Longer elections are ignored, because they were interrupted by a fault and say nothing about the load.
     private static let limit = Interval.seconds(2)
-    private static let memory = Interval.milliseconds(500)
+    private static let estimateLifetime = Interval.milliseconds(500)
 
     private var estimate = Interval.zero
     private var validUntil = Instant.zero
@@ -15,6 +15,6 @@ struct ElectionTime {
     mutating func record(_ duration: Interval, now: Instant) {
         guard duration < Self.limit else { return }
         estimate = (value(at: now) * 7 + duration) / 8
-        validUntil = now + Self.memory + estimate * 2
+        validUntil = now + Self.estimateLifetime + estimate * 2
     }
 }

@@ -23,7 +23,7 @@ package final class LeaderDirectory {
     private static let mismatchTimeout = Interval.milliseconds(250)
 
     private unowned let shard: any LeaderDirectoryHost
-    private var announced: [GroupID: (node: NodeID, term: Term)] = [:]
+    private var announcedLeaders: [GroupID: (node: NodeID, term: Term)] = [:]
     private var haveDigestsChanged = true
     /// By peer and worker shard, the hashes of the groups that this node leads and of those that the peer leads.
     private var workerDigests: [NodeID: [Int: LeadershipDigests]] = [:]
@@ -32,9 +32,9 @@ package final class LeaderDirectory {
 
     // MARK: Announcements
 
-    func announcedLeader(of group: GroupID) -> (node: NodeID, term: Term)? { announced[group] }
+    func announcedLeader(of group: GroupID) -> (node: NodeID, term: Term)? { announcedLeaders[group] }
 
-    func groupDeleted(_ group: GroupID) { announced[group] = nil }
+    func groupDeleted(_ group: GroupID) { announcedLeaders[group] = nil }
 
     /// Tells the nodes without a replica that this node leads a queue.
     func announce(_ replica: Replica) {
@@ -54,11 +54,11 @@ package final class LeaderDirectory {
 
     /// Forgets the peer's announcements, because it could now step down unnoticed. It repeats them on reconnecting.
     func peerLinkDown(_ peer: NodeID) {
-        for group in announced.filter({ $0.value.node == peer }).keys.sorted() { forgetLeader(of: group) }
+        for group in announcedLeaders.filter({ $0.value.node == peer }).keys.sorted() { forgetLeader(of: group) }
     }
 
     private func forgetLeader(of group: GroupID) {
-        guard let last = announced.removeValue(forKey: group), shard.replicas[group] == nil else { return }
+        guard let last = announcedLeaders.removeValue(forKey: group), shard.replicas[group] == nil else { return }
         shard.output.leaderChanges.append((group, nil, last.term))
     }
 
@@ -84,11 +84,11 @@ package final class LeaderDirectory {
 
     func receive(announcement content: Bytes, from node: NodeID) throws(DecodingFailure) {
         // An empty list of leaderships is a request to hand back the groups whose preferred leader is the sender.
-        if content.isEmpty { shard.balancer.scheduleReturn(of: node) }
+        if content.isEmpty { shard.balancer.scheduleLeadershipReturn(of: node) }
         for (group, term) in try Self.decodeLeaderships(content)
         where shard.hosts(group) && !shard.topology.isDeleted(group) {
-            if let known = announced[group], known.term >= term { continue }
-            announced[group] = (node, term)
+            if let knownAnnouncement = announcedLeaders[group], knownAnnouncement.term >= term { continue }
+            announcedLeaders[group] = (node, term)
             if shard.replicas[group] == nil { shard.output.leaderChanges.append((group, node, term)) }
         }
     }
@@ -137,12 +137,12 @@ package final class LeaderDirectory {
         shard.workers.enqueue(.digestsDiffer(node))
         if shard.isLinked(node) { return verifyLeaderships(of: node) }
         // The peer link is down, so the peer cannot be asked what it leads. Assume that it has stepped down.
-        shard.idle.broadcast(.leadershipsDoubted(node))
+        shard.idle.broadcast(.leadershipDigestMismatch(node))
     }
 
     private static func digest(_ group: GroupID, _ term: Term) -> UInt64 {
-        var mix = SeededRandom(seed: group.rawValue &* 0x9E37_79B9 ^ term.rawValue)
-        return mix.next()
+        var hashGenerator = SeededRandom(seed: group.rawValue &* 0x9E37_79B9 ^ term.rawValue)
+        return hashGenerator.next()
     }
 
     /// Records a replica's leader, and updates the digests.
@@ -186,22 +186,22 @@ package final class LeaderDirectory {
     /// not lead. For a led group missing from the list, sends an append, from which the peer learns the leader.
     func receive(request content: Bytes, from node: NodeID) throws(DecodingFailure) {
         let believed = try Self.decodeLeaderships(content)
-        var named: Set<GroupID> = []
-        var denied: [(GroupID, Term)] = []
+        var confirmedGroups: Set<GroupID> = []
+        var deniedLeaderships: [(GroupID, Term)] = []
         for (group, term) in believed where shard.hosts(group) {
             if let replica = shard.replicas[group], replica.isLeader, replica.raft.term == term {
-                named.insert(group)
+                confirmedGroups.insert(group)
             } else {
-                denied.append((group, term))
+                deniedLeaderships.append((group, term))
             }
         }
-        if !denied.isEmpty { send(.leadershipDenial, leaderships: denied, to: node) }
+        if !deniedLeaderships.isEmpty { send(.leadershipDenial, leaderships: deniedLeaderships, to: node) }
         for replica in shard.allReplicas where replica.isLeader && shard.replicatesTo(node, replica) {
             // Outdated idle replicas are left to the background pass, so that they do not all wake at once.
-            guard !named.contains(replica.group), !shard.idle.isOutdated(replica) else { continue }
+            guard !confirmedGroups.contains(replica.group), !shard.idle.isOutdated(replica) else { continue }
             // If an append is already unanswered, leave it to the retransmission timer, so a busy peer is not flooded.
             if replica.raft.awaitsReply(from: node) {
-                shard.stayActive(replica)
+                shard.scheduleSweep(replica)
             } else {
                 shard.retransmit(replica, to: node)
             }
@@ -211,7 +211,11 @@ package final class LeaderDirectory {
     /// Handles a peer's statement that it does not lead these groups in these terms.
     func receive(denial content: Bytes, from node: NodeID) throws(DecodingFailure) {
         for (group, term) in try Self.decodeLeaderships(content) {
-            if let known = announced[group], known.node == node, known.term <= term { forgetLeader(of: group) }
+            if let knownAnnouncement = announcedLeaders[group], knownAnnouncement.node == node,
+                knownAnnouncement.term <= term
+            {
+                forgetLeader(of: group)
+            }
             guard let replica = shard.replicas[group], replica.knownLeader == node, replica.election.term == term else {
                 continue
             }

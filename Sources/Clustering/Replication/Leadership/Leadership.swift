@@ -23,14 +23,14 @@ final class Leadership {
     /// Set while the pending commands are deferred to share an entry with later ones; see `Replica.defersPending`.
     var deferredUntil: Instant?
     /// Set if the last entry was larger than the shard's `ProposalWindow`.
-    var pause: ProposalWindow.Pause?
+    var proposalPause: ProposalWindow.Pause?
     /// The uncommitted entries that count against the shard's `ProposalWindow`, with their sizes.
     var entriesInWindow = Ring<(index: LogIndex, bytes: Int)>()
     /// The entry whose commit latency is being measured.
-    var timed: (index: LogIndex, sample: ProposalWindow.Sample)?
+    var timedEntry: (index: LogIndex, sample: ProposalWindow.Sample)?
     var commitTime = Interval.zero
     /// Entries with traced messages that some member has not stored yet.
-    var traced: [TracedEntry] = []
+    var tracedEntries: [TracedEntry] = []
     /// Appends that wait for a disk read, the peer link or the next tick, in order for each follower.
     var waitingAppends = NodeMap<Ring<OutgoingAppend>>()
     var transmission = SnapshotTransmission()
@@ -45,7 +45,7 @@ final class Leadership {
 /// What a replica has observed of the other members while it led. It stays valid for its next leadership.
 struct FollowerObservations {
     /// Since when each follower has had an unanswered append.
-    var heard = NodeMap<Instant>()
+    var unansweredSince = NodeMap<Instant>()
     /// The retransmission backoff of each follower that has not answered the last retransmission.
     var backoff = NodeMap<Interval>()
     var membership = MemberObservations()

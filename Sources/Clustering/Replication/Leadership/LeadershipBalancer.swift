@@ -10,7 +10,7 @@ protocol LeadershipBalancerHost: ShardContext {
     var campaigns: CampaignScheduler { get }
 
     func reachableVoters(of replica: Replica) -> [NodeID]
-    func hearsMajority(_ replica: Replica) -> Bool
+    func isMajorityUp(_ replica: Replica) -> Bool
     func reaches(_ other: NodeID) -> Bool
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
@@ -19,7 +19,7 @@ protocol LeadershipBalancerHost: ShardContext {
 /// Transfers leaderships while the node keeps running: away from a draining node, back to a queue's preferred leader,
 /// and to voters with better connectivity or a faster disk.
 package final class LeadershipBalancer {
-    private static let returnRetry = Interval.seconds(1)
+    private static let transferRetryDelay = Interval.seconds(1)
     /// A preferred leader may lag by this many entries and still take over. It receives them during the transfer.
     private static let lagLimit: UInt64 = 64
     /// The maximum bytes of committed entries that a preferred leader may lack. Clients wait while it stores them.
@@ -31,15 +31,15 @@ package final class LeadershipBalancer {
     private static let partitionSample = 4_096
 
     private unowned let shard: any LeadershipBalancerHost
-    private var returns = PreferredLeaderTransfers()
+    private var preferredTransfers = PreferredLeaderTransfers()
     /// For each node that was paused or partitioned, the earliest time at which it gets its leaderships back.
-    private var settlesAt = NodeMap<Instant>()
+    private var earliestReturn = NodeMap<Instant>()
     private var claims = LeadershipClaims()
     private var connectivity = Connectivity()
     /// The leaderships that a draining node has yet to hand over.
-    private var undrained = Ring<GroupID>()
+    private var groupsToHandOver = Ring<GroupID>()
     /// The groups that a draining node has yet to scan for leaderships of idle replicas.
-    private var unscanned: ArraySlice<GroupID> = []
+    private var unscannedGroups: ArraySlice<GroupID> = []
     /// The transfers whose elections are under way.
     private var transfers = ActiveCampaigns()
     /// Whether the node is being drained: it hands its leaderships over, and leads only if no other node can.
@@ -48,8 +48,8 @@ package final class LeadershipBalancer {
     init(_ shard: any LeadershipBalancerHost) { self.shard = shard }
 
     var nextDeadline: Instant {
-        let next = min(min(returns.next, claims.next), min(connectivity.nextReview, connectivity.nextReport))
-        guard !undrained.isEmpty || !unscanned.isEmpty else { return next }
+        let next = min(min(preferredTransfers.next, claims.next), min(connectivity.nextReview, connectivity.nextReport))
+        guard !groupsToHandOver.isEmpty || !unscannedGroups.isEmpty else { return next }
         return min(next, max(transfers.nextFreeSlot(below: shard.configuration.shardCampaignLimit), shard.now))
     }
 
@@ -57,23 +57,25 @@ package final class LeadershipBalancer {
     func runTimers() {
         continueDraining()
         if claims.next <= shard.now { renewClaims() }
-        while let peer = returns.popNode(due: shard.now) {
-            guard settlesAt[peer] ?? .zero <= shard.now else { continue }
-            guard !returns.isBusy else {
-                returns.retry(peer, at: shard.now + Self.returnRetry)
+        while let peer = preferredTransfers.popNode(due: shard.now) {
+            guard earliestReturn[peer] ?? .zero <= shard.now else { continue }
+            guard !preferredTransfers.isBusy else {
+                preferredTransfers.retry(peer, at: shard.now + Self.transferRetryDelay)
                 continue
             }
-            shard.idle.record(.returnDue(peer))
-            let wanted = shard.idle.inUse.filter { isPreferred(peer, by: $0) }
-            let due = wanted.filter { isDue($0, for: peer) }
-            returns.add(due.map(\.group), now: shard.now)
+            shard.idle.record(.leadershipReturnDue(peer))
+            let preferringReplicas = shard.idle.inUse.filter { isPreferred(peer, by: $0) }
+            let due = preferringReplicas.filter { canTransferNow($0, for: peer) }
+            preferredTransfers.add(due.map(\.group), now: shard.now)
             // Retry later for the groups in which the preferred leader is still replaying or catching up.
-            if due.count < wanted.count { returns.retry(peer, at: shard.now + Self.returnRetry) }
+            if due.count < preferringReplicas.count {
+                preferredTransfers.retry(peer, at: shard.now + Self.transferRetryDelay)
+            }
         }
         if connectivity.nextReport <= shard.now { updateConnectivity() }
-        reviewConnectivity()
+        checkConnectivity()
         let pause = ShardConfiguration.leaderReturnInterval
-        for group in returns.takeGroups(due: shard.now, pause: pause, underWay: transfers.count) {
+        for group in preferredTransfers.takeGroups(due: shard.now, pause: pause, underWay: transfers.count) {
             guard let replica = shard.replicas[group] else { continue }
             shard.idle.wake(replica)
             if let voter = betterConnectedVoter(of: replica) {
@@ -82,7 +84,9 @@ package final class LeadershipBalancer {
                 returnLeadership(of: replica)
             }
             // Count the transfer against the concurrency limit even after it times out: a busy target may need longer.
-            if let end = replica.leadership?.transferEndsAt { transfers.begin(group, until: end + Self.returnRetry) }
+            if let end = replica.leadership?.transferEndsAt {
+                transfers.begin(group, until: end + Self.transferRetryDelay)
+            }
         }
     }
 
@@ -102,8 +106,8 @@ package final class LeadershipBalancer {
         }
         let caughtUp = candidates.filter { shard.membership.hasCaughtUp($0, replica) }
         return (caughtUp.isEmpty ? candidates : caughtUp).max {
-            (connectivity.advantage(of: $0), replica.match(of: $0), $1)
-                < (connectivity.advantage(of: $1), replica.match(of: $1), $0)
+            (connectivity.extraReachableNodes(of: $0), replica.match(of: $0), $1)
+                < (connectivity.extraReachableNodes(of: $1), replica.match(of: $1), $0)
         }
     }
 
@@ -118,10 +122,12 @@ package final class LeadershipBalancer {
 
     func abortIfTimedOut(_ replica: Replica) {
         guard let end = replica.leadership?.transferEndsAt else { return }
-        shard.stayActive(replica)
+        shard.scheduleSweep(replica)
         guard shard.now >= end else { return }
         replica.leadership?.transferEndsAt = nil
-        if let target = replica.raft.transferTarget, isPreferred(target, by: replica) { scheduleReturn(of: target) }
+        if let target = replica.raft.transferTarget, isPreferred(target, by: replica) {
+            scheduleLeadershipReturn(of: target)
+        }
         replica.raft.abortTransfer()
         shard.enqueue(replica)
     }
@@ -132,7 +138,7 @@ package final class LeadershipBalancer {
         guard replica.isServing, replica.leadership?.transferEndsAt == nil, !replica.raft.hasUncommitted,
             replica.raft.durableIndex < replica.raft.commit,
             shard.barriers.oldestAge(at: shard.now) >= shard.configuration.stallLimit,
-            let successor = bestSuccessor(of: replica), connectivity.advantage(of: successor) >= 0
+            let successor = bestSuccessor(of: replica), connectivity.extraReachableNodes(of: successor) >= 0
         else { return }
         transfer(replica, to: successor)
     }
@@ -145,28 +151,30 @@ package final class LeadershipBalancer {
         isDraining = true
         shard.workers.enqueue(.handOver)
         claims.isSuspended = true
-        guard undrained.isEmpty else { return }
-        if unscanned.isEmpty && !shard.idle.isEmpty { unscanned = shard.groups[...] }
+        guard groupsToHandOver.isEmpty else { return }
+        if unscannedGroups.isEmpty && !shard.idle.isEmpty { unscannedGroups = shard.groups[...] }
         let led = shard.idle.inUse.filter(\.isLeader)
-        for replica in led.filter(\.hasClients) + led.filter({ !$0.hasClients }) { undrained.append(replica.group) }
+        for replica in led.filter(\.hasClients) + led.filter({ !$0.hasClients }) {
+            groupsToHandOver.append(replica.group)
+        }
         continueDraining()
     }
 
     /// Starts further transfers. Each is an election, so only a limited number run at a time.
     private func continueDraining() {
         transfers.expire(now: shard.now)
-        while !undrained.isEmpty, transfers.count < shard.configuration.shardCampaignLimit {
-            guard let group = undrained.popFirst(), let replica = shard.replicas[group], replica.isLeader else {
+        while !groupsToHandOver.isEmpty, transfers.count < shard.configuration.shardCampaignLimit {
+            guard let group = groupsToHandOver.popFirst(), let replica = shard.replicas[group], replica.isLeader else {
                 continue
             }
             drain(replica)
         }
         var visits = 0
-        while !unscanned.isEmpty, visits < shard.configuration.sweepLimit,
+        while !unscannedGroups.isEmpty, visits < shard.configuration.sweepLimit,
             transfers.count < shard.configuration.shardCampaignLimit
         {
             visits += 1
-            guard let group = unscanned.popFirst(), let replica = shard.replicas[group] else { continue }
+            guard let group = unscannedGroups.popFirst(), let replica = shard.replicas[group] else { continue }
             if replica.isLeader && !shard.reachableVoters(of: replica).isEmpty { drain(replica) }
         }
     }
@@ -181,7 +189,7 @@ package final class LeadershipBalancer {
         let successor = isDraining ? bestSuccessor(of: replica) : nil
         let isWaiting = isDraining && successor == nil && !shard.reachableVoters(of: replica).isEmpty
         replica.leadership?.awaitsSuccessor = isWaiting
-        if isWaiting { shard.stayActive(replica) }
+        if isWaiting { shard.scheduleSweep(replica) }
         if let successor { transfer(replica, to: successor) }
     }
 
@@ -190,17 +198,17 @@ package final class LeadershipBalancer {
         shard.now = now
         guard isDraining else { return }
         isDraining = false
-        undrained = Ring()
-        unscanned = []
+        groupsToHandOver = Ring()
+        unscannedGroups = []
         shard.workers.enqueue(.revive)
         shard.idle.broadcast(.campaignsAllowed)
     }
 
     /// The number of groups with other members that this node leads.
-    package var ledGroups: Int { shard.workers.sum { $0.allReplicas.count { $0.isLeader && !$0.isAlone } } }
+    package var ledGroups: Int { shard.workers.sum { $0.allReplicas.count { $0.isLeader && !$0.isSoleVoter } } }
 
     /// Whether a draining node has leaderships left. With many replicas, it checks the digests instead of counting.
-    package var hasUndrained: Bool {
+    package var hasLeadershipsToHandOver: Bool {
         guard shard.workers.fromAll(\.idle.isEnabled).contains(true) else { return ledGroups > 0 }
         return shard.peerNodes.contains { shard.leaders.digest(for: $0) != 0 }
     }
@@ -260,29 +268,33 @@ package final class LeadershipBalancer {
     }
 
     /// Schedules the transfer of leaderships back to their preferred leader, after a delay for that node to settle.
-    func scheduleReturn(of peer: NodeID) {
-        returns.expect(peer, at: shard.now + shard.configuration.leaderReturnDelay)
+    func scheduleLeadershipReturn(of peer: NodeID) {
+        preferredTransfers.expect(peer, at: shard.now + shard.configuration.leaderReturnDelay)
     }
 
     /// Schedules the return of a peer's leaderships. A peer that was suspected without restarting waits longer, because
     /// its machine or network is likely to fail again soon.
     func nodeUp(_ peer: NodeID, isSameProcess: Bool) {
-        scheduleReturn(of: peer)
+        scheduleLeadershipReturn(of: peer)
         guard isSameProcess else {
-            settlesAt[peer] = nil
+            earliestReturn[peer] = nil
             return
         }
         let time = shard.now + shard.configuration.leaderReturnDelay * 3
-        settlesAt[peer] = time
-        returns.expect(peer, at: time)
+        earliestReturn[peer] = time
+        preferredTransfers.expect(peer, at: time)
     }
 
     /// Transfers leaderships back to their preferred leader without the usual delay, at an operator's request.
     package func returnLeaderships(to peer: NodeID, now: Instant) {
         shard.now = now
         shard.workers.enqueue(.task { $0.balancer.returnLeaderships(to: peer, now: $0.now) })
-        settlesAt[peer] = nil
-        if peer != shard.node { returns.expect(peer, at: now) } else if !isDraining { claims.isSuspended = false }
+        earliestReturn[peer] = nil
+        if peer != shard.node {
+            preferredTransfers.expect(peer, at: now)
+        } else if !isDraining {
+            claims.isSuspended = false
+        }
     }
 
     /// Transfers one group to its preferred leader at an operator's request, if that node is ready.
@@ -292,7 +304,7 @@ package final class LeadershipBalancer {
             host.replicas[group].map(host.idle.wake)
             guard let replica = host.replicas[group],
                 let preferred = host.topology.queue(group: group)?.preferredLeader,
-                host.balancer.isDue(replica, for: preferred)
+                host.balancer.canTransferNow(replica, for: preferred)
             else { return }
             host.balancer.transfer(replica, to: preferred)
         }
@@ -301,19 +313,21 @@ package final class LeadershipBalancer {
     /// Transfers a group to its preferred leader, or tries again later if that node is not ready.
     func returnLeadership(of replica: Replica) {
         guard let preferred = shard.topology.queue(group: replica.group)?.preferredLeader else { return }
-        if isDue(replica, for: preferred) {
+        if canTransferNow(replica, for: preferred) {
             transfer(replica, to: preferred)
         } else if isPreferred(preferred, by: replica) {
-            returns.retry(preferred, at: shard.now + Self.returnRetry)
+            preferredTransfers.retry(preferred, at: shard.now + Self.transferRetryDelay)
         }
     }
 
     /// Queues the transfer of a group that prefers `peer`, or tries again later if that node is not ready.
-    func queueReturn(of replica: Replica, to peer: NodeID) {
+    func queueTransferToPreferred(of replica: Replica, to peer: NodeID) {
         // Check the Raft configuration first: it mirrors the metadata, and is much cheaper to read for every replica.
         guard replica.descriptor.preferredLeader == peer, isPreferred(peer, by: replica) else { return }
-        guard isDue(replica, for: peer) else { return returns.retry(peer, at: shard.now + Self.returnRetry) }
-        returns.add([replica.group], now: shard.now)
+        guard canTransferNow(replica, for: peer) else {
+            return preferredTransfers.retry(peer, at: shard.now + Self.transferRetryDelay)
+        }
+        preferredTransfers.add([replica.group], now: shard.now)
     }
 
     /// Whether this node leads a queue whose preferred leader is the given reachable voter.
@@ -323,9 +337,9 @@ package final class LeadershipBalancer {
     }
 
     /// Whether the preferred leader could take over at once, and is connected to at least as many nodes as this node.
-    private func isDue(_ replica: Replica, for peer: NodeID) -> Bool {
+    private func canTransferNow(_ replica: Replica, for peer: NodeID) -> Bool {
         guard replica.isServing, !replica.isReconciling, replica.leadership?.transferEndsAt == nil,
-            isPreferred(peer, by: replica), mayLead(peer, replica), connectivity.advantage(of: peer) >= 0
+            isPreferred(peer, by: replica), mayLead(peer, replica), connectivity.extraReachableNodes(of: peer) >= 0
         else { return false }
         let match = replica.match(of: peer)
         return match + Self.lagLimit >= replica.raft.lastIndex
@@ -341,16 +355,16 @@ package final class LeadershipBalancer {
         let nodes = shard.peerNodes.filter(shard.reaches)
         let hasChanged = Set(nodes) != connectivity.own
         let mayWait = shard.peers.isLargeCluster && connectivity.own.isSubset(of: nodes)
-        for peer in connectivity.update(own: Set(nodes), now: shard.now) { scheduleReturn(of: peer) }
+        for peer in connectivity.update(own: Set(nodes), now: shard.now) { scheduleLeadershipReturn(of: peer) }
         guard shard.isMain else { return }
         if hasChanged {
             let due = mayWait ? shard.now + Connectivity.reportDelay : shard.now
             connectivity.nextReport = min(connectivity.nextReport, due)
         }
-        let tellsAll = connectivity.nextReport <= shard.now
-        if tellsAll { connectivity.nextReport = .distantFuture }
+        let notifiesAllPeers = connectivity.nextReport <= shard.now
+        if notifiesAllPeers { connectivity.nextReport = .distantFuture }
         for peer in shard.peerNodes
-        where (tellsAll || peer == newLink) && shard.linkedPeer(peer, knows: .partialPartitions) {
+        where (notifiesAllPeers || peer == newLink) && shard.linkedPeer(peer, knows: .partialPartitions) {
             shard.peers.outboxes[peer]?.outbox.append(.reachableNodes, group: .topology) { writer in
                 for other in nodes { writer.write(other.rawValue) }
             }
@@ -361,11 +375,11 @@ package final class LeadershipBalancer {
 
     /// Whether all nodes reach each other, as far as they have reported.
     package var isFullyConnected: Bool {
-        shard.peerNodes.allSatisfy { shard.reaches($0) && connectivity.advantage(of: $0) >= 0 }
+        shard.peerNodes.allSatisfy { shard.reaches($0) && connectivity.extraReachableNodes(of: $0) >= 0 }
     }
 
     package func isReachedByPeer(_ node: NodeID) -> Bool {
-        connectivity.witnesses(of: node).contains(where: shard.reaches)
+        connectivity.peersReaching(of: node).contains(where: shard.reaches)
     }
 
     func peerLinkDown(_ peer: NodeID) {
@@ -381,25 +395,26 @@ package final class LeadershipBalancer {
     }
 
     /// Queues the leaderships that a better connected voter should take.
-    private func reviewConnectivity() {
+    private func checkConnectivity() {
         guard connectivity.nextReview <= shard.now else { return }
         connectivity.nextReview = shard.now + Self.reviewInterval
-        guard !returns.hasGroups else { return }
+        guard !preferredTransfers.hasGroups else { return }
         shard.idle.record(.connectivityDiffers)
-        returns.add(shard.idle.inUse.filter { betterConnectedVoter(of: $0) != nil }.map(\.group), now: shard.now)
+        preferredTransfers.add(
+            shard.idle.inUse.filter { betterConnectedVoter(of: $0) != nil }.map(\.group), now: shard.now)
     }
 
-    func reviewConnectivity(of replica: Replica) {
-        if betterConnectedVoter(of: replica) != nil { returns.add([replica.group], now: shard.now) }
+    func checkConnectivity(of replica: Replica) {
+        if betterConnectedVoter(of: replica) != nil { preferredTransfers.add([replica.group], now: shard.now) }
     }
 
-    /// Returns a voter that could take over and has been connected to more nodes than this leader for `settlingTime`.
+    /// Returns a voter that could take over and has reached more nodes than this leader for `requiredStableTime`.
     private func betterConnectedVoter(of replica: Replica) -> NodeID? {
         guard replica.isServing, connectivity.hasBetterPeer, let voter = bestSuccessor(of: replica) else {
             return nil
         }
-        let better = connectivity.betterPeers(for: Connectivity.settlingTime, now: shard.now)
-        return better.contains(voter) ? voter : nil
+        let betterNodes = connectivity.betterPeers(for: Connectivity.requiredStableTime, now: shard.now)
+        return betterNodes.contains(voter) ? voter : nil
     }
 
     /// The number of this shard's queues that a partial partition makes unavailable here: their leader is probably on a
@@ -410,7 +425,7 @@ package final class LeadershipBalancer {
         else { return 0 }
         let sample = shard.allReplicas.prefix(Self.partitionSample).filter(\.workFlags.isIdle)
         return (shard.idle.inUse + sample).count { replica in
-            replica.knownLeader == nil && shard.hearsMajority(replica) && !replica.peers.allSatisfy(shard.reaches)
+            replica.knownLeader == nil && shard.isMajorityUp(replica) && !replica.peers.allSatisfy(shard.reaches)
         }
     }
 }

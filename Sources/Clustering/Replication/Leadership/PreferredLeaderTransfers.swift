@@ -8,11 +8,11 @@ package struct PreferredLeaderTransfers {
     private var nodes = DeadlineQueue<NodeID>()
     private var retries: [NodeID: Instant] = [:]
     private var groups = Ring<GroupID>()
-    private var nextGroups = Instant.distantFuture
+    private var nextBatchAt = Instant.distantFuture
 
     package init() {}
 
-    package var next: Instant { min(nodes.next, nextGroups) }
+    package var next: Instant { min(nodes.next, nextBatchAt) }
 
     package mutating func expect(_ node: NodeID, at time: Instant) { nodes.insert(node, at: time) }
 
@@ -35,16 +35,16 @@ package struct PreferredLeaderTransfers {
 
     package mutating func add(_ due: [GroupID], now: Instant) {
         for group in due { groups.append(group) }
-        nextGroups = min(nextGroups, now)
+        nextBatchAt = min(nextBatchAt, now)
     }
 
     /// Returns the groups to hand over now. The next ones come after `pause`.
     ///
     /// - Parameter underWay: the unfinished transfers. They shrink the batch, so that a slow target sets the pace.
     package mutating func takeGroups(due now: Instant, pause: Interval, underWay: Int = 0) -> [GroupID] {
-        guard nextGroups <= now else { return [] }
+        guard nextBatchAt <= now else { return [] }
         let due = (0..<max(0, PreferredLeaderTransfers.batchSize - underWay)).compactMap { _ in groups.popFirst() }
-        nextGroups = groups.isEmpty ? .distantFuture : now + pause
+        nextBatchAt = groups.isEmpty ? .distantFuture : now + pause
         return due
     }
 }

@@ -41,7 +41,7 @@ package protocol HostedMachine: AnyObject {
     func startServing()
     func didStepDown()
     /// Whether members removed from the group may delete their replicas yet. They may hold files that the new members
-    /// cannot rebuild from the log. After returning false, call `ReplicaHandle.reviewMembers` once deletion is safe.
+    /// cannot rebuild from the log. After false, call `ReplicaHandle.resumeMembershipChange` once deletion is safe.
     func canReleaseLeavingMembers(revision: UInt64) -> Bool
     /// The state of another node has changed. Called on the leader only.
     func peerChanged(_ peer: NodeID, _ change: PeerChange)
@@ -56,7 +56,7 @@ package protocol HostedMachine: AnyObject {
     /// fires before `nextTimeout` is due.
     ///
     /// - Returns: the latest time at which the timer has to fire again.
-    func checkIn(now: Instant) -> Instant
+    func runPeriodicWork(now: Instant) -> Instant
     /// The leader's timer has fired. The shard reads `nextTimeout` next.
     func timerFired()
     /// Reports whether a quorum has confirmed the leadership for a read (Raft's ReadIndex).
@@ -100,7 +100,7 @@ extension HostedMachine {
     package func peerChanged(_ peer: NodeID, _ change: PeerChange) {}
     package func mayDefer(_ proposal: Proposal) -> Bool { false }
     package func flush() -> Bool { false }
-    package func checkIn(now: Instant) -> Instant { .distantFuture }
+    package func runPeriodicWork(now: Instant) -> Instant { .distantFuture }
     package func timerFired() {}
     package func readIndexAnswered(_ id: UInt64, index: LogIndex?) {}
     package func answerRead(_ id: UInt64) -> Bool { true }

@@ -25,7 +25,7 @@ package protocol MachineService: AnyObject {
     /// The local metadata has applied a change, and the shard has created or removed replicas accordingly.
     func metadataChanged(_ change: TopologyChange)
 
-    /// On a worker shard, returns the tick's output for the main loop and its size; nil if there is none.
+    /// On a worker shard (a thread that hosts queues), returns the tick's output for the main event loop, if any.
     func takeWorkerOutput() -> (output: any Sendable, bytes: Int)?
 
     var nextDeadline: Instant { get }

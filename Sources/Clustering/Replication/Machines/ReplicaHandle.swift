@@ -78,7 +78,7 @@ package final class ReplicaHandle {
     package func noteFirstConfirm() { shard.reports.note(.firstConfirm(term), of: replica, at: shard.now) }
 
     /// Resumes a membership change that was waiting for the state machine.
-    package func reviewMembers() { shard.membership.review(replica) }
+    package func resumeMembershipChange() { shard.membership.reconcileIfNeeded(replica) }
 
     /// Asks the followers to confirm the leadership. `readIndexAnswered` reports the result, possibly at once.
     package func confirmLeadership(id: UInt64) { shard.linearizableReads.confirmLeadership(replica, id) }

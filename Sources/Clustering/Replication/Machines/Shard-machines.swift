@@ -14,7 +14,7 @@ extension Shard {
     }
 
     /// Gives a replica its first state, or that of a snapshot.
-    func put(_ state: any GroupState, at index: LogIndex, into replica: Replica) {
+    func restoreMachine(_ state: any GroupState, at index: LogIndex, into replica: Replica) {
         invariant(state.appliedIndex == index, "a state is restored at the index at which it was saved")
         replica.groupTime.adjust(to: state.time, at: now)
         if replica.machine == nil {
@@ -60,16 +60,16 @@ extension Shard {
     private static let minimumTimeout = Interval.milliseconds(5)
 
     /// Sets the timer of a serving leader to the next timeout of its state machine.
-    func awaitTimeout(_ replica: Replica) {
+    func scheduleMachineTimeout(_ replica: Replica) {
         guard replica.isServing, let machine = replica.machine else { return }
         var deadline = Instant.distantFuture
         if let due = machine.nextTimeout {
-            let present = clock.time(of: replica, now: now).milliseconds
-            let rest = Interval(
-                nanoseconds: min(due.milliseconds - min(present, due.milliseconds), 1 << 40) * 1_000_000)
-            deadline = now + max(rest, Shard.minimumTimeout)
+            let currentMilliseconds = clock.time(of: replica, now: now).milliseconds
+            let remainingTime = Interval(
+                nanoseconds: min(due.milliseconds - min(currentMilliseconds, due.milliseconds), 1 << 40) * 1_000_000)
+            deadline = now + max(remainingTime, Shard.minimumTimeout)
         }
-        deadline = min(deadline, machine.checkIn(now: now))
+        deadline = min(deadline, machine.runPeriodicWork(now: now))
         guard deadline < replica.workFlags.timeoutAt else { return }
         replica.workFlags.timeoutAt = deadline
         pendingWork.timeouts.insert(replica.group, at: deadline)
@@ -85,7 +85,7 @@ extension Shard {
                 // Propose a no-op that advances the state machine's time. Applying it sets the timer again.
                 submit(replica.stateType.tick, to: replica)
             } else {
-                awaitTimeout(replica)
+                scheduleMachineTimeout(replica)
             }
         }
     }

@@ -39,21 +39,21 @@ package struct Formation: Sendable {
         /// Too few nodes have reported yet, or another node has the lowest ID and must bootstrap the cluster.
         case wait
         /// Create the metadata group with these initial members, which include this data directory.
-        case found([GroupDescriptor.Member])
+        case bootstrap([GroupDescriptor.Member])
         /// The cluster was bootstrapped without this data directory. Create the local metadata replica with these
         /// initial members, and wait for the leader to add this node.
         case join([GroupDescriptor.Member])
     }
 
     private let node: NodeID
-    private let store: StoreID
+    private let directoryID: StoreID
     private let configured: [NodeID]
-    private var reports: [NodeID: (store: StoreID, report: DirectoryReport)] = [:]
+    private var reports: [NodeID: (directoryID: StoreID, report: DirectoryReport)] = [:]
 
     /// - Parameter configured: all nodes of the configuration, this one included.
-    package init(node: NodeID, store: StoreID, configured: [NodeID]) {
+    package init(node: NodeID, directoryID: StoreID, configured: [NodeID]) {
         self.node = node
-        self.store = store
+        self.directoryID = directoryID
         self.configured = configured.sorted()
     }
 
@@ -64,15 +64,15 @@ package struct Formation: Sendable {
     package var waiting: [NodeID] { configured.filter { reports[$0]?.report.isEmpty ?? false } }
 
     /// How long to wait for existing members to connect before bootstrapping. It spans several reconnect attempts.
-    static let joinersTimeout = Interval.seconds(2)
+    static let existingMembersTimeout = Interval.seconds(2)
     /// The wait if all configured nodes have reported. It spans one reconnect attempt, and delays every bootstrap.
     private static let redialTimeout = Interval.milliseconds(700)
 
-    /// How long after its start the node may act on `Decision.found`. A cluster can have grown beyond the configured
+    /// How long after startup the node may act on `Decision.bootstrap`. A cluster can have grown beyond the configured
     /// nodes and run without any of them, so its members get time to connect even if all configured nodes are empty.
     package var bootstrapDelay: Interval {
         guard configured.count > 1, reports.values.allSatisfy({ $0.report.isEmpty }) else { return .zero }
-        return missing.isEmpty ? Formation.redialTimeout : Formation.joinersTimeout
+        return missing.isEmpty ? Formation.redialTimeout : Formation.existingMembersTimeout
     }
 
     private var initialIDs: ArraySlice<NodeID> { configured.prefix(VoterPlanner.voterCount(ofNodes: configured.count)) }
@@ -82,21 +82,23 @@ package struct Formation: Sendable {
 
     /// A log message that says which nodes this node is waiting for, and why.
     package var waitingFor: String {
-        let absent = missing.map { "\($0.rawValue)" }.joined(separator: ", ")
-        let needed = absenceLimit == 0 ? "all configured nodes" : "the first \(initialIDs.count) nodes and most others"
+        let absentList = missing.map { "\($0.rawValue)" }.joined(separator: ", ")
+        let requiredNodesText =
+            absenceLimit == 0 ? "all configured nodes" : "the first \(initialIDs.count) nodes and most others"
         guard let first = configured.first, first != node else {
-            return "this node bootstraps the cluster once \(needed) are connected; not connected: \(absent)"
+            return
+                "this node bootstraps the cluster once \(requiredNodesText) are connected; not connected: \(absentList)"
         }
-        return "node \(first.rawValue), which has the lowest number, bootstraps the cluster once \(needed) "
-            + "are connected; not connected to this node: \(absent.isEmpty ? "none" : absent)"
+        return "node \(first.rawValue), which has the lowest number, bootstraps the cluster once \(requiredNodesText) "
+            + "are connected; not connected to this node: \(absentList.isEmpty ? "none" : absentList)"
     }
 
     /// Discards a peer's report when its peer link closes, because the report may become stale.
     package mutating func forget(_ peer: NodeID) { reports[peer] = nil }
 
     /// Records a peer's report, replacing any earlier one, and returns the resulting decision.
-    package mutating func reported(by peer: NodeID, store: StoreID, report: DirectoryReport) -> Decision {
-        reports[peer] = (store, report)
+    package mutating func reported(by peer: NodeID, directoryID: StoreID, report: DirectoryReport) -> Decision {
+        reports[peer] = (directoryID, report)
         return decision
     }
 
@@ -104,15 +106,15 @@ package struct Formation: Sendable {
         // Any peer can report the cluster's initial members, even one that is missing from this node's configuration.
         for peer in reports.keys.sorted() {
             guard let (_, report) = reports[peer], !report.isEmpty else { continue }
-            let isInitialMember = report.members.contains { $0.node == node && $0.store == store }
-            return isInitialMember ? .found(report.members) : .join(report.members)
+            let isInitialMember = report.members.contains { $0.node == node && $0.directoryID == directoryID }
+            return isInitialMember ? .bootstrap(report.members) : .join(report.members)
         }
         guard missing.count <= absenceLimit, node == configured.first else { return .wait }
-        var members = [GroupDescriptor.Member(node: node, store: store)]
+        var members = [GroupDescriptor.Member(node: node, directoryID: directoryID)]
         for peer in initialIDs where peer != node {
-            guard let (peerStore, _) = reports[peer] else { return .wait }
-            members.append(GroupDescriptor.Member(node: peer, store: peerStore))
+            guard let (peerDirectoryID, _) = reports[peer] else { return .wait }
+            members.append(GroupDescriptor.Member(node: peer, directoryID: peerDirectoryID))
         }
-        return .found(members.sorted { $0.node < $1.node })
+        return .bootstrap(members.sorted { $0.node < $1.node })
     }
 }

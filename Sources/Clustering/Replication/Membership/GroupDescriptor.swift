@@ -16,20 +16,22 @@ package struct GroupDescriptor: Hashable, Sendable {
     /// A node together with one data directory. The same node with another directory is a different member.
     package struct Member: Hashable, Sendable {
         package var node: NodeID
-        package var store: StoreID
+        package var directoryID: StoreID
         /// The membership revision that added this replica; see `QueueReplica.since`.
         package var since: UInt64
         package var role: Role
 
-        package init(node: NodeID, store: StoreID, since: UInt64 = 0, role: Role = .voter) {
+        package init(node: NodeID, directoryID: StoreID, since: UInt64 = 0, role: Role = .voter) {
             self.node = node
-            self.store = store
+            self.directoryID = directoryID
             self.since = since
             self.role = role
         }
 
         /// Whether both are the same replica, regardless of role.
-        func isSame(as other: Member) -> Bool { node == other.node && store == other.store && since == other.since }
+        func isSame(as other: Member) -> Bool {
+            node == other.node && directoryID == other.directoryID && since == other.since
+        }
     }
 
     package static let voterLimit = RaftLimits.voters
@@ -74,10 +76,10 @@ package struct GroupDescriptor: Hashable, Sendable {
     /// Returns the Raft configuration for the local replica `own`. A different member on the same node, such as its old
     /// disk, is omitted: the Raft core knows only node IDs, and would mistake that member for itself.
     func configuration(for own: Member) -> RaftConfiguration {
-        let known = members.filter { $0.node != own.node || $0.isSame(as: own) }
+        let relevantMembers = members.filter { $0.node != own.node || $0.isSame(as: own) }
         return RaftConfiguration(
-            voters: known.filter { $0.role == .voter }.map(\.node),
-            learners: known.filter { $0.role == .learner }.map(\.node))
+            voters: relevantMembers.filter { $0.role == .voter }.map(\.node),
+            learners: relevantMembers.filter { $0.role == .learner }.map(\.node))
     }
 }
 
@@ -92,30 +94,30 @@ extension GroupDescriptor {
 
     /// Encodes the descriptor in one of these versions:
     /// - 1, if all members are voters: u8 version, u16 preferred leader, u8 count, then for each member the u16 node
-    ///   and the store ID (u64 high, u64 low).
-    /// - 2: like 1, with a u8 role after each store ID.
+    ///   and the directory ID (u64 high, u64 low).
+    /// - 2: like 1, with a u8 role after each directory ID.
     /// - 3: like 1, for a volatile (non-durable) group.
     /// - 4: like 2, with the u64 revision after the preferred leader and a u64 `since` after each role.
     /// - 5: u8 version, u8 kind, then a descriptor of version 1 to 4. Queues and the metadata never use version 5, so
     ///   earlier releases can read their descriptors.
     package func encoded() -> Bytes {
-        let isRevised = revision > 0
-        let hasRoles = isRevised || members.contains { $0.role != .voter }
+        let hasRevision = revision > 0
+        let hasRoles = hasRevision || members.contains { $0.role != .voter }
         var writer = ByteWriter(capacity: 16 + members.count * 27)
         if kind != .queue {
             writer.write(Version.kindPrefix)
             writer.write(kind.rawValue)
         }
-        let durableVersion = isRevised ? Version.withRevisions : hasRoles ? Version.withRoles : Version.votersOnly
+        let durableVersion = hasRevision ? Version.withRevisions : hasRoles ? Version.withRoles : Version.votersOnly
         writer.write(isVolatile ? Version.volatile : durableVersion)
         writer.write(preferredLeader.rawValue)
-        if isRevised { writer.write(revision) }
+        if hasRevision { writer.write(revision) }
         writer.write(UInt8(members.count))
         for member in members {
             writer.write(member.node.rawValue)
-            writer.write(store: member.store)
+            writer.write(store: member.directoryID)
             if hasRoles { writer.write(member.role.rawValue) }
-            if isRevised { writer.write(member.since) }
+            if hasRevision { writer.write(member.since) }
         }
         return writer.take()
     }
@@ -137,22 +139,22 @@ extension GroupDescriptor {
             version = try reader.read()
         }
         guard (1...Version.withRevisions).contains(version) else { throw .invalid("descriptor version") }
-        let isRevised = version == Version.withRevisions
+        let hasRevision = version == Version.withRevisions
         let isVolatile = version == Version.volatile
         let preferred = NodeID(try reader.read(UInt16.self))
-        let revision = isRevised ? try reader.read(UInt64.self) : 0
-        guard revision <= CounterBound.stored, !isRevised || revision > 0 else { throw .invalid("revision") }
+        let revision = hasRevision ? try reader.read(UInt64.self) : 0
+        guard revision <= CounterBound.stored, !hasRevision || revision > 0 else { throw .invalid("revision") }
         let count = Int(try reader.read(UInt8.self))
         guard (1...GroupDescriptor.nodeLimit).contains(count) else { throw .invalid("member count") }
         var members: [Member] = []
         for _ in 0..<count {
             let node = NodeID(try reader.read(UInt16.self))
-            let store = try reader.readStore()
-            let role = try version == Version.withRoles || isRevised ? Role(rawValue: reader.read()) : Role.voter
+            let directoryID = try reader.readStore()
+            let role = try version == Version.withRoles || hasRevision ? Role(rawValue: reader.read()) : Role.voter
             guard let role, !members.contains(where: { $0.node == node }) else { throw .invalid("member") }
-            let since = try isRevised ? reader.read(UInt64.self) : 0
+            let since = try hasRevision ? reader.read(UInt64.self) : 0
             guard since <= CounterBound.stored else { throw .invalid("member") }
-            members.append(Member(node: node, store: store, since: since, role: role))
+            members.append(Member(node: node, directoryID: directoryID, since: since, role: role))
         }
         let voters = members.count { $0.role == .voter }
         guard (1...RaftLimits.voters).contains(voters), count - voters <= RaftLimits.learners else {

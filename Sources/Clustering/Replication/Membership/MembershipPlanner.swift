@@ -8,7 +8,7 @@ package struct MembershipPlanner {
     private let current: GroupDescriptor
     private let target: GroupDescriptor
     private let isReplaced: (GroupDescriptor.Member) -> Bool
-    private let canSpare: (NodeID) -> Bool
+    private let hasQuorumWithout: (NodeID) -> Bool
     private let staysVoter: (GroupDescriptor.Member) -> Bool
     private let hasCaughtUp: (NodeID) -> Bool
 
@@ -19,14 +19,14 @@ package struct MembershipPlanner {
     ///   - hasCaughtUp: whether the node has nearly the whole log.
     package init(
         leader: NodeID, current: GroupDescriptor, target: GroupDescriptor,
-        isReplaced: @escaping (GroupDescriptor.Member) -> Bool, canSpare: @escaping (NodeID) -> Bool,
+        isReplaced: @escaping (GroupDescriptor.Member) -> Bool, hasQuorumWithout: @escaping (NodeID) -> Bool,
         staysVoter: @escaping (GroupDescriptor.Member) -> Bool, hasCaughtUp: @escaping (NodeID) -> Bool
     ) {
         self.leader = leader
         self.current = current
         self.target = target
         self.isReplaced = isReplaced
-        self.canSpare = canSpare
+        self.hasQuorumWithout = hasQuorumWithout
         self.staysVoter = staysVoter
         self.hasCaughtUp = hasCaughtUp
     }
@@ -35,10 +35,12 @@ package struct MembershipPlanner {
     package func next() -> GroupDescriptor? {
         let others = current.members.filter { $0.node != leader }
         for member in others where isSuperseded(member) {
-            if member.role == .learner || canSpare(member.node) && !staysVoter(member) { return step(without: member) }
+            if member.role == .learner || hasQuorumWithout(member.node) && !staysVoter(member) {
+                return step(without: member)
+            }
         }
-        if let unwanted = others.first(where: { $0.role == .learner && target.member($0.node) == nil }) {
-            return step(without: unwanted)
+        if let unwantedLearner = others.first(where: { $0.role == .learner && target.member($0.node) == nil }) {
+            return step(without: unwantedLearner)
         }
         if var learner = target.members.first(where: { current.member($0.node) == nil }) {
             learner.role = .learner
@@ -46,7 +48,7 @@ package struct MembershipPlanner {
         }
         if let learner = others.first(where: { $0.role == .learner && hasCaughtUp($0.node) }) {
             // A group with the maximum number of voters must remove one before it promotes another.
-            guard !current.isFull else { return stepWithoutLeavingVoter(among: others) }
+            guard !current.hasMaximumVoters else { return stepWithoutLeavingVoter(among: others) }
             var voter = learner
             voter.role = .voter
             return step(current.members.filter { $0 != learner } + [voter])
@@ -61,18 +63,18 @@ package struct MembershipPlanner {
     package var mustRemoveLeader: Bool {
         guard target.member(leader) == nil else { return false }
         let others = current.members.filter { $0.node != leader }
-        return others == target.members || current.isFull && others.map(\.node) == target.members.map(\.node)
+        return others == target.members || current.hasMaximumVoters && others.map(\.node) == target.members.map(\.node)
     }
 
     private func stepWithoutLeavingVoter(among members: [GroupDescriptor.Member]) -> GroupDescriptor? {
-        members.first { target.member($0.node) == nil && canSpare($0.node) }.map { step(without: $0) }
+        members.first { target.member($0.node) == nil && hasQuorumWithout($0.node) }.map { step(without: $0) }
     }
 
     /// Whether the member must make way for a newer replica or data directory on the same node. A data directory
     /// unknown to the local metadata is left alone, because the metadata may lag behind the group after a restart.
     private func isSuperseded(_ member: GroupDescriptor.Member) -> Bool {
         let successor = target.member(member.node)
-        return isReplaced(member) && successor?.store != member.store
+        return isReplaced(member) && successor?.directoryID != member.directoryID
             || member.since != successor?.since ?? member.since
     }
 
@@ -90,5 +92,5 @@ package struct MembershipPlanner {
 }
 
 extension GroupDescriptor {
-    fileprivate var isFull: Bool { members.count { $0.role == .voter } >= GroupDescriptor.voterLimit }
+    fileprivate var hasMaximumVoters: Bool { members.count { $0.role == .voter } >= GroupDescriptor.voterLimit }
 }

@@ -7,7 +7,7 @@ protocol MembershipReconcilerHost: ShardContext {
     var clusterMembers: [NodeID] { get }
     var snapshotSender: SnapshotSender { get }
     var snapshotTaker: SnapshotTaker { get }
-    var stores: DirectoryRegistry { get }
+    var directories: DirectoryRegistry { get }
     var lossRecovery: LossRecovery { get }
     var balancer: LeadershipBalancer { get }
     var leaders: LeaderDirectory { get }
@@ -51,7 +51,7 @@ private struct VotelessMember {
     var process: Incarnation
     var since: Instant
     /// Whether the leader has proposed the current membership again, in case this member's disk has lost it.
-    var isReminded = false
+    var wasConfigurationRepeated = false
 }
 
 /// Changes the members of the groups that this node leads until they match the metadata.
@@ -60,15 +60,15 @@ private struct VotelessMember {
 /// log, so only `ShardConfiguration.reconciliationLimit` groups are changed at a time.
 final class MembershipReconciler {
     private unowned let shard: any MembershipReconcilerHost
-    private var running = 0
-    private var waiting = Ring<GroupID>()
+    private var runningCount = 0
+    private var waitingGroups = Ring<GroupID>()
     let voters: VoterReconciler
-    let addresses: AddressSnapshots
+    let addresses: AddressSnapshotScheduler
 
     init(_ shard: any MembershipReconcilerHost) {
         self.shard = shard
         voters = VoterReconciler(shard)
-        addresses = AddressSnapshots(shard)
+        addresses = AddressSnapshotScheduler(shard)
     }
 
     var nextDeadline: Instant { min(voters.nextDeadline, addresses.nextDeadline) }
@@ -96,8 +96,8 @@ final class MembershipReconciler {
         else { return nil }
         // Just after a start, the replayed metadata may still list a member's previous data directory.
         let isKnown = { (member: GroupDescriptor.Member) in
-            let stores = self.shard.topology.stores(of: member.node)
-            return stores.isEmpty || stores.contains { $0.store == member.store }
+            let directoryRecords = self.shard.topology.dataDirectories(of: member.node)
+            return directoryRecords.isEmpty || directoryRecords.contains { $0.directoryID == member.directoryID }
         }
         guard shard.isMetadataCurrent || replica.descriptor.members.allSatisfy(isKnown) else { return nil }
         return descriptor(
@@ -106,13 +106,13 @@ final class MembershipReconciler {
     }
 
     private func members(at placements: [QueueReplica]) -> [GroupDescriptor.Member] {
-        placements.compactMap { copy -> GroupDescriptor.Member? in
+        placements.compactMap { placement -> GroupDescriptor.Member? in
             // Skip a node whose data directory is lost or replaced until a new one has been registered.
-            let node = copy.node
-            guard let store = shard.registeredDirectory(of: node), !store.isAwaited,
-                !shard.stores.isReplaced(store, of: node)
+            let node = placement.node
+            guard let directoryID = shard.registeredDirectory(of: node), !directoryID.isAwaited,
+                !shard.directories.isReplaced(directoryID, of: node)
             else { return nil }
-            return GroupDescriptor.Member(node: node, store: store, since: copy.since)
+            return GroupDescriptor.Member(node: node, directoryID: directoryID, since: placement.since)
         }
     }
 
@@ -128,10 +128,10 @@ final class MembershipReconciler {
     /// A voter's old data directory stays while queues depend on it. If that disk comes back, its vote may be needed to
     /// readmit it. The new directory receives the metadata but does not vote yet.
     func metadataMembers(of replica: Replica) -> [GroupDescriptor.Member] {
-        members(at: shard.clusterMembers.map { QueueReplica(node: $0, since: 0) }).map { wanted in
-            guard let member = replica.descriptor.member(wanted.node), member.role == .voter,
-                member.store != wanted.store, shard.topology.isDependedOn(member.store)
-            else { return wanted }
+        members(at: shard.clusterMembers.map { QueueReplica(node: $0, since: 0) }).map { targetMember in
+            guard let member = replica.descriptor.member(targetMember.node), member.role == .voter,
+                member.directoryID != targetMember.directoryID, shard.topology.hasDependentQueues(member.directoryID)
+            else { return targetMember }
             return member
         }
     }
@@ -146,8 +146,12 @@ final class MembershipReconciler {
     /// directory, but the leaving members are released.
     private func report(on replica: Replica, _ target: GroupDescriptor) -> TopologyCommand? {
         guard let change = shard.topology.queue(group: replica.group)?.membership, !change.isSettled else { return nil }
-        let lacksJoiner = change.replicas.contains { $0.isJoining && !$0.isLeaving && target.member($0.node) == nil }
-        guard lacksJoiner else { return .queueMembersSettled(replica.group.rawValue, revision: target.revision) }
+        let lacksJoiningReplica = change.replicas.contains {
+            $0.isJoining && !$0.isLeaving && target.member($0.node) == nil
+        }
+        guard lacksJoiningReplica else {
+            return .queueMembersSettled(replica.group.rawValue, revision: target.revision)
+        }
         return change.leaving.isEmpty ? nil : .releaseLeavingMembers(replica.group.rawValue, revision: target.revision)
     }
 
@@ -155,14 +159,14 @@ final class MembershipReconciler {
 
     /// Starts to change the members of a group that this node leads, if they differ from the target. The group waits if
     /// too many others are being changed.
-    func review(_ replica: Replica) {
+    func reconcileIfNeeded(_ replica: Replica) {
         guard replica.isServing, !replica.isVolatile, !replica.isReconciling, !voters.scheduleIfResponsible(replica),
             let target = target(for: replica), !isSettled(replica, target)
         else { return }
-        guard running < shard.configuration.shardReconciliationLimit else {
+        guard runningCount < shard.configuration.shardReconciliationLimit else {
             if !replica.workFlags.awaitsReconciliation {
                 replica.workFlags.awaitsReconciliation = true
-                waiting.append(replica.group)
+                waitingGroups.append(replica.group)
             }
             return
         }
@@ -172,7 +176,7 @@ final class MembershipReconciler {
     private func begin(_ replica: Replica) {
         replica.leadership?.reconciliation.isRunning = true
         replica.followers.membership.catchUps = [:]
-        running += 1
+        runningCount += 1
         // Defer the first appends, because this may run in the middle of another group's Raft step.
         replica.leadership?.reconciliation.needsFirstAppend = true
         shard.activate(replica)
@@ -183,29 +187,30 @@ final class MembershipReconciler {
     func end(_ replica: Replica) {
         guard replica.isReconciling else { return }
         replica.leadership?.reconciliation.isRunning = false
-        precondition(running > 0, "a membership change ended that was not counted")
-        running -= 1
-        while running < shard.configuration.shardReconciliationLimit,
-            let group = waiting.popFirst()
+        precondition(runningCount > 0, "a membership change ended that was not counted")
+        runningCount -= 1
+        while runningCount < shard.configuration.shardReconciliationLimit,
+            let group = waitingGroups.popFirst()
         {
             guard let next = shard.replicas[group] else { continue }
             next.workFlags.awaitsReconciliation = false
-            review(next)
+            reconcileIfNeeded(next)
         }
     }
 
     /// Gives up this group's slot to a waiting group if the new members make no progress, for example because their
     /// disk is full. Replication to those members continues.
     private func yieldIfStuck(_ replica: Replica) {
-        guard !waiting.isEmpty, !replica.workFlags.awaitsReconciliation, !shard.snapshotSender.isSending(replica) else {
+        guard !waitingGroups.isEmpty, !replica.workFlags.awaitsReconciliation, !shard.snapshotSender.isSending(replica)
+        else {
             return
         }
-        let late = replica.followers.membership.catchUps.keys.filter { !hasCaughtUp($0, replica) }
-        guard !late.isEmpty,
-            late.allSatisfy({ replica.followers.membership.catchUps[$0]?.isStuck(now: shard.now) ?? true })
+        let laggingMembers = replica.followers.membership.catchUps.keys.filter { !hasCaughtUp($0, replica) }
+        guard !laggingMembers.isEmpty,
+            laggingMembers.allSatisfy({ replica.followers.membership.catchUps[$0]?.isStuck(now: shard.now) ?? true })
         else { return }
         replica.workFlags.awaitsReconciliation = true
-        waiting.append(replica.group)
+        waitingGroups.append(replica.group)
         end(replica)
     }
 
@@ -214,7 +219,7 @@ final class MembershipReconciler {
     /// Proposes the next configuration once the previous one is committed. A membership change that needs a
     /// disconnected node ends, and starts again when the node connects.
     func advance(_ replica: Replica) {
-        invariant(replica.isReconciling && running > 0, "a membership change advances only while it holds a slot")
+        invariant(replica.isReconciling && runningCount > 0, "a membership change advances only while it holds a slot")
         guard replica.isServing, !voters.scheduleIfResponsible(replica), let target = target(for: replica) else {
             return end(replica)
         }
@@ -238,14 +243,14 @@ final class MembershipReconciler {
                 return end(replica)
             }
             reportSettled(replica, target)
-        } else if isSurplus(replica, target), canSpare(shard.node, replica) || !hasLaggingMember(replica),
+        } else if mustHandOver(replica, target), hasQuorumWithout(shard.node, replica) || !hasLaggingMember(replica),
             let successor = shard.balancer.bestSuccessor(of: replica, among: target)
         {
             shard.balancer.transfer(replica, to: successor)
         } else if hasLaggingMember(replica) {
-            remindStuckMember(replica)
+            repeatConfigurationForStuckMember(replica)
             yieldIfStuck(replica)
-        } else if !isSurplus(replica, target) || shard.reachableVoters(of: replica).isEmpty {
+        } else if !mustHandOver(replica, target) || shard.reachableVoters(of: replica).isEmpty {
             // No membership step is possible now. Only a leader that must remove itself keeps waiting, for a successor.
             end(replica)
         }
@@ -254,8 +259,8 @@ final class MembershipReconciler {
     private func planner(for replica: Replica, _ target: GroupDescriptor) -> MembershipPlanner {
         MembershipPlanner(
             leader: shard.node, current: replica.descriptor, target: target,
-            isReplaced: { self.shard.stores.isReplaced($0.store, of: $0.node) },
-            canSpare: { self.canSpare($0, replica) },
+            isReplaced: { self.shard.directories.isReplaced($0.directoryID, of: $0.node) },
+            hasQuorumWithout: { self.hasQuorumWithout($0, replica) },
             staysVoter: { self.staysVoter($0, replica, after: target) },
             hasCaughtUp: { self.hasCaughtUp($0, replica) })
     }
@@ -279,7 +284,7 @@ final class MembershipReconciler {
         _ = shard.propose(command, now: shard.now)
     }
 
-    private func isSurplus(_ replica: Replica, _ target: GroupDescriptor) -> Bool {
+    private func mustHandOver(_ replica: Replica, _ target: GroupDescriptor) -> Bool {
         planner(for: replica, target).mustRemoveLeader
     }
 
@@ -288,13 +293,13 @@ final class MembershipReconciler {
     private func staysVoter(_ member: GroupDescriptor.Member, _ replica: Replica, after target: GroupDescriptor) -> Bool
     {
         guard shard.topology.isEnabled(.returningStores), member.role == .voter,
-            !shard.lossRecovery.isLost(member.store),
-            shard.topology.isReplaced(member.store, of: member.node),
-            !shard.topology.isRetired(member.store, of: member.node),
+            !shard.lossRecovery.isLost(member.directoryID),
+            shard.topology.isReplaced(member.directoryID, of: member.node),
+            !shard.topology.isRetired(member.directoryID, of: member.node),
             let successor = target.member(member.node), successor.since == member.since,
             replica.descriptor.members.count(where: { $0.role == .voter }) % 2 == 1
         else { return false }
-        return shard.peers[member.node]?.store != successor.store || !hasCaughtUp(member.node, replica)
+        return shard.peers[member.node]?.directoryID != successor.directoryID || !hasCaughtUp(member.node, replica)
     }
 
     // MARK: Members without a vote
@@ -302,23 +307,25 @@ final class MembershipReconciler {
     /// Proposes the current membership again for a member that has caught up but is still barred from voting. Its
     /// stored member list (`ReplicaMetadata`) may be damaged, and only a new configuration entry restores that. This is
     /// done once per start of the member's node.
-    private func remindStuckMember(_ replica: Replica) {
+    private func repeatConfigurationForStuckMember(_ replica: Replica) {
         let member = replica.followers.membership.catchUps.keys.sorted().first { member in
-            guard let catchUp = replica.followers.membership.catchUps[member], !catchUp.isReminded,
+            guard let catchUp = replica.followers.membership.catchUps[member], !catchUp.wasConfigurationRepeated,
                 catchUp.isStuck(now: shard.now),
                 isFollowing(member, replica), let progress = replica.raft.progress(of: member)
             else { return false }
-            return catchUp.isNear(progress.match, commit: replica.raft.commit) && progress.counted < progress.match
+            return catchUp.isNear(progress.match, commit: replica.raft.commit) && progress.commitMatch < progress.match
         }
         guard let member else { return }
-        if repeatConfiguration(replica) { replica.followers.membership.catchUps[member]?.isReminded = true }
+        if repeatConfiguration(replica) {
+            replica.followers.membership.catchUps[member]?.wasConfigurationRepeated = true
+        }
     }
 
     /// Proposes the current configuration again, and returns whether that was possible.
     private func repeatConfiguration(_ replica: Replica) -> Bool {
-        let before = replica.raft.configurationIndex
+        let indexBefore = replica.raft.configurationIndex
         shard.proposeConfiguration(replica, to: replica.descriptor)
-        return replica.raft.configurationIndex > before
+        return replica.raft.configurationIndex > indexBefore
     }
 
     /// Records that a member has reported that it may not vote.
@@ -329,27 +336,35 @@ final class MembershipReconciler {
         if replica.followers.membership.voteless[member]?.process != process {
             replica.followers.membership.voteless[member] = VotelessMember(process: process, since: shard.now)
         }
-        if replica.followers.membership.voteless[member]?.isReminded == false { shard.stayActive(replica) }
+        if replica.followers.membership.voteless[member]?.wasConfigurationRepeated == false {
+            shard.scheduleSweep(replica)
+        }
     }
 
     /// Proposes the current membership again if a member has caught up but is still barred from voting, because its
     /// disk may have lost the member list. Does nothing during a membership change.
-    func remindVotelessMembers(_ replica: Replica) {
+    func repeatConfigurationForVotelessMembers(_ replica: Replica) {
         guard !replica.followers.membership.voteless.isEmpty else { return }
-        guard replica.isServing, !replica.isReconciling else { return shard.stayActive(replica) }
+        guard replica.isServing, !replica.isReconciling else { return shard.scheduleSweep(replica) }
         for member in replica.followers.membership.voteless.keys.sorted() {
-            guard let known = replica.followers.membership.voteless[member], !known.isReminded else { continue }
-            guard shard.peers[member]?.process == known.process, let progress = replica.raft.progress(of: member),
-                progress.counted < progress.match
+            guard let votelessMember = replica.followers.membership.voteless[member],
+                !votelessMember.wasConfigurationRepeated
+            else { continue }
+            guard shard.peers[member]?.process == votelessMember.process,
+                let progress = replica.raft.progress(of: member),
+                progress.commitMatch < progress.match
             else {
                 replica.followers.membership.voteless[member] = nil
                 continue
             }
-            shard.stayActive(replica)
-            guard shard.now - known.since >= VotelessMember.timeout, progress.match >= replica.raft.commit else {
+            shard.scheduleSweep(replica)
+            guard shard.now - votelessMember.since >= VotelessMember.timeout, progress.match >= replica.raft.commit
+            else {
                 continue
             }
-            if repeatConfiguration(replica) { replica.followers.membership.voteless[member]?.isReminded = true }
+            if repeatConfiguration(replica) {
+                replica.followers.membership.voteless[member]?.wasConfigurationRepeated = true
+            }
         }
     }
 
@@ -357,25 +372,26 @@ final class MembershipReconciler {
 
     /// Whether the voters other than `peer` form a connected, caught-up quorum. A voter that is still catching up does
     /// not count, because a crash at that stage could leave it unable to vote.
-    func canSpare(_ peer: NodeID, _ replica: Replica) -> Bool {
+    func hasQuorumWithout(_ peer: NodeID, _ replica: Replica) -> Bool {
         let others = replica.raft.configuration.voters.filter { $0 != peer }
-        let present = others.filter { $0 == shard.node || hasCaughtUp($0, replica) }
-        return shard.upVoters(of: replica, among: present) >= others.count / 2 + 1
+        let caughtUpVoters = others.filter { $0 == shard.node || hasCaughtUp($0, replica) }
+        return shard.upVoters(of: replica, among: caughtUpVoters) >= others.count / 2 + 1
     }
 
     /// Whether a member, or the data directory that will replace it, is reachable and has nearly the whole log.
     func hasCaughtUp(_ peer: NodeID, _ replica: Replica) -> Bool {
         guard let progress = replica.raft.progress(of: peer) else { return false }
-        let counted = shard.isMember(peer, of: replica) ? progress.counted : progress.match
+        let commitMatch = shard.isMember(peer, of: replica) ? progress.commitMatch : progress.match
         if replica.raft.planted(.promotesAtOnce) { return true }
         let commit = replica.raft.commit
         var catchUp =
-            replica.followers.membership.catchUps[peer] ?? CatchUp(counted: counted, commit: commit, now: shard.now)
+            replica.followers.membership.catchUps[peer]
+            ?? CatchUp(commitMatch: commitMatch, commit: commit, now: shard.now)
         let isComplete = catchUp.isComplete(
-            counted: counted, commit: commit, received: progress.match, now: shard.now)
+            commitMatch: commitMatch, commit: commit, received: progress.match, now: shard.now)
         replica.followers.membership.catchUps[peer] = catchUp
         return isComplete && isFollowing(peer, replica) && shard.peers[peer]?.isUp ?? false
-            && progress.pendingSnapshot == nil && counted >= replica.raft.baseIndex
+            && progress.pendingSnapshot == nil && commitMatch >= replica.raft.baseIndex
     }
 
     /// Whether this leader is copying the group's data to a member that makes progress.

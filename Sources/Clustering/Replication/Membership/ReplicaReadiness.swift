@@ -4,13 +4,13 @@ import Raft
 import Topology
 
 protocol ReplicaReadinessHost: ShardContext {
-    var store: StoreID { get }
+    var directoryID: StoreID { get }
     var states: NodeStates { get }
     var isMetadataCurrent: Bool { get }
     var lifecycle: ReplicaLifecycle { get }
 
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool
-    func hearsMajority(_ replica: Replica) -> Bool
+    func isMajorityUp(_ replica: Replica) -> Bool
     func reaches(_ other: NodeID) -> Bool
     func registeredDirectory(of node: NodeID) -> StoreID?
 }
@@ -24,10 +24,10 @@ package final class ReplicaReadiness {
 
     private unowned let shard: any ReplicaReadinessHost
     /// Replicas that may not vote because their logs may lack acknowledged entries.
-    private var voteless: Set<GroupID> = []
+    private var votelessGroups: Set<GroupID> = []
     /// Replicas that have yet to become voters, or permanent learners of the metadata group.
     private var nonVoters: Set<GroupID> = []
-    private var late = LaggingReplicas()
+    private var laggingReplicas = LaggingReplicas()
     /// Set once the replicas with clients have caught up, on a shard with many replicas. Later clients do not reset it.
     private var hasCaughtUpWithClients = false
     /// When the node returned without its data; nil once the rejoin is complete.
@@ -39,22 +39,22 @@ package final class ReplicaReadiness {
 
     func replicaAdded(_ replica: Replica) {
         if !replica.hasJoined { nonVoters.insert(replica.group) }
-        if !replica.raft.mayVoteNow && !replica.isVolatile { voteless.insert(replica.group) }
+        if !replica.raft.mayVoteNow && !replica.isVolatile { votelessGroups.insert(replica.group) }
     }
 
     func replicaRemoved(_ group: GroupID) {
-        voteless.remove(group)
+        votelessGroups.remove(group)
         nonVoters.remove(group)
-        late.remove(group)
+        laggingReplicas.remove(group)
     }
 
     func configurationChanged(_ replica: Replica) {
         if replica.hasJoined { nonVoters.remove(replica.group) } else { nonVoters.insert(replica.group) }
     }
 
-    func voteLost(_ group: GroupID) { voteless.insert(group) }
+    func voteLost(_ group: GroupID) { votelessGroups.insert(group) }
 
-    func voteRegained(_ group: GroupID) { voteless.remove(group) }
+    func voteRegained(_ group: GroupID) { votelessGroups.remove(group) }
 
     // MARK: Rejoining
 
@@ -71,7 +71,8 @@ package final class ReplicaReadiness {
 
     /// Ends the rejoin once the node is a voter wherever it should be.
     func checkRejoined() {
-        guard let since = rejoiningSince, nonVoters.isEmpty, shard.topology.store(of: shard.node) == shard.store,
+        guard let since = rejoiningSince, nonVoters.isEmpty,
+            shard.topology.directoryID(of: shard.node) == shard.directoryID,
             let replica = shard.replicas[.topology], replica.applied == replica.raft.commit,
             shard.workers.sum(\.readiness.nonVoters.count) == 0
         else { return }
@@ -82,41 +83,45 @@ package final class ReplicaReadiness {
     /// The progress of restoring the replicas of a lost data directory; nil if none is missing.
     private var rejoinProgress: RejoinProgress? {
         let nonVoters = shard.workers.fromAll(\.readiness.nonVoters).joined()
-        let missing = nonVoters.compactMap { shard.topology.queue(group: $0) }.filter { wasLost($0) }
-        guard !missing.isEmpty else { return nil }
-        let whole = shard.workers.sum { $0.allReplicas.count { $0.group != .topology && $0.isVoter && !$0.isVolatile } }
-        let orphans = missing.filter { queue in queue.replicas.allSatisfy { $0.node == shard.node } }
+        let missingQueues = nonVoters.compactMap { shard.topology.queue(group: $0) }.filter { wasLost($0) }
+        guard !missingQueues.isEmpty else { return nil }
+        let restoredCount = shard.workers.sum {
+            $0.allReplicas.count { $0.group != .topology && $0.isVoter && !$0.isVolatile }
+        }
+        let orphans = missingQueues.filter { queue in queue.replicas.allSatisfy { $0.node == shard.node } }
         return RejoinProgress(
-            queues: whole + missing.count, whole: whole, orphans: orphans.map(\.group).sorted(),
-            pairs: missing.filter { $0.holders.count == 2 }.map(\.group).sorted())
+            queues: restoredCount + missingQueues.count, whole: restoredCount, orphans: orphans.map(\.group).sorted(),
+            pairs: missingQueues.filter { $0.holders.count == 2 }.map(\.group).sorted())
     }
 
     /// Whether this node's replica of a queue was lost with an earlier data directory. A replica assigned after the
     /// disk was replaced does not count: the queue keeps its previous members until the new replica has caught up.
     private func wasLost(_ queue: QueueRecord) -> Bool {
-        guard let assigned = queue.replica(on: shard.node), !assigned.isLeaving else { return false }
+        guard let assignedReplica = queue.replica(on: shard.node), !assignedReplica.isLeaving else { return false }
         // Check whether the node changed data directories after it was assigned the replica; one counter numbers both
         // events. Going back to an old directory is a change too, because it lacks what was confirmed in its absence.
-        return shard.topology.stores(of: shard.node).dropFirst().contains { $0.since >= max(queue.id, assigned.since) }
+        return shard.topology.dataDirectories(of: shard.node).dropFirst().contains {
+            $0.since >= max(queue.id, assignedReplica.since)
+        }
     }
 
     // MARK: Lagging replicas
 
     /// Whether some replica may lack entries that were committed while the node was down.
-    var hasLagging: Bool { !late.isEmpty }
+    var hasLagging: Bool { !laggingReplicas.isEmpty }
 
     /// Marks a replica as lagging, because its group may have committed entries while this node was down.
     func markLagging(_ replica: Replica) {
-        if !replica.isVolatile && !replica.isAlone { late.insert(replica.group) }
+        if !replica.isVolatile && !replica.isSoleVoter { laggingReplicas.insert(replica.group) }
     }
 
     /// A replica counts as lagging until it has replayed its own log and has stored everything that its leader had
     /// committed when this process first heard from it.
     func noteProgress(_ replica: Replica) {
-        guard late.contains(replica.group) else { return }
-        if replica.isServing { return late.remove(replica.group) }
+        guard laggingReplicas.contains(replica.group) else { return }
+        if replica.isServing { return laggingReplicas.remove(replica.group) }
         guard !replica.isCatchingUp, let commit = replica.raft.knownLeaderCommit else { return }
-        late.update(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
+        laggingReplicas.update(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
     }
 
     /// The number of replicas that are far behind or have not caught up since startup. Groups without a majority are
@@ -126,26 +131,28 @@ package final class ReplicaReadiness {
     /// Counts the replicas among these groups that are far behind or have not caught up since startup.
     package func lateReplicas(among groups: ArraySlice<GroupID>) -> Int {
         groups.count { group in
-            guard let replica = shard.replicas[group], late.contains(group) || isBehind(replica) else { return false }
-            return replica.isVoter && !replica.isVolatile && shard.hearsMajority(replica)
+            guard let replica = shard.replicas[group], laggingReplicas.contains(group) || isBehind(replica) else {
+                return false
+            }
+            return replica.isVoter && !replica.isVolatile && shard.isMajorityUp(replica)
         }
     }
 
     /// Counts this shard's voters that have not caught up since startup, in groups that have a majority. With many
     /// replicas, only those with clients count.
     private func countLateSinceStart() -> Int {
-        func counts(_ replica: Replica) -> Bool { replica.isVoter && shard.hearsMajority(replica) }
+        func isCounted(_ replica: Replica) -> Bool { replica.isVoter && shard.isMajorityUp(replica) }
         guard shard.replicas.count / Self.waitingFactor > shard.configuration.sweepLimit else {
-            return late.groups.count { shard.replicas[$0].map(counts) ?? false }
+            return laggingReplicas.groups.count { shard.replicas[$0].map(isCounted) ?? false }
         }
         guard !hasCaughtUpWithClients else { return 0 }
-        let count = shard.idle.inUse.count { late.contains($0.group) && $0.hasClients && counts($0) }
+        let count = shard.idle.inUse.count { laggingReplicas.contains($0.group) && $0.hasClients && isCounted($0) }
         hasCaughtUpWithClients = count == 0
         return count
     }
 
     private func isBehind(_ replica: Replica) -> Bool {
-        !replica.isLeader && !replica.raft.isNearlyCaughtUp || shard.idle.isOutdated(replica) && !replica.isAlone
+        !replica.isLeader && !replica.raft.isNearlyCaughtUp || shard.idle.isOutdated(replica) && !replica.isSoleVoter
     }
 
     // MARK: Readiness
@@ -157,12 +164,12 @@ package final class ReplicaReadiness {
     /// down. With thousands of replicas, only those with clients are considered; `lateReplicas` also counts idle ones.
     /// Except during a rejoin, the cost does not depend on the number of queues.
     package var serviceBlockingReason: ServiceBlockingReason? {
-        if let reason = shard.trustKeeper.blockingReason { return reason }
+        if let reason = shard.trustEnforcer.blockingReason { return reason }
         // Until the metadata log is replayed up to this start, the node does not know which replicas it should have.
         guard let metadata = shard.replicas[.topology], !shard.workers.fromAll(\.isMetadataCurrent).contains(false)
         else { return .metadataBehind }
         guard let leader = metadata.knownLeader, shard.reaches(leader) else { return .noMetadataLeader }
-        guard shard.registeredDirectory(of: shard.node) == shard.store else { return .notTakenIn }
+        guard shard.registeredDirectory(of: shard.node) == shard.directoryID else { return .notTakenIn }
         guard metadata.raft.configuration.voters.count(where: { shard.reaches($0) }) >= metadata.quorum else {
             return .cutOff
         }
@@ -179,15 +186,15 @@ package final class ReplicaReadiness {
     /// Whether this node's data directory counts towards the groups' majorities. Unlike the metadata, this reflects a
     /// wiped or restored directory at once.
     package var isReliable: Bool {
-        shard.isMetadataCurrent && !isRejoining && shard.registeredDirectory(of: shard.node) == shard.store
-            && shard.trustKeeper.blockingReason == nil && votelessReplicas == 0 && rejoinProgress == nil
+        shard.isMetadataCurrent && !isRejoining && shard.registeredDirectory(of: shard.node) == shard.directoryID
+            && shard.trustEnforcer.blockingReason == nil && votelessReplicas == 0 && rejoinProgress == nil
     }
 
     /// The number of replicas that should vote but may not, because their logs may lack acknowledged entries.
     package var votelessReplicas: Int { shard.workers.sum(\.readiness.ownVotelessReplicas) }
 
     private var ownVotelessReplicas: Int {
-        voteless.count { group in
+        votelessGroups.count { group in
             shard.replicas[group]?.isVoter ?? false
                 || shard.topology.queue(group: group)?.replica(on: shard.node).map { !$0.isLeaving } ?? false
         }

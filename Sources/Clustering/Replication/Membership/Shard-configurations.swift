@@ -7,8 +7,10 @@ import Topology
 extension Shard {
     /// Whether a node's last connection used the data directory in the group's configuration; false if it had none.
     func isMember(_ node: NodeID, of replica: Replica) -> Bool {
-        guard let member = replica.descriptor.member(node), let store = peers[node]?.store else { return false }
-        return member.store == store || planted(.acceptsAnyStore)
+        guard let member = replica.descriptor.member(node), let directoryID = peers[node]?.directoryID else {
+            return false
+        }
+        return member.directoryID == directoryID || planted(.acceptsAnyStore)
     }
 
     /// Whether a node is a connected member of the group.
@@ -21,7 +23,7 @@ extension Shard {
     func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool {
         if isMember(peer, of: replica) { return true }
         guard topology.isEnabled(.returningStores), let member = replica.descriptor.member(peer),
-            let store = peers[peer]?.store, topology.store(of: peer) == store
+            let directoryID = peers[peer]?.directoryID, topology.directoryID(of: peer) == directoryID
         else { return false }
         return replica.group == .topology
             || replica.isReconciling
@@ -33,7 +35,7 @@ extension Shard {
     }
 
     /// Whether a quorum of the group's voters is up.
-    func hearsMajority(_ replica: Replica) -> Bool {
+    func isMajorityUp(_ replica: Replica) -> Bool {
         upVoters(of: replica, among: replica.raft.configuration.voters) >= replica.quorum
     }
 
@@ -42,7 +44,7 @@ extension Shard {
         voters.count { voter in
             guard voter != node else { return true }
             guard let peer = peers[voter], peer.isUp else { return false }
-            return peer.store == nil || isMember(voter, of: replica)
+            return peer.directoryID == nil || isMember(voter, of: replica)
         }
     }
 
@@ -65,19 +67,19 @@ extension Shard {
 
     /// Adopts the configuration that the Raft core now uses.
     func configurationChanged(_ replica: Replica) {
-        let before = replica.peers
+        let previousPeers = replica.peers
         replica.adoptConfiguration()
         peers.noteMembers(of: replica)
         if replica.knownLeader == node {
-            for peer in before where !replica.peers.contains(peer) { leaders.toggleFollower(replica, peer) }
-            for peer in replica.peers where !before.contains(peer) { leaders.toggleFollower(replica, peer) }
+            for peer in previousPeers where !replica.peers.contains(peer) { leaders.toggleFollower(replica, peer) }
+            for peer in replica.peers where !previousPeers.contains(peer) { leaders.toggleFollower(replica, peer) }
         }
-        for peer in before where replica.descriptor.member(peer) == nil {
+        for peer in previousPeers where replica.descriptor.member(peer) == nil {
             replica.leadership?.waitingAppends[peer] = nil
             replica.readBuffers[.follower(peer)] = nil
-            replica.followers.heard[peer] = nil
+            replica.followers.unansweredSince[peer] = nil
         }
-        if replica.group == .topology { areMembersNew = true }
+        if replica.group == .topology { haveMembersChanged = true }
         output.events.append(.membersChanged(replica.group, replica.configurationIndex))
         if replica.isLeader {
             note(.membersChanged(replica.group, replica.descriptor.members.map(\.node)), of: replica)

@@ -56,40 +56,47 @@ package struct VoterPlanner {
     /// Removes the learners that have left, or else adds the missing nodes. A node's new data directory is added in a
     /// step of its own, so that it does not inherit the progress of the old one.
     package func learnerStep() -> Step? {
-        let kept = current.members.filter { $0.role == .voter || belongs($0) }
-        guard kept.count == current.members.count else { return .configure(descriptor(kept)) }
-        let room = max(0, GroupDescriptor.nodeLimit - kept.count)
-        let missing = nodes.filter { current.member($0.node) == nil }.prefix(room)
+        let keptMembers = current.members.filter { $0.role == .voter || isTargetMember($0) }
+        guard keptMembers.count == current.members.count else { return .configure(descriptor(keptMembers)) }
+        let freeSlots = max(0, GroupDescriptor.nodeLimit - keptMembers.count)
+        let missing = nodes.filter { current.member($0.node) == nil }.prefix(freeSlots)
         guard !missing.isEmpty else { return nil }
-        return .configure(descriptor(kept + missing.map { Member(node: $0.node, store: $0.store, role: .learner) }))
+        return .configure(
+            descriptor(keptMembers + missing.map { Member(node: $0.node, directoryID: $0.directoryID, role: .learner) })
+        )
     }
 
     /// Promotes or demotes one member. Returns nil if the voters are right, or if no step is safe now.
     package func voterStep() -> Step? {
         guard hasLiveQuorum else { return nil }
         let count = VoterPlanner.voterCount(ofNodes: nodes.count)
-        let wanted = choose(count)
-        let unwanted = voters.filter { !wanted.contains($0) }
-        let leaving = unwanted.min { departureRank($0) < departureRank($1) }
+        let targetVoters = chooseVoters(count)
+        let surplusVoters = voters.filter { !targetVoters.contains($0) }
+        let leavingVoter = surplusVoters.min { departureRank($0) < departureRank($1) }
         // Do not demote a working voter for a better count or zone spread while a chosen voter is unavailable.
-        if voters.count >= count, let leaving, isLive(leaving), belongs(leaving), !wanted.allSatisfy(isLive) {
+        if voters.count >= count, let leavingVoter, isLive(leavingVoter), isTargetMember(leavingVoter),
+            !targetVoters.allSatisfy(isLive)
+        {
             return nil
         }
-        if voters.count <= count, let successor = wanted.first(where: { $0.role == .learner }) {
+        if voters.count <= count, let successor = targetVoters.first(where: { $0.role == .learner }) {
             return .configure(changing(successor, to: .voter))
         }
-        guard let leaving, hasLiveQuorum(among: voters.filter { $0 != leaving }) else { return nil }
-        guard leaving.node != leader else {
-            let staying = wanted.filter { $0.role == .voter && isLive($0) }
-            return .handOver(among: descriptor(staying.isEmpty ? voters.filter { $0 != leaving } : staying))
+        guard let leavingVoter, hasLiveQuorum(among: voters.filter { $0 != leavingVoter }) else { return nil }
+        guard leavingVoter.node != leader else {
+            let remainingVoters = targetVoters.filter { $0.role == .voter && isLive($0) }
+            return .handOver(
+                among: descriptor(remainingVoters.isEmpty ? voters.filter { $0 != leavingVoter } : remainingVoters))
         }
-        guard belongs(leaving) else { return .configure(descriptor(current.members.filter { $0 != leaving })) }
-        return .configure(changing(leaving, to: .learner))
+        guard isTargetMember(leavingVoter) else {
+            return .configure(descriptor(current.members.filter { $0 != leavingVoter }))
+        }
+        return .configure(changing(leavingVoter, to: .learner))
     }
 
     /// Returns the members that should vote.
-    private func choose(_ count: Int) -> [Member] {
-        var candidates = current.members.filter { belongs($0) && ($0.role == .voter || isLive($0)) }
+    private func chooseVoters(_ count: Int) -> [Member] {
+        var candidates = current.members.filter { isTargetMember($0) && ($0.role == .voter || isLive($0)) }
         var chosen: [Member] = []
         while chosen.count < count,
             let best = candidates.min(by: { rank($0, after: chosen) < rank($1, after: chosen) })
@@ -111,11 +118,11 @@ package struct VoterPlanner {
     /// The voter with the lowest rank is demoted first.
     private func departureRank(_ member: Member) -> (Int, Int, Int, NodeID) {
         let inZone = voters.count { zones[$0.node] == zones[member.node] }
-        let usefulness = !isLive(member) ? 0 : belongs(member) ? 2 : 1
+        let usefulness = !isLive(member) ? 0 : isTargetMember(member) ? 2 : 1
         return (usefulness, member.node == leader ? 1 : 0, -inZone, member.node)
     }
 
-    private func belongs(_ member: Member) -> Bool { nodes.contains { $0.isSame(as: member) } }
+    private func isTargetMember(_ member: Member) -> Bool { nodes.contains { $0.isSame(as: member) } }
 
     private func isLive(_ member: Member) -> Bool { health[member.node]?.isLive ?? false }
 

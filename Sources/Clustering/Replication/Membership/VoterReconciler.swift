@@ -7,15 +7,15 @@ final class VoterReconciler {
     private static let reviewInterval = Interval.milliseconds(250)
     /// How long the voters must be stable, with a live quorum, before they change again. This exceeds a metadata lease,
     /// because the majorities of configurations that are two steps apart need not overlap.
-    private static let settlingTime = Interval.seconds(3)
+    private static let requiredStableTime = Interval.seconds(3)
 
     private unowned let shard: any MembershipReconcilerHost
     private(set) var nextDeadline = Instant.distantFuture
-    /// The term in which `observations` and `settledSince` were recorded.
+    /// The term in which `observations` and `stableSince` were recorded.
     private var term = Term.zero
     private var observations: [NodeID: (isLive: Bool, since: Instant)] = [:]
     /// Since when the voters have been committed and have had a live quorum.
-    private var settledSince: Instant?
+    private var stableSince: Instant?
 
     init(_ shard: any MembershipReconcilerHost) { self.shard = shard }
 
@@ -34,11 +34,11 @@ final class VoterReconciler {
         let nodes = shard.clusterMembers
         guard nodes.count > 3 else { return false }
         return replica.descriptor.hasPermanentLearners(in: .topology) || nodes.count > GroupDescriptor.voterLimit
-            || nodes.contains { replica.descriptor.member($0) == nil && !hasReplacedStore($0) }
+            || nodes.contains { replica.descriptor.member($0) == nil && !hasReplacedDirectory($0) }
     }
 
-    private func hasReplacedStore(_ node: NodeID) -> Bool {
-        shard.topology.stores(of: node).dropLast().last.map { !$0.isGone } ?? false
+    private func hasReplacedDirectory(_ node: NodeID) -> Bool {
+        shard.topology.dataDirectories(of: node).dropLast().last.map { !$0.isGone } ?? false
     }
 
     func runTimers() {
@@ -47,7 +47,7 @@ final class VoterReconciler {
         guard let replica = shard.replicas[.topology] else { return }
         guard isResponsible(for: replica) else {
             term = .zero
-            return shard.membership.review(replica)
+            return shard.membership.reconcileIfNeeded(replica)
         }
         guard replica.raft.configurationIndex <= replica.raft.commit else {
             nextDeadline = shard.now + shard.configuration.sweepInterval
@@ -56,12 +56,13 @@ final class VoterReconciler {
         nextDeadline = shard.now + Self.reviewInterval
         observe(replica)
         let planner = makePlanner(for: replica)
-        settledSince = planner.hasLiveQuorum ? settledSince ?? shard.now : nil
+        stableSince = planner.hasLiveQuorum ? stableSince ?? shard.now : nil
         if let step = planner.learnerStep() {
             take(step, replica)
-        } else if let since = settledSince, shard.now - since >= Self.settlingTime, let step = planner.voterStep() {
+        } else if let since = stableSince, shard.now - since >= Self.requiredStableTime, let step = planner.voterStep()
+        {
             take(step, replica)
-            if replica.raft.configurationIndex > replica.raft.commit { settledSince = nil }
+            if replica.raft.configurationIndex > replica.raft.commit { stableSince = nil }
         }
     }
 
@@ -69,7 +70,7 @@ final class VoterReconciler {
         if term != replica.raft.term {
             term = replica.raft.term
             observations = [:]
-            settledSince = nil
+            stableSince = nil
         }
         observations = observations.filter { replica.descriptor.member($0.key) != nil }
         for node in replica.descriptor.members.map(\.node) {
@@ -80,7 +81,7 @@ final class VoterReconciler {
 
     private func couldVote(_ peer: NodeID, _ replica: Replica) -> Bool {
         guard shard.isMember(peer, of: replica), let progress = replica.raft.progress(of: peer) else { return false }
-        return shard.membership.hasCaughtUp(peer, replica) && progress.counted >= progress.match
+        return shard.membership.hasCaughtUp(peer, replica) && progress.commitMatch >= progress.match
     }
 
     private func makePlanner(for replica: Replica) -> VoterPlanner {
@@ -88,11 +89,11 @@ final class VoterReconciler {
         var health: [NodeID: VoterPlanner.Health] = [:]
         for (node, observed) in observations {
             if !shard.planted(.choosesVotersWithoutZones) { zones[node] = shard.topology.zone(of: node) }
-            let hasLasted = shard.now - observed.since >= shard.configuration.voterReplacementDelay
+            let hasDelayPassed = shard.now - observed.since >= shard.configuration.voterReplacementDelay
             if observed.isLive {
-                health[node] = hasLasted ? .steady : .fresh
+                health[node] = hasDelayPassed ? .steady : .fresh
             } else {
-                health[node] = hasLasted && !shard.planted(.keepsAbsentVoters) ? .absent : .interrupted
+                health[node] = hasDelayPassed && !shard.planted(.keepsAbsentVoters) ? .absent : .interrupted
             }
         }
         return VoterPlanner(
@@ -106,8 +107,8 @@ final class VoterReconciler {
             shard.proposeConfiguration(replica, to: next)
             shard.activate(replica)
             shard.enqueue(replica)
-        case .handOver(let staying):
-            guard let successor = shard.balancer.bestSuccessor(of: replica, among: staying) else { return }
+        case .handOver(let remainingVoters):
+            guard let successor = shard.balancer.bestSuccessor(of: replica, among: remainingVoters) else { return }
             shard.balancer.transfer(replica, to: successor)
         }
     }

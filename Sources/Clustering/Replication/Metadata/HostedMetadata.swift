@@ -20,10 +20,10 @@ final class HostedMetadata: HostedMachine {
     /// queue could be placed on a disk that has been replaced.
     func startServing() {
         guard let leadership = replica.leadership else { return }
-        let waiting = leadership.pending
+        let waitingCommands = leadership.pending
         leadership.pending.removeAll()
-        shard.stores.checkAllDirectories()
-        leadership.pending.append(waiting)
+        shard.directories.checkAllDirectories()
+        leadership.pending.append(waitingCommands)
         shard.enqueue(replica)
         shard.metadataProposer.raiseFeatureLevelIfPossible()
         for peer in shard.peerNodes where !shard.isUp(peer) { shard.absences.watch(peer) }

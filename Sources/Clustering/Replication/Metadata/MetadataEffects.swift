@@ -23,11 +23,11 @@ struct MetadataEffects {
     func apply(_ entry: Entry) {
         invariant(shard.isMain, "only the main shard applies the metadata log")
         var results: [TopologyApplied] = []
-        var unpublished = withdrawReplayedVersion()
+        var unpublishedResults = withdrawReplayedVersion()
         shard.topology.apply(entry, into: &results)
-        unpublished += results
-        if !unpublished.isEmpty {
-            shard.output.topologySteps.append(.applied(shard.topology.version(after: unpublished)))
+        unpublishedResults += results
+        if !unpublishedResults.isEmpty {
+            shard.output.topologySteps.append(.applied(shard.topology.version(after: unpublishedResults)))
         }
         for applied in results {
             if applied.request.node == shard.node && applied.request.incarnation == shard.incarnation {
@@ -39,7 +39,7 @@ struct MetadataEffects {
                 }
             }
             for change in applied.changes { perform(change, at: entry.index) }
-            shard.absences.noteClaim(applied.outcome)
+            shard.absences.noteRedeclaration(applied.outcome)
             shard.output.topologyApplied.append(applied)
         }
         shard.metadataProposer.forwardDue()
@@ -58,14 +58,14 @@ struct MetadataEffects {
     private func perform(_ change: TopologyChange, at index: LogIndex) {
         switch change {
         case .queueCreated(let record):
-            shard.lifecycle.host(record)
+            shard.lifecycle.createIfAssigned(record)
             // During startup, a group may elect its leader before the metadata names its members.
-            if let replica = shard.replicas[record.group] { shard.membership.review(replica) }
+            if let replica = shard.replicas[record.group] { shard.membership.reconcileIfNeeded(replica) }
         case .queueMembersChanged(let record):
-            shard.lifecycle.host(record)
-            if let replica = shard.replicas[record.group] { shard.membership.review(replica) }
+            shard.lifecycle.createIfAssigned(record)
+            if let replica = shard.replicas[record.group] { shard.membership.reconcileIfNeeded(replica) }
         case .queueLeft(let record, let nodes):
-            if nodes.contains(shard.node) { shard.lifecycle.leave(record, at: index) }
+            if nodes.contains(shard.node) { shard.lifecycle.removeIfUnassigned(record, at: index) }
             // Wake the group's leader, so that it ends its completed membership change.
             if let replica = shard.replicas[record.group], replica.isReconciling { shard.enqueue(replica) }
         case .nodeRegistered(let record):
@@ -73,12 +73,12 @@ struct MetadataEffects {
             if shard.topologyLeader == shard.node && !shard.peerNodes.contains(record.id) && record.id != shard.node {
                 shard.note(.nodeJoined(record.id))
             }
-            shard.followMembers()
-        case .nodeForgotten(let forgotten):
-            if shard.topologyLeader == shard.node { shard.note(.nodeLeft(forgotten)) }
-            shard.followMembers()
+            shard.syncPeersWithMembers()
+        case .nodeForgotten(let forgottenNode):
+            if shard.topologyLeader == shard.node { shard.note(.nodeLeft(forgottenNode)) }
+            shard.syncPeersWithMembers()
         case .zoneChanged:
-            if let metadata = shard.replicas[.topology] { shard.membership.review(metadata) }
+            if let metadata = shard.replicas[.topology] { shard.membership.reconcileIfNeeded(metadata) }
         case .featureLevelRaised(let level):
             if shard.isMain { shard.output.events.append(.featureLevelRaised(level)) }
             if !shard.startHistories.isRecorded { shard.startHistories.write() }
@@ -89,15 +89,15 @@ struct MetadataEffects {
             shard.leaders.groupDeleted(record.group)
             shard.workers.groupDeleted(record.group)
             shard.removeReplica(record.group, at: index)
-        case .storeReplaced(let peer, let store): shard.stores.storeReplaced(of: peer, by: store)
+        case .storeReplaced(let peer, let directoryID): shard.directories.directoryReplaced(of: peer, by: directoryID)
         case .storeRetired(let peer, _):
-            shard.stores.checkRetired(peer)
-            if let metadata = shard.replicas[.topology] { shard.membership.review(metadata) }
+            shard.directories.checkRetired(peer)
+            if let metadata = shard.replicas[.topology] { shard.membership.reconcileIfNeeded(metadata) }
         case .nodeIncarnation(shard.node, shard.incarnation):
             if shard.lifecycle.hasGroupsAwaitingDescriptor { shard.lifecycle.hostAllQueues() }
             shard.lossRecovery.removeOrphans()
         case .replaced:
-            shard.followMembers()
+            shard.syncPeersWithMembers()
         default:
             break
         }
@@ -123,14 +123,17 @@ struct MetadataEffects {
             }
         }
         shard.lifecycle.removeDeleted(at: index)
-        for replica in shard.allReplicas { shard.membership.review(replica) }
+        for replica in shard.allReplicas { shard.membership.reconcileIfNeeded(replica) }
         for peer in [shard.node] + shard.peerNodes {
-            let before = older.store(of: peer) ?? shard.initialMembers.first { $0.node == peer }?.store
-            if let before, let store = newer.store(of: peer), store != before {
-                shard.stores.storeReplaced(of: peer, by: store)
+            let previousDirectoryID =
+                older.directoryID(of: peer) ?? shard.initialMembers.first { $0.node == peer }?.directoryID
+            if let previousDirectoryID, let directoryID = newer.directoryID(of: peer),
+                directoryID != previousDirectoryID
+            {
+                shard.directories.directoryReplaced(of: peer, by: directoryID)
             }
         }
-        shard.stores.metadataRestored()
+        shard.directories.metadataRestored()
         shard.metadataProposer.metadataReplaced(by: newer)
         // Give the other threads the snapshot even if nothing visible changed: they need it to deduplicate requests.
         if newer.lastApplied != older.lastApplied { shard.output.topologySteps.append(.replaced(by: newer)) }

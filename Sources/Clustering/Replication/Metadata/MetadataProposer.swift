@@ -7,7 +7,7 @@ protocol MetadataProposerHost: ShardContext {
     var topologyLeader: NodeID? { get }
     var clusterMembers: [NodeID] { get }
     var isZonePending: Bool { get }
-    var stores: DirectoryRegistry { get }
+    var directories: DirectoryRegistry { get }
 
     func blockingReason(to feature: ClusterFeature) -> String?
     func submit(_ batch: Proposal, to replica: Replica)
@@ -52,8 +52,8 @@ final class MetadataProposer {
 
     /// Answers the pending requests that a metadata snapshot has already applied, and resends the others.
     func metadataReplaced(by newer: Topology) {
-        let answered = requests.takeApplied(in: newer)
-        for (request, outcome) in zip(answered, newer.answers(to: answered.map(\.command))) {
+        let appliedRequests = requests.takeApplied(in: newer)
+        for (request, outcome) in zip(appliedRequests, newer.answers(to: appliedRequests.map(\.command))) {
             shard.output.topologyApplied.append(TopologyApplied(request: request.id, outcome: outcome, changes: []))
         }
         if !requests.isEmpty { forward(requests.encoded) }
@@ -110,7 +110,7 @@ final class MetadataProposer {
         guard requests.nextDeadline <= shard.now else { return }
         while let counter = requests.popExpired(now: shard.now) { shard.output.topologyExpired.append(counter) }
         forwardDue()
-        shard.stores.checkAllDirectories()
+        shard.directories.checkAllDirectories()
     }
 
     /// On the leader, raises the feature level to the highest that all nodes support. All of them must be connected,
@@ -121,8 +121,8 @@ final class MetadataProposer {
             return
         }
         for member in shard.clusterMembers where member != shard.node {
-            guard let peer = shard.peers[member], peer.isLinked, let known = peer.featureLevel else { return }
-            level = min(level, known)
+            guard let peer = shard.peers[member], peer.isLinked, let peerLevel = peer.featureLevel else { return }
+            level = min(level, peerLevel)
         }
         let term = replica.raft.term
         guard level > shard.topology.featureLevel,

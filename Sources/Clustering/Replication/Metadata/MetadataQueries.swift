@@ -20,7 +20,7 @@ package final class MetadataQueries {
         /// The index that the replicas must apply; nil until the leader has reported it.
         var index: LogIndex?
         /// The other nodes that have not confirmed yet that they have applied the metadata up to `index`.
-        var behind: Set<NodeID>
+        var laggingNodes: Set<NodeID>
         var deadline: Instant
     }
 
@@ -36,7 +36,7 @@ package final class MetadataQueries {
     /// Peers' requests that wait for an index that this node has not applied yet.
     private var waitingRequests: [MetadataSyncRequest] = []
     /// The highest index that each peer has reported to `awaitFollowers`.
-    private var reported: [NodeID: LogIndex] = [:]
+    private var reportedIndices: [NodeID: LogIndex] = [:]
     /// Whether the metadata leader did not answer the last query in time.
     private var isLeaderSilent = false
     private(set) var nextDeadline = Instant.distantFuture
@@ -51,7 +51,7 @@ package final class MetadataQueries {
     package func confirmMetadata(now: Instant) -> UInt64 {
         shard.now = now
         let timeout = isLeaderSilent ? Self.shortTimeout : Self.leaderTimeout
-        return open(MetadataQuery(index: nil, behind: [], deadline: now + timeout)) { askLeader($0) }
+        return startQuery(MetadataQuery(index: nil, laggingNodes: [], deadline: now + timeout)) { askLeader($0) }
     }
 
     /// Asks whether all serving nodes have applied the metadata as far as this node has. A slow node is never skipped,
@@ -62,11 +62,11 @@ package final class MetadataQueries {
         shard.now = now
         let others = Set(
             shard.peerNodes.filter {
-                shard.states[$0] == .serving && supportsQueries($0) && reported[$0] != shard.topologyApplied
+                shard.states[$0] == .serving && supportsQueries($0) && reportedIndices[$0] != shard.topologyApplied
             })
         let query = MetadataQuery(
-            index: shard.topologyApplied, behind: others, deadline: now + Self.followerTimeout)
-        return open(query) { number in
+            index: shard.topologyApplied, laggingNodes: others, deadline: now + Self.followerTimeout)
+        return startQuery(query) { number in
             for other in others.sorted() { sendRequest(number, through: shard.topologyApplied, of: other) }
         }
     }
@@ -75,19 +75,19 @@ package final class MetadataQueries {
     /// is exempt: it applies `index` before it serves clients. One that seems dead is not, as a firewall may hide it.
     package func isAppliedByRunningPeers(_ index: LogIndex) -> Bool {
         shard.peerNodes.allSatisfy { peer in
-            if reported[peer, default: .zero] >= index { return true }
-            guard let started = shard.topology.incarnation(of: peer) else { return true }
+            if reportedIndices[peer, default: .zero] >= index { return true }
+            guard let recordedIncarnation = shard.topology.incarnation(of: peer) else { return true }
             guard let process = shard.peers[peer]?.process else { return false }
-            return process > started
+            return process > recordedIncarnation
         }
     }
 
-    private func open(_ query: MetadataQuery, _ ask: (UInt64) -> Void) -> UInt64 {
+    private func startQuery(_ query: MetadataQuery, _ sendQuery: (UInt64) -> Void) -> UInt64 {
         let number = shard.nextRequestID()
         queries[number] = query
         nextDeadline = min(nextDeadline, shard.now + Self.retryInterval)
-        ask(number)
-        settle(number)
+        sendQuery(number)
+        completeIfReady(number)
         return number
     }
 
@@ -150,7 +150,7 @@ package final class MetadataQueries {
             return send(.metadataAnswer, requestID, shard.topologyApplied, to: requester)
         }
         queries[requestID]?.index = shard.topologyApplied
-        settle(requestID)
+        completeIfReady(requestID)
     }
 
     func receive(metadataAnswer content: Bytes, from other: NodeID) throws(DecodingFailure) {
@@ -158,8 +158,10 @@ package final class MetadataQueries {
         isLeaderSilent = false
         guard let query = queries[number] else { return }
         if query.index == nil { queries[number]?.index = index }
-        if queries[number]?.behind.remove(other) != nil { reported[other] = max(reported[other] ?? .zero, index) }
-        settle(number)
+        if queries[number]?.laggingNodes.remove(other) != nil {
+            reportedIndices[other] = max(reportedIndices[other] ?? .zero, index)
+        }
+        completeIfReady(number)
     }
 
     /// Decodes the query ID and the index of a request or response.
@@ -172,14 +174,14 @@ package final class MetadataQueries {
 
     // MARK: Progress
 
-    /// Reviews the queries without waiting for the next retry, because a node is down or the leader has changed.
-    func review() { if !queries.isEmpty { nextDeadline = shard.now } }
+    /// Checks the queries without waiting for the next retry, because a node is down or the leader has changed.
+    func retryNow() { if !queries.isEmpty { nextDeadline = shard.now } }
 
     /// Answers the requests and queries that waited for the local replica to apply more entries.
     func metadataAdvanced() {
         if !waitingRequests.isEmpty { releaseRequests() }
         guard !queries.isEmpty else { return }
-        for number in queries.keys.sorted() { settle(number) }
+        for number in queries.keys.sorted() { completeIfReady(number) }
     }
 
     /// Passes the requests whose index has been applied to the shard's output, to be answered.
@@ -189,9 +191,9 @@ package final class MetadataQueries {
         waitingRequests.removeAll { $0.index <= applied }
     }
 
-    private func settle(_ number: UInt64) {
+    private func completeIfReady(_ number: UInt64) {
         guard let query = queries[number], let index = query.index, index <= shard.topologyApplied,
-            query.behind.isEmpty
+            query.laggingNodes.isEmpty
         else { return }
         queries[number] = nil
         isLeaderSilent = false
@@ -206,14 +208,14 @@ package final class MetadataQueries {
         for (number, query) in queries.sorted(by: { $0.key < $1.key }) {
             guard query.deadline > shard.now else {
                 queries[number] = nil
-                if query.behind.isEmpty { isLeaderSilent = true }
+                if query.laggingNodes.isEmpty { isLeaderSilent = true }
                 shard.output.metadataAnswers.append((number, false))
                 continue
             }
             if query.index == nil { askLeader(number) }
             // Stop waiting for nodes that are down. When one returns, it checks its metadata against the leader's.
-            for other in query.behind where !shard.isUp(other) { queries[number]?.behind.remove(other) }
-            settle(number)
+            for other in query.laggingNodes where !shard.isUp(other) { queries[number]?.laggingNodes.remove(other) }
+            completeIfReady(number)
         }
     }
 }

@@ -7,21 +7,21 @@ package import Topology
 /// and is answered when it is first applied locally. The metadata deduplicates only `Topology.requestWindow` requests
 /// per process, so a request that is at least that far ahead of the oldest pending one is held back.
 package struct TopologyRequests {
-    private struct Pending {
+    private struct PendingRequest {
         var counter: UInt64
         var encoded: Bytes
         var deadline: Instant
     }
 
-    private var pending = Ring<Pending>()
+    private var sentRequests = Ring<PendingRequest>()
     /// Metadata requests not sent yet, because the cluster deduplicates only a limited window of requests per node.
-    private var held = Ring<Pending>()
+    private var unsentRequests = Ring<PendingRequest>()
     private var counter: UInt64 = 0
 
     package init() {}
 
-    package var isEmpty: Bool { pending.isEmpty }
-    package var nextDeadline: Instant { pending.first?.deadline ?? .distantFuture }
+    package var isEmpty: Bool { sentRequests.isEmpty }
+    package var nextDeadline: Instant { sentRequests.first?.deadline ?? .distantFuture }
 
     /// Adds a request, and returns it with whether it may be sent now. If not, `takeDue` returns it later.
     package mutating func add(
@@ -32,23 +32,23 @@ package struct TopologyRequests {
         var writer = ByteWriter(capacity: 256)
         TopologyRequest(id: id, command: command).encode(into: &writer)
         let encoded = writer.take()
-        let request = Pending(counter: counter, encoded: encoded, deadline: deadline)
-        let isDue = held.isEmpty && isWithinWindow(counter)
-        if isDue { pending.append(request) } else { held.append(request) }
+        let request = PendingRequest(counter: counter, encoded: encoded, deadline: deadline)
+        let isDue = unsentRequests.isEmpty && isWithinWindow(counter)
+        if isDue { sentRequests.append(request) } else { unsentRequests.append(request) }
         return (id, encoded, isDue)
     }
 
     private func isWithinWindow(_ counter: UInt64) -> Bool {
-        counter - (pending.first?.counter ?? counter) < Topology.requestWindow
+        counter - (sentRequests.first?.counter ?? counter) < Topology.requestWindow
     }
 
     /// Removes a request that was applied locally, or rejected before it was sent.
     package mutating func applied(_ counter: UInt64) {
-        TopologyRequests.remove(counter, from: &pending)
-        TopologyRequests.remove(counter, from: &held)
+        TopologyRequests.remove(counter, from: &sentRequests)
+        TopologyRequests.remove(counter, from: &unsentRequests)
     }
 
-    private static func remove(_ counter: UInt64, from requests: inout Ring<Pending>) {
+    private static func remove(_ counter: UInt64, from requests: inout Ring<PendingRequest>) {
         guard requests.contains(where: { $0.counter == counter }) else { return }
         if requests.first?.counter == counter {
             requests.popFirst()
@@ -62,9 +62,9 @@ package struct TopologyRequests {
     /// Returns the unsent metadata requests that now fit the deduplication window, in order, and marks them as sent.
     package mutating func takeDue() -> [Bytes] {
         var due: [Bytes] = []
-        while let next = held.first, isWithinWindow(next.counter) {
-            held.popFirst()
-            pending.append(next)
+        while let next = unsentRequests.first, isWithinWindow(next.counter) {
+            unsentRequests.popFirst()
+            sentRequests.append(next)
             due.append(next.encoded)
         }
         return due
@@ -72,7 +72,7 @@ package struct TopologyRequests {
 
     /// Removes and returns the pending requests that a metadata snapshot has already applied.
     package mutating func takeApplied(in topology: Topology) -> [TopologyRequest] {
-        let requests = pending.compactMap { request in
+        let requests = sentRequests.compactMap { request in
             request.encoded.withUnsafeBytes { buffer in
                 var reader = ByteReader(buffer)
                 return try? TopologyRequest(decoding: &reader)
@@ -83,12 +83,12 @@ package struct TopologyRequests {
     }
 
     /// The requests that have been sent, in order, for retransmission.
-    package var encoded: [Bytes] { pending.map(\.encoded) }
+    package var encoded: [Bytes] { sentRequests.map(\.encoded) }
 
     /// Removes the oldest pending request if its deadline has passed, and returns its counter.
     package mutating func popExpired(now: Instant) -> UInt64? {
-        guard let first = pending.first, first.deadline <= now else { return nil }
-        pending.popFirst()
+        guard let first = sentRequests.first, first.deadline <= now else { return nil }
+        sentRequests.popFirst()
         return first.counter
     }
 }

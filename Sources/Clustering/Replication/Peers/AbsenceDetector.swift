@@ -32,18 +32,18 @@ package final class AbsenceDetector {
     /// The timeout once most nodes of a large cluster have answered about a process that seems to have ended.
     private static let stragglerTimeout = Interval.milliseconds(50)
     /// The interval at which the other nodes are asked again about a process that seems to have ended.
-    private static let endInterval = Interval.milliseconds(50)
+    private static let endedProcessInterval = Interval.milliseconds(50)
 
     private unowned let shard: any AbsenceDetectorHost
     /// When each absent node is checked next.
     private var due = DeadlineQueue<NodeID>()
     private var probes: [NodeID: Probe] = [:]
     /// The ids of each absent node's queues that clients have declared again since it fell silent.
-    private var claims: [NodeID: (lostAt: Instant, queues: Set<UInt64>)] = [:]
+    private var redeclaredQueues: [NodeID: (lostAt: Instant, queues: Set<UInt64>)] = [:]
     /// The time of each absent node's next check. Other entries in `due` have been superseded.
     private var nextChecks: [NodeID: Instant] = [:]
     /// The time from which silence is measured for a node that has never sent this process a heartbeat.
-    private var firstWatch: Instant?
+    private var firstCheckAt: Instant?
 
     init(_ shard: any AbsenceDetectorHost) { self.shard = shard }
 
@@ -52,15 +52,15 @@ package final class AbsenceDetector {
     /// Schedules the next check of a node whose heartbeats are missing.
     func watch(_ peer: NodeID) {
         probes[peer] = nil
-        if firstWatch == nil { firstWatch = shard.now }
-        let isFresh =
+        if firstCheckAt == nil { firstCheckAt = shard.now }
+        let hasJustEnded =
             shard.peers[peer].map { $0.end == .probable && shard.now - $0.lostAt < shard.configuration.lossDelay }
             ?? false
-        schedule(peer, at: shard.now + (isFresh ? Self.endInterval : shard.configuration.lossDelay))
+        schedule(peer, at: shard.now + (hasJustEnded ? Self.endedProcessInterval : shard.configuration.lossDelay))
     }
 
     /// On the metadata leader, records that a client has redeclared a node-local queue of an unreachable node.
-    func noteClaim(_ outcome: TopologyOutcome) {
+    func noteRedeclaration(_ outcome: TopologyOutcome) {
         guard let queue = shard.topology.existingQueue(foundBy: outcome),
             case .transient(let owner, let process, _) = queue.placement, let state = shard.peers[owner],
             incarnationWithQueues(owner) != nil
@@ -70,8 +70,8 @@ package final class AbsenceDetector {
             if state.incarnation ?? process > process { _ = shard.propose(.nodeLost(owner, process), now: shard.now) }
             return
         }
-        if claims[owner]?.lostAt != state.lostAt { claims[owner] = (state.lostAt, []) }
-        claims[owner]?.queues.insert(queue.id)
+        if redeclaredQueues[owner]?.lostAt != state.lostAt { redeclaredQueues[owner] = (state.lostAt, []) }
+        redeclaredQueues[owner]?.queues.insert(queue.id)
         schedule(owner, at: shard.now)
     }
 
@@ -92,36 +92,36 @@ package final class AbsenceDetector {
         guard let state = shard.peers[peer], !state.isUp, state.end == .probable || incarnationWithQueues(peer) != nil
         else {
             probes[peer] = nil
-            claims[peer] = nil
+            redeclaredQueues[peer] = nil
             return
         }
-        let silence = shard.now - max(state.lostAt, firstWatch ?? shard.now)
+        let silence = shard.now - max(state.lostAt, firstCheckAt ?? shard.now)
         // A silent node is disconnected even if it is only paused, so a closed link is no reason to delete its queues
         // early. The exception is a cluster with older releases, where keeping them blocks clients and publishers.
         let mayBePaused = state.isLinked || shard.topology.isEnabled(.fencedDeletions)
         let limit = max(mayBePaused ? shard.configuration.sessionExpiry : .zero, shard.configuration.lossDelay)
         let isLost = state.end != .open && !state.isLinked || silence >= limit
-        let isClaimed = claims[peer]?.lostAt == state.lostAt && silence >= Takeover.delay
-        guard isLost || isClaimed else { return watch(peer) }
+        let hasRedeclaredQueues = redeclaredQueues[peer]?.lostAt == state.lostAt && silence >= Takeover.delay
+        guard isLost || hasRedeclaredQueues else { return watch(peer) }
         if state.end != .certain {
             guard let probe = probes[peer] else { return startProbe(about: peer) }
             let timeout = state.end == .probable && hasMostAnswers(probe) ? Self.stragglerTimeout : Self.answerTimeout
-            let isOpen = probe.open.contains { shard.isUp($0) } && shard.now - probe.askedAt < timeout
-            if isOpen && !probe.isHeard {
+            let awaitsAnswers = probe.open.contains { shard.isUp($0) } && shard.now - probe.askedAt < timeout
+            if awaitsAnswers && !probe.isHeard {
                 return schedule(peer, at: probe.askedAt + timeout)
             }
-            if probe.isHeard { claims[peer] = nil }
+            if probe.isHeard { redeclaredQueues[peer] = nil }
             if probe.isHeard || !probe.hasWitnesses && silence < shard.configuration.lossDelay {
                 return watch(peer)
             }
             if isLost && state.end == .probable && probe.hasWitnesses { shard.nodeEnded(peer) }
         }
         guard let incarnation = incarnationWithQueues(peer) else { return }
-        let claimed = claims.removeValue(forKey: peer)?.queues ?? []
+        let redeclaredIDs = redeclaredQueues.removeValue(forKey: peer)?.queues ?? []
         if isLost {
             _ = shard.propose(.nodeLost(peer, incarnation), now: shard.now)
         } else {
-            for queue in claimed.sorted().compactMap({ shard.topology.queue(group: GroupID($0)) }) {
+            for queue in redeclaredIDs.sorted().compactMap({ shard.topology.queue(group: GroupID($0)) }) {
                 _ = shard.propose(
                     .deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id), now: shard.now)
             }

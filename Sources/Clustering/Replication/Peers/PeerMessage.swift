@@ -66,9 +66,9 @@ package enum PeerMessageKind: UInt8, Sendable {
 /// Collects the messages of one loop tick for one peer.
 package struct PeerOutbox: ~Copyable {
     private var writer = ByteWriter()
-    private var closed: [Bytes] = []
+    private var completedPayloads: [Bytes] = []
     /// The total size of the completed payloads.
-    private var closedBytes = 0
+    private var completedBytes = 0
     /// Whether the outbox holds a message for the peer's replication layer, and not only for its client-facing layer.
     private(set) var hasShardMessages = false
 
@@ -78,9 +78,9 @@ package struct PeerOutbox: ~Copyable {
 
     package init() {}
 
-    package var isEmpty: Bool { writer.isEmpty && closed.isEmpty }
+    package var isEmpty: Bool { writer.isEmpty && completedPayloads.isEmpty }
 
-    package var byteCount: Int { closedBytes + writer.count }
+    package var byteCount: Int { completedBytes + writer.count }
 
     /// Appends the message that `content` writes. `sizeHint` is its expected size in bytes.
     package mutating func append(
@@ -101,19 +101,19 @@ package struct PeerOutbox: ~Copyable {
 
     private mutating func closePayload() {
         guard !writer.isEmpty else { return }
-        closedBytes += writer.count
-        closed.append(writer.take())
+        completedBytes += writer.count
+        completedPayloads.append(writer.take())
     }
 
     /// Returns the tick's payloads and empties the outbox.
     package mutating func take() -> [Bytes] {
         closePayload()
         defer {
-            closed = []
-            closedBytes = 0
+            completedPayloads = []
+            completedBytes = 0
             hasShardMessages = false
         }
-        return closed
+        return completedPayloads
     }
 }
 

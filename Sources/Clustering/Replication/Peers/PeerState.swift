@@ -32,7 +32,7 @@ struct PeerState {
     var upSince = Instant.zero
     var isBackedUp = false
     /// Appends that did not fit into this tick take priority over client commands in the next one.
-    var isAppendsTurn = false
+    var appendsHavePriority = false
     /// Whether the peer is suspected to have failed, and is not trusted as a leader until its heartbeats resume.
     var isSuspected = false
     /// Whether the data connection is open.
@@ -48,7 +48,7 @@ struct PeerState {
     /// Whether the process is known to have ended since its heartbeats stopped.
     var end = End.open
     /// The peer's data directory on the newest data connection; nil before the first connection.
-    var store: StoreID?
+    var directoryID: StoreID?
     /// The feature level of the peer's release; nil before the first connection.
     var featureLevel: FeatureLevel?
     /// The failure timeout in the peer's last heartbeat.

@@ -24,8 +24,8 @@ struct Peers {
 
     /// A peer's node ID, data directory ID and start counter, as announced on its newest connection.
     func process(on peer: NodeID) -> PeerIdentity? {
-        guard let store = states[peer]?.store, let incarnation = states[peer]?.process else { return nil }
-        return PeerIdentity(node: peer, store: store, incarnation: incarnation)
+        guard let directoryID = states[peer]?.directoryID, let incarnation = states[peer]?.process else { return nil }
+        return PeerIdentity(node: peer, directoryID: directoryID, incarnation: incarnation)
     }
 
     /// Whether a peer is connected, and has passed the check for rolled-back or diverged data or needs no such check.

@@ -25,9 +25,9 @@ extension Shard {
         let node = identity.node
         guard peers[node] != nil else { return }
         workers.enqueue(.peerLinkUp(identity, level))
-        let isSameDirectory = peers[node]?.store == identity.store
+        let isSameDirectory = peers[node]?.directoryID == identity.directoryID
         let isNewProcess = peers[node]?.process != identity.incarnation || !isSameDirectory
-        peers[node]?.store = identity.store
+        peers[node]?.directoryID = identity.directoryID
         peers[node]?.process = identity.incarnation
         peers[node]?.featureLevel = level
         if isMain {
@@ -36,17 +36,17 @@ extension Shard {
         }
         peers[node]?.isLinked = true
         peers[node]?.directoryDistrustedUntil = .zero
-        stores.checkRetired(node)
+        directories.checkRetired(node)
         guard !(peers[node]?.isRetiredDirectory ?? true) else { return }
         if isMain { startHistories.peerLinkUp(node) }
         balancer.updateConnectivity(newLink: node)
         // A transfer to the preferred leader may have been lost with the previous link.
-        if !isNewProcess { balancer.scheduleReturn(of: node) }
-        stores.peerLinkUp(node, on: identity.store)
+        if !isNewProcess { balancer.scheduleLeadershipReturn(of: node) }
+        directories.peerLinkUp(node, on: identity.directoryID)
         // A new connection starts without backpressure.
         setBackedUp(node, false, now: now)
         idle.broadcast(.linkUp(node, isNewProcess: isNewProcess, isSameDirectory: isSameDirectory))
-        stores.checkDirectory(of: node)
+        directories.checkDirectory(of: node)
         metadataProposer.raiseFeatureLevelIfPossible()
         leaders.announceAll(to: node)
         metadataProposer.peerLinkUp(node)
@@ -82,7 +82,7 @@ extension Shard {
         balancer.nodeUp(node, isSameProcess: isSameProcess)
         balancer.updateConnectivity()
         idle.broadcast(.nodeUp(node, isNewProcess: isNewProcess))
-        stores.checkDirectory(of: node)
+        directories.checkDirectory(of: node)
     }
 
     /// Handles a node whose heartbeats have stopped. Its non-idle groups elect at once, most recently active first.
@@ -99,7 +99,7 @@ extension Shard {
         clock.forget(node)
         balancer.updateConnectivity()
         if isMain { absences.watch(node) }
-        metadataQueries.review()
+        metadataQueries.retryNow()
         idle.record(.suspected(node))
         let affected = idle.inUse.filter { $0.isLeader || $0.knownLeader == node }.sorted {
             ($1.election.lastActivity, $0.group) < ($0.election.lastActivity, $1.group)
@@ -133,7 +133,7 @@ extension Shard {
             if replica.peers.contains(peer) { step(replica) { $0.setPaused(peer, isBackedUp, into: &$1) } }
             if !isBackedUp { enqueue(replica) }
             // Let the sweep check whether the replica can become idle now that the backpressure has ended.
-            if !isBackedUp && idle.isEnabled && !replica.hasClients { stayActive(replica) }
+            if !isBackedUp && idle.isEnabled && !replica.hasClients { scheduleSweep(replica) }
         }
     }
 

@@ -51,7 +51,7 @@ extension Shard {
         case .logEndsRequest: lossRecovery.sendLogEnds(to: node)
         case .logEnds:
             let ends = try LogEnd.decode(content)
-            lossRecovery.note(ends, from: node)
+            lossRecovery.recordLogEnds(ends, from: node)
             copyVerifier.note(ends, from: node)
         case .metadataRequest: try metadataQueries.receive(metadataRequest: content, from: node)
         case .absenceRequest: try absences.receive(absenceRequest: content, from: node)
@@ -67,23 +67,23 @@ extension Shard {
         lossRecovery.skipForgottenTerms(replica)
         switch message {
         case .offer(let offer): snapshotReceiver.receiveOffer(offer, replica, from: node)
-        case .request(let name, let after, let offset):
+        case .request(let snapshotID, let after, let offset):
             guard replicatesTo(node, replica) else { return }
-            snapshotSender.partRequested(replica, name, after: after, offset: offset, to: node)
-        case .entries(let name, let after, let through, let entries):
-            snapshotReceiver.receiveEntries(entries, name, after: after, through: through, replica, from: node)
-        case .chunk(let name, let offset, let bytes):
-            snapshotReceiver.receiveChunk(bytes, name, offset: offset, replica, from: node)
+            snapshotSender.partRequested(replica, snapshotID, after: after, offset: offset, to: node)
+        case .entries(let snapshotID, let after, let through, let entries):
+            snapshotReceiver.receiveEntries(entries, snapshotID, after: after, through: through, replica, from: node)
+        case .chunk(let snapshotID, let offset, let bytes):
+            snapshotReceiver.receiveChunk(bytes, snapshotID, offset: offset, replica, from: node)
         }
     }
 
     /// Sends a payload to the client-facing layer (gateway) of an event loop on another node.
     package func sendToGateway(of peer: NodeID, loop: UInt16, _ payload: Bytes) {
-        let isFirst = loop == 0
+        let isFirstLoop = loop == 0
         peers.outboxes[peer]?.outbox.append(
-            isFirst ? .gateway : .gatewayToLoop, group: .topology, sizeHint: payload.count
+            isFirstLoop ? .gateway : .gatewayToLoop, group: .topology, sizeHint: payload.count
         ) {
-            if !isFirst { $0.write(loop) }
+            if !isFirstLoop { $0.write(loop) }
             $0.write(payload)
         }
     }

@@ -16,20 +16,20 @@ extension Shard {
     package func commandBudget(to leader: NodeID) -> Int? {
         guard let peer = peers[leader], let box = peers.outboxes[leader] else { return Int.max }
         if peer.isBackedUp { return nil }
-        let budget = peer.isAppendsTurn ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
+        let budget = peer.appendsHavePriority ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
         return workers.isEmpty ? budget : workers.commandBudget(to: leader).map { min($0, budget) }
     }
 
     /// Returns a node's data directory according to the local metadata, or else the cluster's initial configuration.
     package func registeredDirectory(of node: NodeID) -> StoreID? {
-        if let store = topology.store(of: node) { return store }
-        return topology.isForgotten(node) ? nil : initialMembers.first { $0.node == node }?.store
+        if let directoryID = topology.directoryID(of: node) { return directoryID }
+        return topology.isForgotten(node) ? nil : initialMembers.first { $0.node == node }?.directoryID
     }
 
     /// The cluster's nodes according to its initial configuration and the local metadata, sorted.
     package var clusterMembers: [NodeID] {
-        let initialDescriptor = initialMembers.map(\.node).filter { !topology.isForgotten($0) }
-        return Set(initialDescriptor + topology.members).sorted()
+        let initialNodes = initialMembers.map(\.node).filter { !topology.isForgotten($0) }
+        return Set(initialNodes + topology.members).sorted()
     }
 
     package func addPeer(_ peer: NodeID) {
@@ -59,13 +59,13 @@ extension Shard {
 
     /// Updates the peers from the metadata. A node that the metadata does not know may be joining, and stays. A removed
     /// node stays until it has left the metadata group. Workers get their peers from the main shard.
-    func followMembers() {
-        areMembersNew = false
+    func syncPeersWithMembers() {
+        haveMembersChanged = false
         guard isMain else { return }
-        let forgotten = peerNodes.filter { topology.isForgotten($0) && !isMetadataMember($0) }
-        for peer in forgotten { removePeer(peer) }
+        let forgottenPeers = peerNodes.filter { topology.isForgotten($0) && !isMetadataMember($0) }
+        for peer in forgottenPeers { removePeer(peer) }
         for peer in clusterMembers { addPeer(peer) }
-        if let replica = replicas[.topology] { membership.review(replica) }
+        if let replica = replicas[.topology] { membership.reconcileIfNeeded(replica) }
         metadataProposer.raiseFeatureLevelIfPossible()
         peers.haveChanged = true
     }

@@ -27,7 +27,7 @@ package final class EntryLoader {
 
     private unowned let shard: any EntryLoaderHost
     /// Filled buffers and reads in progress each get half of `ShardConfiguration.readBackLimit`.
-    private let halfLimit: Int
+    private let halfReadBackLimit: Int
     private var reads: [UInt64: PendingRead] = [:]
     private var retries = DeadlineQueue<GroupID>()
     private var budget = ReadBudget()
@@ -36,7 +36,7 @@ package final class EntryLoader {
 
     init(_ shard: any EntryLoaderHost) {
         self.shard = shard
-        halfLimit = shard.configuration.readBackLimit / 2
+        halfReadBackLimit = shard.configuration.readBackLimit / 2
         layouts = BodyLayoutCache(limit: shard.configuration.readBackLimit / 4)
     }
 
@@ -46,7 +46,7 @@ package final class EntryLoader {
     /// The size of one read. It shrinks as readers are added, so that they do not evict one another's buffers.
     private var readSize: Int {
         let readers = budget.bufferCount + reads.count + bodyReads.count + 1
-        return max(1, min(shard.configuration.readAhead, halfLimit / readers))
+        return max(1, min(shard.configuration.readAhead, halfReadBackLimit / readers))
     }
 
     /// Starts to read the entries from `index` on. They replace the contents of the read buffer for `purpose`.
@@ -83,11 +83,11 @@ package final class EntryLoader {
     /// Frees old read buffers and starts waiting reads.
     func startReads(now: Instant) {
         layouts.expire(now: now)
-        while let key = budget.evictBuffer(limit: halfLimit, now: now) {
+        while let key = budget.evictBuffer(limit: halfReadBackLimit, now: now) {
             guard let replica = shard.replicas[key.group] else { continue }
             replica.readBuffers[key.purpose]?.dropEntries()
         }
-        while let request = budget.startRead(limit: halfLimit) { shard.output.reads.append(request) }
+        while let request = budget.startRead(limit: halfReadBackLimit) { shard.output.reads.append(request) }
     }
 
     package func readCompleted(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, now: Instant) {
@@ -148,16 +148,20 @@ package final class EntryLoader {
 extension EntryLoader {
     /// Whether a gateway's deliveries wait for a read or for its retry. The replica is flushed when that wait ends.
     func isLoading(_ replica: Replica, for gateway: GatewayID) -> Bool {
-        if let whole = replica.readBuffers[.delivery], whole.reading != nil || whole.retryAt > shard.now { return true }
+        if let entryBuffer = replica.readBuffers[.delivery],
+            entryBuffer.reading != nil || entryBuffer.retryAt > shard.now
+        {
+            return true
+        }
         return replica.readBuffers[.bodies(gateway)]?.reading != nil
     }
 
-    /// Starts to read as many of `wanted` as one read may hold. They replace the contents of the gateway's buffer.
+    /// Starts to read as many of `bodyRanges` as one read may hold. They replace the contents of the gateway's buffer.
     func readBodies(
-        _ wanted: [BodyRange], of replica: Replica, for gateway: GatewayID, parser: @escaping BodyLayout.Parser
+        _ bodyRanges: [BodyRange], of replica: Replica, for gateway: GatewayID, parser: @escaping BodyLayout.Parser
     ) {
         let key = ReadBudget.BufferKey(group: replica.group, purpose: .bodies(gateway))
-        let id = readBodies(wanted, of: replica, byteLimit: readSize, parser: parser) { [unowned self] id, bodies in
+        let id = readBodies(bodyRanges, of: replica, byteLimit: readSize, parser: parser) { [unowned self] id, bodies in
             guard let replica = shard.replicas[key.group] else { return }
             shard.enqueue(replica)
             guard replica.readBuffers[key.purpose]?.reading == id else { return }
@@ -166,19 +170,19 @@ extension EntryLoader {
             replica.readBuffers[key.purpose] = buffer
             budget.bufferFilled(key, read: id, bytes: buffer.byteCount, now: shard.now)
             // After a failure, read the whole entry. That finds it if compaction moved it, or starts its repair.
-            if bodies.isEmpty { read(replica, from: wanted[0].index, for: .delivery) }
+            if bodies.isEmpty { read(replica, from: bodyRanges[0].index, for: .delivery) }
         }
         if let id { replica.readBuffers[key.purpose, default: ReadBackBuffer()].reading = id }
     }
 
     /// Returns the read's ID. Returns nil, and never calls `done`, if the first body is cached or not on disk.
     func readBodies(
-        _ wanted: [BodyRange], of replica: Replica, byteLimit: Int, parser: @escaping BodyLayout.Parser,
+        _ bodyRanges: [BodyRange], of replica: Replica, byteLimit: Int, parser: @escaping BodyLayout.Parser,
         done: @escaping (_ id: UInt64, [BodyRange: BodyRun]) -> Void
     ) -> UInt64? {
         let now = shard.now
         var items: [BodyRead.Item] = []
-        for range in wanted {
+        for range in bodyRanges {
             guard range.index < replica.tail.first, let location = replica.locations[range.index] else { break }
             let layout = layouts.layout(for: .init(location), now: now)
             items.append(BodyRead.Item(location: location, ordinals: range.ordinals, layout: layout))

@@ -18,7 +18,7 @@ struct LinearizableRead {
     let id: UInt64
     let purpose: Purpose
     /// The last entry that preceded the read, committed or not. The answer has to reflect it.
-    let floor: LogIndex
+    let minimumIndex: LogIndex
     /// The index that must be applied before the read is answered; nil until a quorum has confirmed the leader.
     var index: LogIndex?
 }
@@ -31,7 +31,7 @@ struct WaitingReads {
     var isEmpty: Bool { waiting.isEmpty }
 
     /// Whether the newest read must reflect an entry that follows `index`.
-    func awaitsEntry(after index: LogIndex) -> Bool { waiting.last.map { $0.floor > index } ?? false }
+    func awaitsEntry(after index: LogIndex) -> Bool { waiting.last.map { $0.minimumIndex > index } ?? false }
 
     fileprivate func position(of id: UInt64) -> Int? {
         let position = waiting.partitioningIndex { $0.id >= id }
@@ -49,7 +49,7 @@ final class LinearizableReads {
         invariant(replica.reads.waiting.last.map { $0.id < id } ?? true, "reads begin in the order of their IDs")
         let last = replica.raft.lastIndex
         replica.reads.waiting.append(
-            LinearizableRead(id: id, purpose: purpose, floor: replica.hasPending ? last.next : last))
+            LinearizableRead(id: id, purpose: purpose, minimumIndex: replica.hasPending ? last.next : last))
         confirmLeadership(replica, id)
     }
 
@@ -67,7 +67,7 @@ final class LinearizableReads {
         for (id, index) in readable {
             invariant(index <= replica.raft.commit, "a read index is committed")
             if let position = replica.reads.position(of: id) {
-                replica.reads.waiting[position].index = max(index, replica.reads.waiting[position].floor)
+                replica.reads.waiting[position].index = max(index, replica.reads.waiting[position].minimumIndex)
             }
             replica.machine?.readIndexAnswered(id, index: index)
         }

@@ -10,7 +10,7 @@ package struct ClusterEpoch: Hashable, Sendable {
     /// A node's process that took part in the forced recovery.
     struct InitialMember: Hashable, Sendable {
         var node: NodeID
-        var store: StoreID
+        var directoryID: StoreID
         var incarnation: Incarnation
         var nonce: UInt32
         /// Carried over to later epochs, because the directory's replicas may not have caught up yet.
@@ -35,12 +35,15 @@ package struct ClusterEpoch: Hashable, Sendable {
 
     var isFirst: Bool { range.number == 0 }
 
-    func initialMember(on store: StoreID) -> InitialMember? { initialMembers.first { $0.store == store } }
+    func initialMember(on directoryID: StoreID) -> InitialMember? {
+        initialMembers.first { $0.directoryID == directoryID }
+    }
 
     /// For each recovered directory, the start before which its history no longer counts in rollback checks.
     var recoveredStarts: [StoreID: Incarnation] {
         Dictionary(
-            initialMembers.compactMap { initialMember in initialMember.recovery.map { (initialMember.store, $0.start) }
+            initialMembers.compactMap { initialMember in
+                initialMember.recovery.map { (initialMember.directoryID, $0.start) }
             }, uniquingKeysWith: max
         )
     }
@@ -49,17 +52,17 @@ package struct ClusterEpoch: Hashable, Sendable {
     /// was absent and has seen no write that the recovered directories lack.
     ///
     /// - Parameter state: the message that the directory's node sends, or would send, to a peer.
-    func admits(_ store: StoreID, in state: StartHistoryMessage) -> Bool {
+    func admits(_ directoryID: StoreID, in state: StartHistoryMessage) -> Bool {
         guard state.epoch.range.number < range.number else { return false }
         guard !state.isEmpty else { return true }
-        guard let initialMember = initialMember(on: store) else {
+        guard let initialMember = initialMember(on: directoryID) else {
             guard let past, state.epoch.isFirst, !state.awaitsEpoch else { return false }
-            return state.startHistories.followed.merged(with: past) != nil
+            return state.startHistories.startsWithEntries.merged(with: past) != nil
         }
         // A crash may have erased the record of that start. The next start still found its number on disk.
-        return state.startHistories[store].contains { start in
+        return state.startHistories[directoryID].contains { start in
             start.incarnation == initialMember.incarnation && start.nonce == initialMember.nonce
-                || start.found.incarnation == initialMember.incarnation
+                || start.positionAtStartup.incarnation == initialMember.incarnation
         }
     }
 }
@@ -71,7 +74,7 @@ extension ClusterEpoch {
         writer.write(UInt8(initialMembers.count))
         for initialMember in initialMembers {
             writer.write(initialMember.node.rawValue)
-            writer.write(store: initialMember.store)
+            writer.write(store: initialMember.directoryID)
             writer.write(initialMember.incarnation.rawValue)
             writer.write(initialMember.nonce)
             writer.write(initialMember.recovery?.range.number ?? 0)
@@ -87,7 +90,7 @@ extension ClusterEpoch {
         var initialMembers: [InitialMember] = []
         for _ in 0..<(try reader.read(UInt8.self)) {
             var initialMember = InitialMember(
-                node: NodeID(try reader.read()), store: try reader.readStore(),
+                node: NodeID(try reader.read()), directoryID: try reader.readStore(),
                 incarnation: Incarnation(try reader.read()), nonce: try reader.read())
             let last = Recovery(range: EpochRange(number: try reader.read()), start: Incarnation(try reader.read()))
             if last.range.number > 0 { initialMember.recovery = last }

@@ -27,39 +27,41 @@ package final class EpochStarter {
     private unowned let shard: any EpochStarterHost
     private var reports: [NodeID: StartHistoryMessage] = [:]
     /// The nodes that were seen running during this wait. They are awaited even if down, as they may be restarting.
-    private var seen: Set<NodeID> = []
-    private var lastArrival = Instant.zero
+    private var seenNodes: Set<NodeID> = []
+    private var lastReportAt = Instant.zero
     private(set) var nextDeadline = Instant.distantFuture
 
     init(_ shard: any EpochStarterHost) { self.shard = shard }
 
     func enter(_ epoch: ClusterEpoch, awaitingNext: Bool = false) {
-        (shard.epoch, reports, seen) = (epoch, [:], [])
-        shard.trustKeeper.report(awaitingNext ? .recoveryOrdered : .epochEntered)
+        (shard.epoch, reports, seenNodes) = (epoch, [:], [])
+        shard.trustEnforcer.report(awaitingNext ? .recoveryOrdered : .epochEntered)
         nextDeadline = awaitingNext ? shard.now : .distantFuture
         shard.lossRecovery.enter(epoch)
     }
 
-    func note(_ report: StartHistoryMessage, from peer: NodeID) {
+    func recordReport(_ report: StartHistoryMessage, from peer: NodeID) {
         guard shard.trust.awaitsEpoch, shard.linkedPeer(peer, knows: .epochs) else { return }
-        seen.insert(peer)
-        if reports.updateValue(report, forKey: peer) == nil { lastArrival = shard.now }
+        seenNodes.insert(peer)
+        if reports.updateValue(report, forKey: peer) == nil { lastReportAt = shard.now }
     }
 
     func peerLinkDown(_ peer: NodeID) { reports[peer] = nil }
 
-    /// - Parameter own: this node's start histories.
-    func startEpochIfDue(with own: StartHistories) -> ClusterEpoch? {
+    /// - Parameter ownHistories: this node's start histories.
+    func startEpochIfDue(with ownHistories: StartHistories) -> ClusterEpoch? {
         guard nextDeadline <= shard.now, let metadata = shard.replicas[.topology] else { return nil }
         nextDeadline = shard.now + Self.reviewInterval
         // The stored epoch can be lost to damage, but the log's terms show it too.
         let last = max(shard.epoch.range.number, EpochRange(containing: metadata.raft.term).number)
         let range = EpochRange(number: last + 1)
-        let (initialMembers, missing) = (initialMembers(of: metadata, for: range, own), missingNodes(of: metadata))
+        let (initialMembers, missing) = (
+            initialMembers(of: metadata, for: range, ownHistories), missingNodes(of: metadata)
+        )
         let voters = initialMembers.filter { metadata.raft.configuration.voters.contains($0.node) }
-        seen.formUnion(missing.filter { shard.states[$0] != .down || shard.isLinked($0) })
-        let mayProceed = voters.contains(where: isIntact) && seen.isDisjoint(with: missing)
-        guard missing.isEmpty || mayProceed && shard.now - lastArrival >= Self.absenceDelay else {
+        seenNodes.formUnion(missing.filter { shard.states[$0] != .down || shard.isLinked($0) })
+        let mayProceed = voters.contains(where: isIntact) && seenNodes.isDisjoint(with: missing)
+        guard missing.isEmpty || mayProceed && shard.now - lastReportAt >= Self.absenceDelay else {
             shard.lossRecovery.report(awaited: missing)
             return nil
         }
@@ -71,8 +73,8 @@ package final class EpochStarter {
         var past = missing.isEmpty || last > 0 ? nil : StartHistories()
         for initialMember in recovered {
             past?.overwrite(
-                with: (reports[initialMember.node]?.startHistories ?? own).selecting { store, _ in
-                    store == initialMember.store
+                with: (reports[initialMember.node]?.startHistories ?? ownHistories).selecting { directoryID, _ in
+                    directoryID == initialMember.directoryID
                 })
         }
         return ClusterEpoch(range: range, id: shard.random.next(), initialMembers: initialMembers, past: past)
@@ -85,8 +87,8 @@ package final class EpochStarter {
 
     /// The members according to the node with the latest log.
     private func members(of metadata: Replica) -> [NodeID] {
-        let own = LogEnd(of: metadata)
-        return reports.values.compactMap(\.roster).filter { own < $0.end }.max { $0.end < $1.end }?.nodes
+        let ownEnd = LogEnd(of: metadata)
+        return reports.values.compactMap(\.memberList).filter { ownEnd < $0.end }.max { $0.end < $1.end }?.nodes
             ?? ownMembers(of: metadata)
     }
 
@@ -101,16 +103,17 @@ package final class EpochStarter {
 
     /// Returns this node and the peers whose start histories all agree. Comparing each peer with this node is not
     /// enough: two peers can both agree with an old copy although they have since diverged from each other.
-    private func initialMembers(of metadata: Replica, for range: EpochRange, _ own: StartHistories) -> [ClusterEpoch
+    private func initialMembers(of metadata: Replica, for range: EpochRange, _ ownHistories: StartHistories)
+        -> [ClusterEpoch
         .InitialMember]
     {
-        var common = own.followed
-        var initialMembers = [initialMember(shard.identity, in: own, recoveredFor: range)]
+        var mergedHistories = ownHistories.startsWithEntries
+        var initialMembers = [initialMember(shard.identity, in: ownHistories, recoveredFor: range)]
         for (peer, report) in reports.sorted(by: { $0.key < $1.key }) {
             guard let process = shard.peers.process(on: peer), !isLost(peer, metadata),
-                let merged = common.merged(with: report.startHistories.followed)
+                let merged = mergedHistories.merged(with: report.startHistories.startsWithEntries)
             else { continue }
-            common = merged
+            mergedHistories = merged
             initialMembers.append(
                 initialMember(process, in: report.startHistories, recoveredFor: report.awaitsEpoch ? range : nil))
         }
@@ -120,18 +123,18 @@ package final class EpochStarter {
     private func initialMember(_ process: PeerIdentity, in list: StartHistories, recoveredFor range: EpochRange?)
         -> ClusterEpoch.InitialMember?
     {
-        guard let start = list[process.store].last else { return nil }
+        guard let start = list[process.directoryID].last else { return nil }
         let recovery = range.map { ClusterEpoch.Recovery(range: $0, start: start.incarnation) }
         return ClusterEpoch.InitialMember(
-            node: process.node, store: process.store, incarnation: start.incarnation, nonce: start.nonce,
-            recovery: recovery ?? shard.epoch.initialMember(on: process.store)?.recovery)
+            node: process.node, directoryID: process.directoryID, incarnation: start.incarnation, nonce: start.nonce,
+            recovery: recovery ?? shard.epoch.initialMember(on: process.directoryID)?.recovery)
     }
 
     /// Returns the nodes that may have data and have not reported. The metadata is not replayed yet, and may lack
     /// configured nodes that have joined.
     private func missingNodes(of metadata: Replica) -> [NodeID] {
-        let known = ownMembers(of: metadata)
-        let others = shard.peerNodes.filter { !known.contains($0) || shard.isUp($0) }
+        let knownMembers = ownMembers(of: metadata)
+        let others = shard.peerNodes.filter { !knownMembers.contains($0) || shard.isUp($0) }
         return Set(members(of: metadata) + others).filter { peer in
             peer != shard.node && reports[peer] == nil && shard.peers[peer]?.startHistoryCheck != .diverged
                 && !isLost(peer, metadata)
@@ -139,6 +142,6 @@ package final class EpochStarter {
     }
 
     private func isLost(_ peer: NodeID, _ metadata: Replica) -> Bool {
-        metadata.hasOpenLosses && shard.lossRecovery.isLost(peer, for: metadata)
+        metadata.hasLostMembers && shard.lossRecovery.isLost(peer, for: metadata)
     }
 }

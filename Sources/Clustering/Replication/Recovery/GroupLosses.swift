@@ -10,7 +10,7 @@ import Raft
 package struct GroupLosses: Sendable {
     package enum QuorumState: Hashable, Sendable {
         /// The survivors are a majority, and hold elections as usual.
-        case goesOn
+        case keepsQuorum
         /// The surviving voters are a minority. Each must store ``GroupLosses/metadata``, which demotes lost voters.
         case needsRecovery
         /// This replica's log is damaged or may be incomplete, so it cannot take a full part in elections. The other
@@ -34,10 +34,10 @@ package struct GroupLosses: Sendable {
 
     /// - Parameters:
     ///   - recovered: the group's state in the data directory.
-    ///   - store: the data directory's identity.
+    ///   - directoryID: the data directory's identity.
     ///   - lost: the nodes whose data directories are permanently lost.
     /// - Returns: nil if the losses do not affect the group, or if this directory is not a surviving voter.
-    package init?(_ recovered: RecoveredGroup, store: StoreID, lost: Set<NodeID>) {
+    package init?(_ recovered: RecoveredGroup, directoryID: StoreID, lost: Set<NodeID>) {
         guard let created = recovered.created, let initialDescriptor = try? GroupDescriptor(decoding: created),
             !initialDescriptor.isVolatile
         else { return nil }
@@ -46,21 +46,24 @@ package struct GroupLosses: Sendable {
         var metadata = ReplicaMetadata(storedIn: recovered)
         let configurations = metadata.configurations(base: restored.snapshotIndex) { log.term(at: $0) }
         let descriptor = (configurations.last?.descriptor ?? initialDescriptor)
-            .after(metadata.losses, in: recovered.group, on: store)
+            .after(metadata.losses, in: recovered.group, on: directoryID)
         // Forget members declared lost earlier once all have left the group. Their nodes may be back with new disks.
-        let inForce = configurations.isEmpty ? [initialDescriptor] : configurations.suffix(2).map(\.descriptor)
-        let named = Set(inForce.flatMap(\.members).map(\.store))
-        if !metadata.losses.contains(where: { named.contains($0.store) }) { metadata.losses = [] }
+        let recentDescriptors =
+            configurations.isEmpty ? [initialDescriptor] : configurations.suffix(2).map(\.descriptor)
+        let memberDirectories = Set(recentDescriptors.flatMap(\.members).map(\.directoryID))
+        if !metadata.losses.contains(where: { memberDirectories.contains($0.directoryID) }) { metadata.losses = [] }
         // A permanent learner may have the longest log, so all members take part in the recovery of its group.
         let hasLearners = descriptor.hasPermanentLearners(in: recovered.group)
         let voters = descriptor.members.filter { hasLearners || $0.role == .voter }
-        let left = voters.filter { !lost.contains($0.node) }
+        let survivingVoters = voters.filter { !lost.contains($0.node) }
         // An operator may declare more nodes lost before the group has recovered from the first ones.
         let hasNewLosses = !metadata.losses.isEmpty && !lost.isSubset(of: metadata.losses.map(\.node))
-        guard left.count < voters.count || hasNewLosses, left.contains(where: { $0.store == store }) else { return nil }
+        guard survivingVoters.count < voters.count || hasNewLosses,
+            survivingVoters.contains(where: { $0.directoryID == directoryID })
+        else { return nil }
         group = recovered.group
         members = voters.map(\.node)
-        survivors = left.map(\.node)
+        survivors = survivingVoters.map(\.node)
         lastTerm = log.lastTerm
         lastIndex = restored.lastIndex
         committed = restored.snapshotIndex
@@ -68,21 +71,22 @@ package struct GroupLosses: Sendable {
             hasLearners
             ? descriptor.lostMembers(on: lost, after: metadata.losses) : descriptor.losses(of: lost) ?? []
         guard !losses.isEmpty || hasNewLosses else {
-            quorumState = .goesOn
+            quorumState = .keepsQuorum
             self.metadata = nil
             return
         }
         // Forget a disk declared lost earlier if it has left the group. Keep declarations that cover a whole node.
         metadata.losses.removeAll { loss in
-            loss.store != .anyDirectory(of: loss.node) && !descriptor.members.contains { $0.store == loss.store }
+            loss.directoryID != .anyDirectory(of: loss.node)
+                && !descriptor.members.contains { $0.directoryID == loss.directoryID }
         }
         metadata.losses += losses
         // Record every lost node, even one that is no voter here, or the replica would wait for it before campaigning.
-        let unnamed = lost.filter { node in !metadata.losses.contains { $0.node == node } }.sorted()
-        metadata.losses += unnamed.map {
-            GroupDescriptor.Member(node: $0, store: .anyDirectory(of: $0), role: .learner)
+        let unrecordedNodes = lost.filter { node in !metadata.losses.contains { $0.node == node } }.sorted()
+        metadata.losses += unrecordedNodes.map {
+            GroupDescriptor.Member(node: $0, directoryID: .anyDirectory(of: $0), role: .learner)
         }
-        let unverifiedEnd = max(metadata.unverified.through, recovered.strayThrough)
+        let unverifiedEnd = max(metadata.unverified.through, recovered.orphanedEntriesThrough)
         let isIntact = restored.mayVote && restored.mayLead && unverifiedEnd <= restored.snapshotIndex
         quorumState = isIntact ? .needsRecovery : .isDamaged
         self.metadata = metadata
@@ -99,21 +103,24 @@ extension GroupDescriptor {
     /// Returns nil if the survivors already are a majority, or if there are none.
     package func losses(of lost: Set<NodeID>) -> [Member]? {
         let voters = members.filter { $0.role == .voter }
-        var gone = voters.filter { lost.contains($0.node) }
-        let survivors = voters.count - gone.count
-        guard survivors > 0, gone.count >= survivors else { return nil }
-        for position in gone.indices.dropLast(survivors - 1) { gone[position].role = .learner }
-        return gone
+        var lostVoters = voters.filter { lost.contains($0.node) }
+        let survivors = voters.count - lostVoters.count
+        guard survivors > 0, lostVoters.count >= survivors else { return nil }
+        for position in lostVoters.indices.dropLast(survivors - 1) { lostVoters[position].role = .learner }
+        return lostVoters
     }
 
-    /// For a group with permanent learners, returns the members on lost nodes that `earlier` does not list. Returns
+    /// For a group with permanent learners, returns the members on lost nodes that are not in `earlierLosses`. Returns
     /// none if the group keeps its quorum and is not being recovered. All are returned as voters, because
     /// `after(_:in:on:)` assigns the roles in such a group.
-    fileprivate func lostMembers(on lost: Set<NodeID>, after earlier: [Member]) -> [Member] {
-        let isRecovering = members.contains { member in earlier.contains { $0.store == member.store } }
+    fileprivate func lostMembers(on lost: Set<NodeID>, after earlierLosses: [Member]) -> [Member] {
+        let isRecovering = members.contains { member in earlierLosses.contains { $0.directoryID == member.directoryID }
+        }
         guard isRecovering || lacksQuorum(without: { lost.contains($0.node) }) else { return [] }
-        let gone = members.filter { lost.contains($0.node) }.map { Member(node: $0.node, store: $0.store) }
-        return gone.filter { !earlier.contains($0) }
+        let lostVoters = members.filter { lost.contains($0.node) }.map {
+            Member(node: $0.node, directoryID: $0.directoryID)
+        }
+        return lostVoters.filter { !earlierLosses.contains($0) }
     }
 
     private func lacksQuorum(without isLost: (Member) -> Bool) -> Bool {
@@ -121,15 +128,16 @@ extension GroupDescriptor {
         return 2 * voters.count(where: isLost) >= voters.count
     }
 
-    /// Returns this configuration as the replica in `store` uses it. If a group with permanent learners has lost its
+    /// Returns the configuration that the replica in `directoryID` uses. If a group with permanent learners has lost its
     /// quorum, each survivor regards itself as the only voter, and `LossRecovery` lets just one of them campaign.
-    func after(_ losses: [Member], in group: GroupID, on store: StoreID) -> GroupDescriptor {
-        guard !losses.isEmpty, hasPermanentLearners(in: group), members.contains(where: { $0.store == store }),
-            lacksQuorum(without: { member in losses.contains { $0.store == member.store } })
+    func after(_ losses: [Member], in group: GroupID, on directoryID: StoreID) -> GroupDescriptor {
+        guard !losses.isEmpty, hasPermanentLearners(in: group),
+            members.contains(where: { $0.directoryID == directoryID }),
+            lacksQuorum(without: { member in losses.contains { $0.directoryID == member.directoryID } })
         else { return after(losses) }
         var next = self
         for position in next.members.indices {
-            next.members[position].role = members[position].store == store ? .voter : .learner
+            next.members[position].role = members[position].directoryID == directoryID ? .voter : .learner
         }
         return next
     }
@@ -140,7 +148,8 @@ extension GroupDescriptor {
         var next = self
         for position in next.members.indices {
             let member = next.members[position]
-            for loss in losses where loss.node == member.node && loss.store == member.store && loss.role == .learner {
+            for loss in losses
+            where loss.node == member.node && loss.directoryID == member.directoryID && loss.role == .learner {
                 next.members[position].role = .learner
             }
         }

@@ -5,7 +5,7 @@ import Topology
 protocol LossRecoveryHost: ShardContext {
     var isMetadataCurrent: Bool { get }
     var clusterMembers: [NodeID] { get }
-    var store: StoreID { get }
+    var directoryID: StoreID { get }
     var lifecycle: ReplicaLifecycle { get }
     var planted: BugSwitch<ShardBug> { get }
 
@@ -33,8 +33,8 @@ package final class LossRecovery {
     private var awaited: [NodeID] = []
     private var epoch: ClusterEpoch { shard.epoch }
     /// The epoch for which this directory was last recovered. The node must not take part in terms of earlier epochs.
-    private var recovered = EpochRange(number: 0)
-    var termFloor: Term { recovered.termFloor }
+    private var recoveredEpoch = EpochRange(number: 0)
+    var termFloor: Term { recoveredEpoch.termFloor }
     /// Where the local metadata log ended when this process started.
     private var initialMetadataEnd: LogEnd?
 
@@ -45,18 +45,18 @@ package final class LossRecovery {
     /// Records the lost data directories that the replica's stored metadata lists.
     func replicaAdded(_ replica: Replica) {
         if replica.group == .topology { initialMetadataEnd = LogEnd(of: replica) }
-        let isOver = !replica.hasOpenLosses
-        for member in replica.losses where !isOver || member.store != .anyDirectory(of: member.node) {
-            lostDirectories[member.store] = member.node
+        let areLossesResolved = !replica.hasLostMembers
+        for member in replica.losses where !areLossesResolved || member.directoryID != .anyDirectory(of: member.node) {
+            lostDirectories[member.directoryID] = member.node
         }
     }
 
     /// Adds the permanently lost data directories that another shard (a thread hosting replicas) found at startup.
-    func addLosses(of other: LossRecovery) { lostDirectories.merge(other.lostDirectories) { own, _ in own } }
+    func addLosses(of other: LossRecovery) { lostDirectories.merge(other.lostDirectories) { node, _ in node } }
 
-    func isLost(_ store: StoreID) -> Bool { lostDirectories[store] != nil }
+    func isLost(_ directoryID: StoreID) -> Bool { lostDirectories[directoryID] != nil }
 
-    func isLost(_ store: StoreID, of node: NodeID) -> Bool { lostDirectories[store] == node }
+    func isLost(_ directoryID: StoreID, of node: NodeID) -> Bool { lostDirectories[directoryID] == node }
 
     /// Whether a peer's data is permanently lost. A peer that has rejoined on a new disk may hold newer entries.
     func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
@@ -64,14 +64,14 @@ package final class LossRecovery {
         // metadata consults its own member list instead.
         guard replica.group == .topology else {
             if lostDirectories[.anyDirectory(of: peer)] == peer { return true }
-            guard let store = shard.registeredDirectory(of: peer), !store.isAwaited else {
+            guard let directoryID = shard.registeredDirectory(of: peer), !directoryID.isAwaited else {
                 return lostDirectories.values.contains(peer)
             }
-            return lostDirectories[store] == peer
+            return lostDirectories[directoryID] == peer
         }
-        let losses = replica.losses.filter { $0.node == peer }.map(\.store)
+        let losses = replica.losses.filter { $0.node == peer }.map(\.directoryID)
         guard !losses.isEmpty, !losses.contains(.anyDirectory(of: peer)) else { return !losses.isEmpty }
-        return replica.descriptor.member(peer).map { losses.contains($0.store) } ?? true
+        return replica.descriptor.member(peer).map { losses.contains($0.directoryID) } ?? true
     }
 
     /// The nodes whose disks were declared lost but are still listed in this node's cluster metadata, ascending.
@@ -84,8 +84,8 @@ package final class LossRecovery {
     func reportLosses() {
         guard shard.isMain, !lostDirectories.isEmpty, shard.isMetadataCurrent else { return }
         for node in unreportedLosses {
-            guard let store = shard.registeredDirectory(of: node) else { continue }
-            _ = shard.propose(.replaceStore(node, store, by: store.awaited), now: shard.now)
+            guard let directoryID = shard.registeredDirectory(of: node) else { continue }
+            _ = shard.propose(.replaceStore(node, directoryID, by: directoryID.awaited), now: shard.now)
         }
     }
 
@@ -102,12 +102,12 @@ package final class LossRecovery {
 
     func enter(_ epoch: ClusterEpoch) {
         (logEnds, askedAt) = ([:], [:])
-        recovered = epoch.initialMember(on: shard.store)?.recovery?.range ?? EpochRange(number: 0)
+        recoveredEpoch = epoch.initialMember(on: shard.directoryID)?.recovery?.range ?? EpochRange(number: 0)
     }
 
     /// Whether the replica was recovered, and no leader of the new epoch has brought its log up to date yet.
     func predatesEpoch(_ replica: Replica) -> Bool {
-        replica.raft.lastTerm < termFloor && replica.group.rawValue < recovered.idFloor && !replica.isVolatile
+        replica.raft.lastTerm < termFloor && replica.group.rawValue < recoveredEpoch.idFloor && !replica.isVolatile
     }
 
     /// Moves a recovered replica past all terms in which it may have voted. Call it before Raft sees a message.
@@ -121,7 +121,9 @@ package final class LossRecovery {
     func isCandidate(_ replica: Replica, in epoch: ClusterEpoch? = nil) -> Bool {
         let epoch = epoch ?? self.epoch
         guard !epoch.isFirst, !shard.planted(.ignoresLearnerLogs) else { return replica.raft.canCampaign }
-        let voters = replica.descriptor.members.count { $0.role == .voter && epoch.initialMember(on: $0.store) != nil }
+        let voters = replica.descriptor.members.count {
+            $0.role == .voter && epoch.initialMember(on: $0.directoryID) != nil
+        }
         replica.raft.eligibility.mayLeadAsLearner =
             replica.group.rawValue < epoch.range.idFloor && replica.raft.lastIndex > .zero && voters >= replica.quorum
             && replica.term(at: replica.raft.commit) ?? .zero < epoch.range.termFloor
@@ -132,28 +134,29 @@ package final class LossRecovery {
     /// lost nodes, because this node may no longer be a member of the queue.
     func allowsCampaign(_ replica: Replica) -> Bool {
         guard !replica.losses.isEmpty || predatesEpoch(replica) else { return true }
-        guard !replica.hasOpenLosses && !predatesEpoch(replica) || isBest(LogEnd(of: replica), for: replica) else {
+        guard !replica.hasLostMembers && !predatesEpoch(replica) || isMostUpToDate(LogEnd(of: replica), for: replica)
+        else {
             return false
         }
         guard replica.group != .topology else { return true }
         return shard.isMetadataCurrent
-            && replica.losses.allSatisfy { shard.registeredDirectory(of: $0.node) != $0.store }
+            && replica.losses.allSatisfy { shard.registeredDirectory(of: $0.node) != $0.directoryID }
     }
 
     /// Whether a replica may answer a candidate whose log ends as given.
     func allowsVote(_ replica: Replica, for candidate: LogEnd) -> Bool {
-        !predatesEpoch(replica) || candidate.term >= termFloor || isBest(candidate, for: replica)
+        !predatesEpoch(replica) || candidate.term >= termFloor || isMostUpToDate(candidate, for: replica)
     }
 
     /// Whether all survivors have reported where their logs end, and no possible leader is ahead of `end`.
-    private func isBest(_ end: LogEnd, for replica: Replica) -> Bool {
+    private func isMostUpToDate(_ end: LogEnd, for replica: Replica) -> Bool {
         askForLogEnds()
-        let unheard = unheardSurvivors(of: replica)
-        guard unheard.isEmpty else {
-            if !unheard.contains(where: shard.isLinked) { report(awaited: unheard) }
+        let unreportedNodes = unheardSurvivors(of: replica)
+        guard unreportedNodes.isEmpty else {
+            if !unreportedNodes.contains(where: shard.isLinked) { report(awaited: unreportedNodes) }
             return false
         }
-        guard replica.isAlone, replica.descriptor.hasPermanentLearners(in: replica.group) else {
+        guard replica.isSoleVoter, replica.descriptor.hasPermanentLearners(in: replica.group) else {
             return isBestLog(end, of: replica.group)
         }
         return hasBestMetadataLog && !canFormerVotersElect(replica)
@@ -181,17 +184,17 @@ package final class LossRecovery {
     /// Whether this node is the one survivor that may elect itself. No votes are cast, so the lowest ID breaks a tie.
     /// The log's end at startup is compared, because later entries may have come from the winner.
     private var hasBestMetadataLog: Bool {
-        guard let own = initialMetadataEnd else { return false }
+        guard let ownEnd = initialMetadataEnd else { return false }
         return logEnds.allSatisfy { peer, ends in
             guard let end = ends[.topology], end.mayLead else { return true }
-            return shard.node < peer ? end <= own : end < own
+            return shard.node < peer ? end <= ownEnd : end < ownEnd
         }
     }
 
     /// Returns the nodes that may have a log of the replica's group. A large cluster does not wait for an absent node
     /// if the current metadata and the replica agree on the members, and that node is not among them.
     private func possibleHolders(of replica: Replica) -> Set<NodeID> {
-        guard replica.hasOpenLosses else { return Set(epoch.initialMembers.map(\.node)).intersection(shard.peerNodes) }
+        guard replica.hasLostMembers else { return Set(epoch.initialMembers.map(\.node)).intersection(shard.peerNodes) }
         let members = Set(replica.descriptor.members.map(\.node))
         guard shard.peers.isLargeCluster, shard.isMetadataCurrent,
             let queue = shard.topology.queue(group: replica.group), members == Set(queue.replicas.map(\.node))
@@ -202,7 +205,7 @@ package final class LossRecovery {
     /// Returns the surviving nodes that have not yet sent the last index and term of their Raft logs.
     private func unheardSurvivors(of replica: Replica) -> [NodeID] {
         possibleHolders(of: replica).filter { peer in
-            guard peer != shard.node, !(replica.hasOpenLosses && isLost(peer, for: replica)) else { return false }
+            guard peer != shard.node, !(replica.hasLostMembers && isLost(peer, for: replica)) else { return false }
             // An older release cannot report where its logs end, so it only has to be connected.
             if let level = shard.peers[peer]?.featureLevel, level < ClusterFeature.returningStores.level {
                 return !(shard.peers[peer]?.isLinked ?? false)
@@ -231,9 +234,10 @@ package final class LossRecovery {
     /// Sends for each group: u64 group, u64 term, u64 index, and a u8 that is 1 if this node could lead.
     func sendLogEnds(to peer: NodeID) {
         // The workers may not have heard of the epoch yet.
-        let known = shard.workers.fromAll { $0.lossRecovery.ownLogEnds(in: epoch) }.flatMap(\.self)
-        shard.peers.outboxes[peer]?.outbox.append(.logEnds, group: .topology, sizeHint: 25 * known.count) { writer in
-            for (group, end) in known {
+        let allLogEnds = shard.workers.fromAll { $0.lossRecovery.ownLogEnds(in: epoch) }.flatMap(\.self)
+        shard.peers.outboxes[peer]?.outbox.append(.logEnds, group: .topology, sizeHint: 25 * allLogEnds.count) {
+            writer in
+            for (group, end) in allLogEnds {
                 writer.write(group.rawValue)
                 writer.write(end.term.rawValue)
                 writer.write(end.index.rawValue)
@@ -248,7 +252,7 @@ package final class LossRecovery {
         }
     }
 
-    func note(_ ends: [GroupID: LogEnd], from peer: NodeID) { logEnds[peer] = ends }
+    func recordLogEnds(_ ends: [GroupID: LogEnd], from peer: NodeID) { logEnds[peer] = ends }
 
     #if TEST_HOOKS
         func assumeEmptyLogs() {

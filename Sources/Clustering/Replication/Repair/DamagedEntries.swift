@@ -7,11 +7,11 @@ package struct DamagedEntries {
     /// The term of each damaged entry; nil if the entry is missing and known only because a snapshot refers to it.
     private(set) var terms: [LogIndex: Term?] = [:]
     /// Entries that were fetched from other members to replace damaged ones, and are being written.
-    private var arriving: [LogIndex: Term] = [:]
+    private var repairsInFlight: [LogIndex: Term] = [:]
     /// No repair request is sent before this time.
-    var askAt = Instant.zero
+    var nextRequestAt = Instant.zero
     /// The number of repair requests so far, which selects the next member to ask.
-    var asked = 0
+    var requestCount = 0
     /// Whether the damaged entries are the only reason that the replica may not lead.
     var blocksLeading = false
     /// Since when this damaged replica has seen a majority of its group reachable, but no leader.
@@ -24,10 +24,10 @@ package struct DamagedEntries {
     package mutating func insert(_ index: LogIndex, _ term: Term?) {
         guard terms[index] == nil else { return }
         terms[index] = .some(term)
-        askAt = .zero
+        nextRequestAt = .zero
     }
 
-    func hasOne(above base: LogIndex, upTo last: LogIndex) -> Bool {
+    func hasEntry(above base: LogIndex, upTo last: LogIndex) -> Bool {
         terms.keys.contains { $0 > base && $0 <= last }
     }
 
@@ -40,17 +40,18 @@ package struct DamagedEntries {
 
     /// Returns whether an entry from a peer replaces a damaged or missing one. If so, the caller must write it.
     package mutating func accept(_ entry: Entry) -> Bool {
-        guard let term = terms[entry.index], arriving[entry.index] == nil, (term ?? entry.term) == entry.term else {
+        guard let term = terms[entry.index], repairsInFlight[entry.index] == nil, (term ?? entry.term) == entry.term
+        else {
             return false
         }
-        arriving[entry.index] = entry.term
+        repairsInFlight[entry.index] = entry.term
         return true
     }
 
     /// Returns whether a newly durable entry replaces a damaged one, and if so marks it as repaired.
     package mutating func arrived(_ location: EntryLocation) -> Bool {
-        guard arriving[location.index] == location.term else { return false }
-        arriving[location.index] = nil
+        guard repairsInFlight[location.index] == location.term else { return false }
+        repairsInFlight[location.index] = nil
         terms[location.index] = nil
         return true
     }
@@ -59,7 +60,7 @@ package struct DamagedEntries {
     package mutating func forget(_ isGone: (LogIndex) -> Bool) {
         for index in terms.keys.sorted() where isGone(index) {
             terms[index] = nil
-            arriving[index] = nil
+            repairsInFlight[index] = nil
         }
     }
 }

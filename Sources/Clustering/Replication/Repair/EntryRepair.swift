@@ -13,7 +13,7 @@ protocol EntryRepairHost: ShardContext {
 
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool
     func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
-    func hearsMajority(_ replica: Replica) -> Bool
+    func isMajorityUp(_ replica: Replica) -> Bool
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func eligibilityChanged(_ replica: Replica)
     func writeReplicaMetadata(_ replica: Replica)
@@ -157,19 +157,21 @@ package final class EntryRepair {
         guard !replica.damaged.isEmpty else { return finish(replica) }
         shard.activate(replica)
         // Peers may have compacted a damaged entry that is already applied. A snapshot can make its repair unnecessary.
-        if replica.damaged.hasOne(above: replica.locations.base, upTo: replica.applied) {
+        if replica.damaged.hasEntry(above: replica.locations.base, upTo: replica.applied) {
             shard.snapshotTaker.takeNow(replica)
         }
-        guard replica.damaged.askAt <= shard.now else { return }
-        let linked = replica.peers.filter { shard.peers[$0]?.isLinked ?? false }
-        guard !linked.isEmpty else { return }
-        replica.damaged.askAt = shard.now + Self.requestTimeout
-        replica.damaged.asked += 1
-        let wanted = replica.damaged.first(Self.requestLimit)
-        let peer = linked[replica.damaged.asked % linked.count]
-        shard.peers.outboxes[peer]?.outbox.append(.repairRequest, group: replica.group, sizeHint: 16 * wanted.count) {
+        guard replica.damaged.nextRequestAt <= shard.now else { return }
+        let linkedPeers = replica.peers.filter { shard.peers[$0]?.isLinked ?? false }
+        guard !linkedPeers.isEmpty else { return }
+        replica.damaged.nextRequestAt = shard.now + Self.requestTimeout
+        replica.damaged.requestCount += 1
+        let requestedEntries = replica.damaged.first(Self.requestLimit)
+        let peer = linkedPeers[replica.damaged.requestCount % linkedPeers.count]
+        shard.peers.outboxes[peer]?.outbox.append(
+            .repairRequest, group: replica.group, sizeHint: 16 * requestedEntries.count
+        ) {
             writer in
-            for (index, term) in wanted {
+            for (index, term) in requestedEntries {
                 writer.write(index.rawValue)
                 writer.write(term?.rawValue ?? 0)
             }
@@ -229,22 +231,22 @@ package final class EntryRepair {
 
     /// Reads the entries that another member has requested.
     func receive(repairRequest content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
-        let wanted = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
+        let requestedEntries = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             guard buffer.count <= 16 * Self.requestLimit else { throw .invalid("repair request length") }
             var reader = ByteReader(buffer)
-            var wanted: [(LogIndex, Term)] = []
-            while !reader.isAtEnd { wanted.append((LogIndex(try reader.read()), Term(try reader.read()))) }
-            return wanted
+            var requestedEntries: [(LogIndex, Term)] = []
+            while !reader.isAtEnd { requestedEntries.append((LogIndex(try reader.read()), Term(try reader.read()))) }
+            return requestedEntries
         }
         guard let replica = shard.replicas[group], shard.replicatesTo(node, replica) else { return }
         // Offer a snapshot if a requested entry has been compacted away.
         let base = replica.locations.base
-        if replica.isLeader, wanted.contains(where: { $0.0 <= base && replica.locations[$0.0] == nil }) {
+        if replica.isLeader, requestedEntries.contains(where: { $0.0 <= base && replica.locations[$0.0] == nil }) {
             shard.snapshotSender.offer(replica, to: node)
         }
         var locations: [EntryLocation] = []
         var size = 0
-        for (index, term) in wanted {
+        for (index, term) in requestedEntries {
             // If the requester does not know the entry's term, send only a committed entry: any other could differ.
             guard let location = replica.locations[index], size < Self.replyBytes,
                 term == location.term || (term == .zero && index <= replica.raft.commit)
@@ -275,7 +277,7 @@ package final class EntryRepair {
     func considerLeadingDamaged(_ replica: Replica) {
         guard replica.damaged.blocksLeading, replica.unverified == .none, replica.raft.mayVoteNow else { return }
         if let leadership = replica.leadership { return transferLeadership(of: replica, leadership) }
-        guard replica.knownLeader == nil, shard.hearsMajority(replica) else { return stopLeadingDamaged(replica) }
+        guard replica.knownLeader == nil, shard.isMajorityUp(replica) else { return stopLeadingDamaged(replica) }
         let since = replica.damaged.leaderlessSince ?? shard.now
         replica.damaged.leaderlessSince = since
         guard shard.now - since >= Self.damagedLeaderDelay, !replica.raft.eligibility.mayLeadDamaged else { return }
@@ -294,10 +296,10 @@ package final class EntryRepair {
             return shard.step(replica) { $0.quorumLost(into: &$1) }
         }
         // A follower may take over even if it is still applying its log: it may only be waiting for entries to commit.
-        let complete = replica.raft.configuration.voters.first { voter in
+        let caughtUpVoter = replica.raft.configuration.voters.first { voter in
             voter != shard.node && shard.isReachable(voter, of: replica) && replica.match(of: voter) >= leadership.noop
         }
-        guard let complete else { return }
-        shard.balancer.transfer(replica, to: shard.balancer.bestSuccessor(of: replica) ?? complete)
+        guard let caughtUpVoter else { return }
+        shard.balancer.transfer(replica, to: shard.balancer.bestSuccessor(of: replica) ?? caughtUpVoter)
     }
 }

@@ -87,10 +87,10 @@ final class LogVerifier {
         guard replica.verification.isWaiting, replica.unverified.lostThrough > .zero, knowsMembers(replica),
             replica.isInDescriptor
         else { return }
-        shard.stayActive(replica)
-        let isQuiet = replica.raft.hasAllCommitted && shard.now - replica.election.lastActivity >= Self.idleDelay
+        shard.scheduleSweep(replica)
+        let isGroupIdle = replica.raft.hasAllCommitted && shard.now - replica.election.lastActivity >= Self.idleDelay
         let isOverdue = replica.raft.isNearlyCaughtUp && shard.now - replica.verification.since >= Self.busyDelay
-        guard isQuiet || isOverdue, !replica.reception.isActive else { return }
+        guard isGroupIdle || isOverdue, !replica.reception.isActive else { return }
         replica.election.lastActivity = shard.now
         replica.verification.since = shard.now
         shard.step(replica) { $0.renewTerm(into: &$1) }

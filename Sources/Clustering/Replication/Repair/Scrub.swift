@@ -3,21 +3,21 @@ package import LogStore
 /// A queue of entries in damaged segments that are verified by reading them, one batch at a time.
 package struct Scrub {
     /// The entries that are still to be read, ordered by group within each segment.
-    private var unverified: [EntryLocation] = []
+    private var unverifiedEntries: [EntryLocation] = []
     private var isReading = false
 
     package init() {}
 
-    package func hasEntries(in segment: UInt32) -> Bool { unverified.contains { $0.segment == segment } }
+    package func hasEntries(in segment: UInt32) -> Bool { unverifiedEntries.contains { $0.segment == segment } }
 
-    package mutating func add(_ location: EntryLocation) { unverified.append(location) }
+    package mutating func add(_ location: EntryLocation) { unverifiedEntries.append(location) }
 
     /// Returns the next batch: about `bytes` bytes of one group's entries. Empty while a read is in progress.
     package mutating func beginRead(bytes: Int) -> [EntryLocation] {
-        guard !isReading, let first = unverified.first else { return [] }
+        guard !isReading, let first = unverifiedEntries.first else { return [] }
         var batch: [EntryLocation] = []
         var size = 0
-        for location in unverified {
+        for location in unverifiedEntries {
             guard location.group == first.group, location.segment == first.segment, batch.isEmpty || size < bytes else {
                 break
             }
@@ -34,9 +34,9 @@ package struct Scrub {
     package mutating func endRead(_ result: Result<Int, EntryReadFailure>) -> EntryLocation? {
         isReading = false
         switch result {
-        case .success(let count): unverified.removeFirst(min(count, unverified.count))
-        case .failure(.damaged): return unverified.removeFirst()
-        case .failure: unverified.removeFirst()
+        case .success(let count): unverifiedEntries.removeFirst(min(count, unverifiedEntries.count))
+        case .failure(.damaged): return unverifiedEntries.removeFirst()
+        case .failure: unverifiedEntries.removeFirst()
         }
         return nil
     }

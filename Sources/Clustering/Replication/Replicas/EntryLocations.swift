@@ -28,15 +28,16 @@ package struct EntryLocations {
 
     package subscript(index: LogIndex) -> EntryLocation? {
         if index > base { return index < end ? tail[Int(index - base) - 1] : nil }
-        let slot = retained.position(from: index)
-        return slot < retained.count && retained[slot].index == index ? retained[slot] : nil
+        let offsetInRetained = retained.position(from: index)
+        return offsetInRetained < retained.count && retained[offsetInRetained].index == index
+            ? retained[offsetInRetained] : nil
     }
 
     /// Returns the location of the first entry at or after `index`.
     package func first(from index: LogIndex) -> EntryLocation? {
         if index <= base {
-            let slot = retained.position(from: index)
-            if slot < retained.count { return retained[slot] }
+            let offsetInRetained = retained.position(from: index)
+            if offsetInRetained < retained.count { return retained[offsetInRetained] }
         }
         return self[max(index, base.next)]
     }
@@ -52,10 +53,10 @@ package struct EntryLocations {
     package func byteCount(in ranges: [ClosedRange<LogIndex>], overhead: Int = 0) -> Int {
         var sum = 0
         for range in ranges {
-            var slot = retained.position(from: range.lowerBound)
-            while slot < retained.count, retained[slot].index <= range.upperBound {
-                sum += Int(retained[slot].length) + overhead
-                slot += 1
+            var offsetInRetained = retained.position(from: range.lowerBound)
+            while offsetInRetained < retained.count, retained[offsetInRetained].index <= range.upperBound {
+                sum += Int(retained[offsetInRetained].length) + overhead
+                offsetInRetained += 1
             }
             // The range may extend past the last durable entry, so clamp it.
             let first = max(range.lowerBound, base.next)
@@ -106,8 +107,8 @@ extension EntryLocations {
         // Filter in place, because a queue with a long backlog keeps most entries from one snapshot to the next.
         retained += tail[..<count]
         var kept = 0
-        for slot in retained.indices {
-            let location = retained[slot]
+        for offsetInRetained in retained.indices {
+            let location = retained[offsetInRetained]
             while let range = ranges.first, range.upperBound < location.index { ranges = ranges.dropFirst() }
             guard ranges.first?.contains(location.index) ?? false else {
                 dropped.append(location)
@@ -173,8 +174,8 @@ extension EntryLocations {
 extension [EntryLocation] {
     /// Returns the position of exactly this location. The locations are sorted by index.
     func position(of location: EntryLocation) -> Int? {
-        let slot = position(from: location.index)
-        return slot < count && self[slot] == location ? slot : nil
+        let offsetInRetained = position(from: location.index)
+        return offsetInRetained < count && self[offsetInRetained] == location ? offsetInRetained : nil
     }
 
     var byteCount: Int { reduce(0) { $0 + Int($1.length) } }

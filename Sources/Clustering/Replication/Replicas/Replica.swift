@@ -29,7 +29,7 @@ final class Replica {
     var applied = LogIndex.zero
     var isApplyPaused = false
     /// The group's clock. It follows the entries' timestamps, so that a new leader's timestamps never go backwards.
-    var groupTime = SteadyTime()
+    var groupTime = MonotonicWallTime()
     /// Whether the replica is still replaying the entries found at startup.
     var isCatchingUp: Bool {
         get { raft.eligibility.isReplaying }
@@ -48,7 +48,7 @@ final class Replica {
     var election: Election
     var workFlags = WorkListFlags()
 
-    var snapshots: OwnSnapshots
+    var snapshots: LocalSnapshotState
     var reception = SnapshotReception()
     var verification = LogVerification()
     var damaged = DamagedEntries()
@@ -59,14 +59,14 @@ final class Replica {
     init(
         group: GroupID, initialDescriptor: GroupDescriptor, stateType: any GroupState.Type,
         configurations: [ReplicaMetadata.Configuration],
-        losses: [GroupDescriptor.Member], node: NodeID, store: StoreID, restored: RestoredLog,
+        losses: [GroupDescriptor.Member], node: NodeID, directoryID: StoreID, restored: RestoredLog,
         locations: EntryLocations, snapshotThreshold: Int, now: Instant
     ) {
         self.group = group
         self.initialDescriptor = initialDescriptor
         self.stateType = stateType
         self.losses = losses
-        let identity = GroupDescriptor.Member(node: node, store: store, since: initialDescriptor.revision)
+        let identity = GroupDescriptor.Member(node: node, directoryID: directoryID, since: initialDescriptor.revision)
         self.identity = identity
         self.descriptors = Dictionary(
             configurations.map { ($0.index, $0.descriptor) }, uniquingKeysWith: { _, last in last })
@@ -76,16 +76,18 @@ final class Replica {
         restored.configurations = configurations.map {
             IndexedConfiguration(
                 index: $0.index,
-                configuration: $0.descriptor.after(losses, in: group, on: identity.store).configuration(for: identity))
+                configuration: $0.descriptor.after(losses, in: group, on: identity.directoryID).configuration(
+                    for: identity))
         }
         self.raft = RaftCore(
             id: node, group: group,
-            configuration: initialDescriptor.after(losses, in: group, on: identity.store).configuration(for: identity),
+            configuration: initialDescriptor.after(losses, in: group, on: identity.directoryID).configuration(
+                for: identity),
             restored: restored)
         self.applied = restored.snapshotIndex
         self.tail = EntryTail(next: restored.lastIndex.next)
         self.locations = locations
-        self.snapshots = OwnSnapshots(
+        self.snapshots = LocalSnapshotState(
             policy: SnapshotPolicy(threshold: snapshotThreshold, applied: restored.snapshotIndex))
         self.election = Election(lastActivity: now)
         adoptConfiguration()
@@ -104,7 +106,7 @@ final class Replica {
 
     /// Returns the members of the configuration at `index`, demoting voters whose disks an operator declared lost.
     func descriptor(at index: LogIndex) -> GroupDescriptor {
-        (descriptors[index] ?? initialDescriptor).after(losses, in: group, on: identity.store)
+        (descriptors[index] ?? initialDescriptor).after(losses, in: group, on: identity.directoryID)
     }
 
     /// The Raft configurations in log order, from the one at the snapshot index to the current one.
@@ -114,7 +116,7 @@ final class Replica {
 
     /// Converts a member list to a Raft configuration, demoting voters whose disks an operator declared lost.
     func configuration(of descriptor: GroupDescriptor) -> RaftConfiguration {
-        descriptor.after(losses, in: group, on: identity.store).configuration(for: identity)
+        descriptor.after(losses, in: group, on: identity.directoryID).configuration(for: identity)
     }
 
     var isVoter: Bool { descriptor.member(node) == identity }
@@ -122,11 +124,11 @@ final class Replica {
     var isInDescriptor: Bool { descriptor.member(node)?.isSame(as: identity) ?? false }
     /// Whether this replica has its final role: it votes, or is one of the metadata group's permanent learners.
     var hasJoined: Bool { isVoter || isInDescriptor && descriptor.hasPermanentLearners(in: group) }
-    var isAlone: Bool { isVoter && raft.configuration.voters.count == 1 }
+    var isSoleVoter: Bool { isVoter && raft.configuration.voters.count == 1 }
 
     /// Whether the group still has members that an operator has declared lost.
-    var hasOpenLosses: Bool {
-        losses.contains { loss in descriptor.member(loss.node)?.store == loss.store }
+    var hasLostMembers: Bool {
+        losses.contains { loss in descriptor.member(loss.node)?.directoryID == loss.directoryID }
     }
 
     var isLeader: Bool { raft.role == .leader }
@@ -264,8 +266,8 @@ struct ReadBackBuffer {
         // Fast path: the buffered entries usually have consecutive indices.
         let distance = Int(clamping: index - first)
         if distance < entries.count && entries[distance].index == index { return entries[distance] }
-        let low = entries.partitioningIndex { $0.index >= index }
-        return low < entries.count && entries[low].index == index ? entries[low] : nil
+        let position = entries.partitioningIndex { $0.index >= index }
+        return position < entries.count && entries[position].index == index ? entries[position] : nil
     }
 
     mutating func fill(_ entries: [Entry]) {
@@ -279,7 +281,7 @@ struct ReadBackBuffer {
     }
 
     var byteCount: Int {
-        let whole: Int = entries.reduce(0) { $0 + $1.bytes.count }
-        return bodies.values.reduce(whole) { $0 + $1.bytes.count }
+        let entryByteCount: Int = entries.reduce(0) { $0 + $1.bytes.count }
+        return bodies.values.reduce(entryByteCount) { $0 + $1.bytes.count }
     }
 }

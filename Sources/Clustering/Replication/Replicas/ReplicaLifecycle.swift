@@ -5,7 +5,7 @@ import Topology
 
 protocol ReplicaLifecycleHost: ShardContext {
     var incarnation: Incarnation { get }
-    var store: StoreID { get }
+    var directoryID: StoreID { get }
     var groups: [GroupID] { get }
     var random: SeededRandom { get set }
     var barriers: DurabilityBarriers { get set }
@@ -23,7 +23,7 @@ protocol ReplicaLifecycleHost: ShardContext {
     func write(_ record: LogRecord, of replica: Replica)
     func writeReplicaMetadata(_ replica: Replica)
     func release(_ location: EntryLocation)
-    func put(_ state: any GroupState, at index: LogIndex, into replica: Replica)
+    func restoreMachine(_ state: any GroupState, at index: LogIndex, into replica: Replica)
     func addReplica(_ replica: Replica)
     func removeReplica(_ group: GroupID, at index: LogIndex)
 }
@@ -39,14 +39,15 @@ package final class ReplicaLifecycle {
     private var awaitingDescriptor: [GroupID: RecoveredGroup] = [:]
     /// Recovered groups of a kind that is not registered. A node with such groups must not start. Their logs are kept.
     package private(set) var unknownGroups: [UnknownGroupKind] = []
-    package private(set) var recovery: RecoveryLedger
+    package private(set) var recovery: RecoveryStatistics
     private var memberLists = SharedMemberLists()
 
-    init(_ shard: any ReplicaLifecycleHost, _ recovered: RecoveredStore) {
+    init(_ shard: any ReplicaLifecycleHost, _ recovered: RecoveredDirectory) {
         self.shard = shard
         mayVote = recovered.mayVote
         removedGroups = Set(recovered.removedGroups)
-        recovery = RecoveryLedger(recovered.groups.filter { shard.hosts($0.group) && !$0.isVolatile }, start: shard.now)
+        recovery = RecoveryStatistics(
+            recovered.groups.filter { shard.hosts($0.group) && !$0.isVolatile }, start: shard.now)
     }
 
     var hasGroupsAwaitingDescriptor: Bool { !awaitingDescriptor.isEmpty }
@@ -102,21 +103,21 @@ package final class ReplicaLifecycle {
             }
         }
         let metadata = recovered.flatMap { $0.configuration == nil ? nil : ReplicaMetadata(storedIn: $0) }
-        let stored = metadata?.unverified ?? .none
+        let storedUnverified = metadata?.unverified ?? .none
         // If the disk lost acknowledged entries, the replica may not vote until its commit index has passed them.
         var unverified = UnverifiedLogRange(
-            transferredThrough: stored.transferredThrough,
-            lostThrough: max(stored.lostThrough, recovered?.lostThrough ?? .zero))
+            transferredThrough: storedUnverified.transferredThrough,
+            lostThrough: max(storedUnverified.lostThrough, recovered?.lostThrough ?? .zero))
         // Entries after a gap in the log mean that records were lost, unless a snapshot transfer wrote those entries.
-        if let recovered, stored.transferredThrough == .zero {
-            unverified.lostThrough = max(unverified.lostThrough, recovered.strayThrough)
+        if let recovered, storedUnverified.transferredThrough == .zero {
+            unverified.lostThrough = max(unverified.lostThrough, recovered.orphanedEntriesThrough)
         }
         // A log range may still be marked as untrusted although a snapshot has replaced it, if the node crashed in
         // between. Clear the mark, unless the log after the snapshot is incomplete too.
         if unverified.through <= restored.snapshotIndex && restored.mayVote { unverified = .none }
         // An interrupted snapshot transfer can leave decreasing terms in the log, which then do not indicate damage.
-        let isInOrder = restored.mayVote || (unverified != .none && recovered?.mayVoteAfterCatchUp ?? false)
-        restored.mayVote = isInOrder && unverified.lostThrough == .zero
+        let hasOrderedTerms = restored.mayVote || (unverified != .none && recovered?.mayVoteAfterCatchUp ?? false)
+        restored.mayVote = hasOrderedTerms && unverified.lostThrough == .zero
         restored.isLogVerified = unverified == .none
         let log = TermLog(restored)
         let configurations =
@@ -126,21 +127,21 @@ package final class ReplicaLifecycle {
             group: group, initialDescriptor: memberLists.share(initialDescriptor), stateType: stateType,
             configurations: configurations,
             losses: metadata?.losses ?? losses,
-            node: shard.node, store: shard.store, restored: restored,
+            node: shard.node, directoryID: shard.directoryID, restored: restored,
             locations: EntryLocations(
                 base: restored.snapshotIndex, retained: recovered?.retained ?? [],
                 entries: recovered?.usableEntries ?? []),
             snapshotThreshold: threshold + Int(shard.random.next(below: UInt64(max(threshold, 1)))), now: shard.now)
-        if let state { shard.put(state, at: restored.snapshotIndex, into: replica) }
+        if let state { shard.restoreMachine(state, at: restored.snapshotIndex, into: replica) }
         // Record on disk now which entries and members were lost, before log compaction removes the evidence.
-        if stored != unverified || !losses.isEmpty { replica.needsMetadataWrite = true }
+        if storedUnverified != unverified || !losses.isEmpty { replica.needsMetadataWrite = true }
         // Erase stored configurations that are not in the log. Once a snapshot passed them, they would look committed.
         if let metadata, metadata.installation != nil || metadata.configurations != configurations {
             replica.needsMetadataWrite = true
         }
         replica.snapshots.replacesLog = recovered?.snapshot?.replacesLog ?? false
         replica.verification = LogVerification(
-            unverified, isResolvable: isInOrder, term: replica.raft.term, now: shard.now)
+            unverified, isResolvable: hasOrderedTerms, term: replica.raft.term, now: shard.now)
         if replica.verification.isWaiting { shard.activate(replica) }
         if let recovered {
             shard.repair.noteDamage(of: recovered, replica)
@@ -189,7 +190,7 @@ package final class ReplicaLifecycle {
         let restored = known.map { RestoredLog($0) } ?? RestoredLog(mayVote: isNew, mayLead: isNew)
         // Some initial members may have been lost before the local metadata learned of this group.
         let lost = Set(
-            initialDescriptor.members.filter { shard.lossRecovery.isLost($0.store, of: $0.node) }.map(\.node))
+            initialDescriptor.members.filter { shard.lossRecovery.isLost($0.directoryID, of: $0.node) }.map(\.node))
         let losses = known?.configuration == nil ? initialDescriptor.losses(of: lost) ?? [] : []
         let replica = makeReplica(group, initialDescriptor, stateType, restored, known, losses: losses)
         shard.addReplica(replica)
@@ -207,18 +208,18 @@ package final class ReplicaLifecycle {
 
     /// Creates the replicas that the metadata names and that do not exist here.
     func hostAllQueues() {
-        for record in shard.topology.groups { host(record) }
+        for record in shard.topology.groups { createIfAssigned(record) }
     }
 
     /// Creates the replica of a queue, if this node should have one and does not.
-    func host(_ record: QueueRecord) {
+    func createIfAssigned(_ record: QueueRecord) {
         guard shard.hosts(record.group) else { return }
-        leave(record, at: shard.topology.lastApplied)
-        guard let assigned = record.replica(on: shard.node), shard.replicas[record.group] == nil,
+        removeIfUnassigned(record, at: shard.topology.lastApplied)
+        guard let assignedReplica = record.replica(on: shard.node), shard.replicas[record.group] == nil,
             // If the group's creation record on disk is damaged, wait for up-to-date metadata to supply its members.
             awaitingDescriptor[record.group] == nil || shard.isMetadataCurrent,
             // Startup replays old metadata, which lists replicas that have since been deleted.
-            assigned.since > 0 || !removedGroups.contains(record.group),
+            assignedReplica.since > 0 || !removedGroups.contains(record.group),
             // At startup, create no replica until those on disk have been restored.
             !shard.initialMembers.isEmpty, let initialDescriptor = initialDescriptor(of: record)
         else { return }
@@ -232,16 +233,17 @@ package final class ReplicaLifecycle {
         case .transient(_, let incarnation, _):
             guard incarnation == shard.incarnation else { return nil }
             return GroupDescriptor(
-                members: [GroupDescriptor.Member(node: shard.node, store: shard.store)], preferredLeader: shard.node,
+                members: [GroupDescriptor.Member(node: shard.node, directoryID: shard.directoryID)],
+                preferredLeader: shard.node,
                 isVolatile: true)
         case .quorum(let nodes, let preferred):
             // If the metadata has no data directory for a node, use the one from the cluster's initial members.
             let members = nodes.compactMap { node -> GroupDescriptor.Member? in
-                let known = shard.topology.store(of: node, at: record.group)
-                guard let store = known ?? shard.initialMembers.first(where: { $0.node == node })?.store,
-                    !store.isAwaited
+                let known = shard.topology.directoryID(of: node, at: record.group)
+                guard let directoryID = known ?? shard.initialMembers.first(where: { $0.node == node })?.directoryID,
+                    !directoryID.isAwaited
                 else { return nil }
-                return GroupDescriptor.Member(node: node, store: store)
+                return GroupDescriptor.Member(node: node, directoryID: directoryID)
             }
             guard (1...RaftLimits.voters).contains(members.count) else { return nil }
             return GroupDescriptor(
@@ -254,7 +256,7 @@ package final class ReplicaLifecycle {
 
     /// Deletes a queue's local replica if the queue's metadata `record` no longer lists it. Startup replays old
     /// metadata, so a record from before the replica was added is ignored.
-    func leave(_ record: QueueRecord, at index: LogIndex) {
+    func removeIfUnassigned(_ record: QueueRecord, at index: LogIndex) {
         guard let replica = shard.replicas[record.group], replica.identity.since <= record.membershipRevision,
             !record.isTransient, record.replica(on: shard.node)?.since != replica.identity.since
         else { return }
@@ -273,7 +275,7 @@ package final class ReplicaLifecycle {
             shard.removeReplica(group, at: index)
         }
         for group in shard.groups {
-            if let record = shard.topology.queue(group: group) { leave(record, at: index) }
+            if let record = shard.topology.queue(group: group) { removeIfUnassigned(record, at: index) }
         }
         for group in awaitingDescriptor.keys.sorted() where shard.topology.isDeleted(group) {
             if let log = awaitingDescriptor.removeValue(forKey: group) {
@@ -298,10 +300,10 @@ package final class ReplicaLifecycle {
         for relocation in relocations where shard.hosts(relocation.from.group) {
             let from = relocation.from
             let to = relocation.to
-            let isTaken =
+            let isMoved =
                 shard.replicas[from.group]?.move(from, to: to) ?? awaitingDescriptor[from.group]?.move(from, to: to)
                 ?? false
-            shard.release(isTaken ? from : to)
+            shard.release(isMoved ? from : to)
         }
     }
 }
@@ -316,21 +318,21 @@ extension Replica {
 
     func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
         // A snapshot being installed may refer to the same entry as the log, so update both locations.
-        let isOwn = locations.move(location, to: copy)
-        let isIncoming = reception.move(location, to: copy)
-        return isOwn || isIncoming
+        let movedInLog = locations.move(location, to: copy)
+        let movedInSnapshot = reception.move(location, to: copy)
+        return movedInLog || movedInSnapshot
     }
 }
 
 extension RecoveredGroup {
-    private static var lists: [WritableKeyPath<Self, [EntryLocation]>] { [\.entries, \.retained] }
+    private static var locationLists: [WritableKeyPath<Self, [EntryLocation]>] { [\.entries, \.retained] }
 
     fileprivate func needs(_ location: EntryLocation) -> Bool {
-        RecoveredGroup.lists.contains { self[keyPath: $0].position(of: location) != nil }
+        RecoveredGroup.locationLists.contains { self[keyPath: $0].position(of: location) != nil }
     }
 
     fileprivate mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
-        for list in RecoveredGroup.lists {
+        for list in RecoveredGroup.locationLists {
             guard let position = self[keyPath: list].position(of: location) else { continue }
             self[keyPath: list][position] = copy
             return true

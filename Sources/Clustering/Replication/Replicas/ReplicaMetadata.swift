@@ -19,7 +19,7 @@ package import Primitives
 /// - Version 3: u64 `unverified.lostThrough`. For earlier versions, it is taken to equal
 ///   `unverified.transferredThrough`.
 /// - Version 4, written if there are `losses`: a u8 count, then for each u16 node, u64 high and u64 low half of the
-///   store ID, and u8 role.
+///   directory ID, and u8 role.
 /// - Version 5, written for the metadata group once all nodes support it: `startHistories`. `losses` may be empty.
 /// - Version 6, written for the metadata group from its first forced recovery on: u8 `awaitsEpoch`, then `epoch`.
 package struct ReplicaMetadata: Hashable, Sendable {
@@ -80,16 +80,16 @@ package struct ReplicaMetadata: Hashable, Sendable {
     /// Returns the configurations that are valid for a log that starts after `base`.
     /// - Parameter term: returns the term of a log entry, or nil if the log lacks it.
     package func configurations(base: LogIndex, term: (LogIndex) -> Term?) -> [Configuration] {
-        func counts(_ configuration: Configuration) -> Bool {
+        func isValid(_ configuration: Configuration) -> Bool {
             guard configuration.index > base else { return true }
             guard let term = term(configuration.index) else { return false }
             // Term zero means that a snapshot covered the entry, so it is committed even if that snapshot is lost.
             return configuration.term == term || configuration.term == .zero
         }
-        guard let installation, installation.snapshot == base else { return configurations.filter(counts) }
+        guard let installation, installation.snapshot == base else { return configurations.filter(isValid) }
         let installed = Configuration(index: installation.index, term: .zero, descriptor: installation.descriptor)
         return (installed.index > .zero ? [installed] : [])
-            + configurations.filter { $0.index > base && counts($0) }
+            + configurations.filter { $0.index > base && isValid($0) }
     }
 }
 
@@ -133,7 +133,7 @@ extension ReplicaMetadata {
         writer.write(UInt8(losses.count))
         for member in losses {
             writer.write(member.node.rawValue)
-            writer.write(store: member.store)
+            writer.write(store: member.directoryID)
             writer.write(member.role.rawValue)
         }
         if version >= Version.withStartHistories { (startHistories ?? StartHistories()).encode(into: &writer) }
@@ -169,9 +169,9 @@ extension ReplicaMetadata {
         let count = try reader.read(UInt8.self)
         for _ in 0..<count {
             let node = NodeID(try reader.read(UInt16.self))
-            let store = try reader.readStore()
+            let directoryID = try reader.readStore()
             guard let role = GroupDescriptor.Role(rawValue: try reader.read()) else { throw .invalid("role") }
-            losses.append(GroupDescriptor.Member(node: node, store: store, role: role))
+            losses.append(GroupDescriptor.Member(node: node, directoryID: directoryID, role: role))
         }
     }
 

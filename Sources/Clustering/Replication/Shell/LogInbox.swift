@@ -7,7 +7,7 @@ import Synchronization
 /// Forwards completions and other callbacks from the log writer's thread to the shards that they concern.
 final class LogInbox: Sendable {
     private let eventLoop: any EventLoop
-    private let waiting = Mutex<[LogCompletion]>([])
+    private let waitingCompletions = Mutex<[LogCompletion]>([])
     let node = Mutex<UncheckedReference<ReplicationNode>?>(nil)
     let workers = Mutex<[WorkerLoop]>([])
 
@@ -18,18 +18,20 @@ final class LogInbox: Sendable {
         guard !workers.isEmpty else { return completedOnMainShard(completions) }
         let parts = ShardLayout.divide(completions, workers: workers.count)
         if !parts[0].isEmpty { completedOnMainShard(parts[0]) }
-        for (worker, own) in zip(workers, parts.dropFirst()) where !own.isEmpty { worker.completed(own) }
+        for (worker, workerCompletions) in zip(workers, parts.dropFirst()) where !workerCompletions.isEmpty {
+            worker.completed(workerCompletions)
+        }
     }
 
     private func completedOnMainShard(_ completions: [LogCompletion]) {
-        let isFirst = waiting.withLock { list in
+        let isFirst = waitingCompletions.withLock { list in
             let isFirst = list.isEmpty
             if isFirst { list = completions } else { list += completions }
             return isFirst
         }
         guard isFirst else { return }
         eventLoop.execute { [self] in
-            let completions = waiting.withLock { list in
+            let completions = waitingCompletions.withLock { list in
                 defer { list = [] }
                 return list
             }

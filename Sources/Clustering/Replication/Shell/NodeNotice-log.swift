@@ -13,7 +13,7 @@ extension NodeNotice {
             let verb = initialMembers.contains { $0.node == shard.node } ? "rejoins" : "joins"
             logger.notice(
                 "this data directory is empty and the cluster already exists: the node \(verb) it",
-                metadata: ["directory": "\(configuration.directory)", "store": "\(shard.store)"])
+                metadata: ["directory": "\(configuration.directory)", "store": "\(shard.directoryID)"])
         case .joinRequest(let node, let address, .proposed):
             logger.notice("a node asked to join the cluster", metadata: ["node": "\(node)", "address": "\(address)"])
         case .joinRequest(let node, _, .postponed(let reason)):
@@ -25,12 +25,12 @@ extension NodeNotice {
                 "cannot decode a peer's report about its data directory",
                 metadata: ["node": "\(node)", "reason": "\(failure)"])
         case .failureTimeout(let node, let timeout):
-            let own = configuration.liveness.minimumSilence
-            guard timeout != own else { return }
+            let ownTimeout = configuration.liveness.minimumFailureTimeout
+            guard timeout != ownTimeout else { return }
             logger.warning(
                 "a peer has another cluster.failure_timeout; a failover can take as long as the highest value",
                 metadata: [
-                    "node": "\(node)", "own_ms": "\(own.nanoseconds / 1_000_000)",
+                    "node": "\(node)", "own_ms": "\(ownTimeout.nanoseconds / 1_000_000)",
                     "peer_ms": "\(timeout.nanoseconds / 1_000_000)",
                 ])
         }

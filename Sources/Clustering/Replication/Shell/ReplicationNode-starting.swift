@@ -8,7 +8,7 @@ import Synchronization
 import Topology
 
 package enum NodeStartFailure: Error, CustomStringConvertible {
-    case store(directory: String, LogStoreFailure)
+    case unusableDirectory(directory: String, LogStoreFailure)
     case peers(String)
     /// The data directory has been used, but lacks the record of the cluster's members. The record may have been lost,
     /// so the node must not bootstrap a new cluster.
@@ -20,7 +20,7 @@ package enum NodeStartFailure: Error, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .store(let directory, let failure): "cannot use the data directory \(directory): \(failure)"
+        case .unusableDirectory(let directory, let failure): "cannot use the data directory \(directory): \(failure)"
         case .unknownKind(let directory, let unknown):
             "cannot use the data directory \(directory): \(unknown). Start the newer release that wrote it"
         case .peers(let reason): "cannot listen for peer connections: \(reason)"
@@ -54,21 +54,21 @@ package struct DirectoryOpening: Sendable {
 package final class OpenedDirectory: Sendable {
     let configuration: NodeConfiguration
     /// The log and its recovered state. Nil once the node has taken them, so that they can be freed.
-    private let contents: Mutex<(NodeLog<FileDisk>, RecoveredStore)?>
+    private let contents: Mutex<(NodeLog<FileDisk>, RecoveredDirectory)?>
     let opening: DirectoryOpening
     let directory: DirectoryInfo
 
     /// Opens the data directory and recovers the log. Logs the progress every second, and then the result. This call
     /// blocks, so it must not run on an event loop.
     ///
-    /// - Throws: `NodeStartFailure.store`.
+    /// - Throws: `NodeStartFailure.unusableDirectory`.
     package init(configuration: NodeConfiguration, logger: Logger) throws(NodeStartFailure) {
         self.configuration = configuration
         let startedAt = WallTime.now
         let began = Instant.now
-        var nextLine = began + OpenedDirectory.progressInterval
+        var nextLogAt = began + OpenedDirectory.progressInterval
         let log: NodeLog<FileDisk>
-        let recovered: RecoveredStore
+        let recovered: RecoveredDirectory
         do throws(LogStoreFailure) {
             let disk: FileDisk
             var nextStart: NextStart
@@ -94,18 +94,18 @@ package final class OpenedDirectory: Sendable {
                     OpenedDirectory.firstIncarnation(startedAt), nextStart.minimumIncarnation ?? Incarnation(1)),
                 randomness: &randomness
             ) { progress in
-                guard Instant.now >= nextLine else { return }
-                nextLine = .now + OpenedDirectory.progressInterval
+                guard Instant.now >= nextLogAt else { return }
+                nextLogAt = .now + OpenedDirectory.progressInterval
                 logger.info("opening the data directory", metadata: OpenedDirectory.metadata(progress))
             }
             do throws(DiskFailure) { try NextStart().write(to: disk) } catch { throw .disk(error) }
             // Check whether the data directory was copied, as from a backup. One that was just emptied counts as new.
-            let isCopy = nextStart.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
+            let isCopy = nextStart.setAside == nil && (try? CopyDetectionStamp.isCopy(disk)) ?? false
             directory = DirectoryInfo(on: disk, isCopy: isCopy, isTrusted: nextStart.isTrusted)
             // Rewrite the file `stamp`, whose inode reveals a copied directory. On a full disk the old one stays valid.
-            if !isCopy { try? DirectoryStamp.renew(on: disk) }
+            if !isCopy { try? CopyDetectionStamp.renew(on: disk) }
         } catch {
-            throw .store(directory: configuration.directory, error)
+            throw .unusableDirectory(directory: configuration.directory, error)
         }
         contents = Mutex((log, recovered))
         opening = DirectoryOpening(
@@ -124,9 +124,10 @@ package final class OpenedDirectory: Sendable {
     /// The node that bootstrapped a single-node cluster on this directory; nil if none did.
     package var soleInitialMember: NodeID? {
         contents.withLock { contents in
-            guard let (_, store) = contents,
-                let created = store.groups.first(where: { $0.group == .topology })?.created,
-                let members = try? GroupDescriptor(decoding: created).members, members.map(\.store) == [store.storeID]
+            guard let (_, recovered) = contents,
+                let created = recovered.groups.first(where: { $0.group == .topology })?.created,
+                let members = try? GroupDescriptor(decoding: created).members,
+                members.map(\.directoryID) == [recovered.directoryID]
             else { return nil }
             return members[0].node
         }
@@ -136,14 +137,14 @@ package final class OpenedDirectory: Sendable {
     private static func orderRecovery(on disk: FileDisk) throws(LogStoreFailure) {
         var randomness = SystemRandomNumberGenerator()
         do {
-            try NodeLog.amend(disk: disk, randomness: &randomness, RecoveryOrder.olderCopy.records)
+            try NodeLog.amend(disk: disk, randomness: &randomness, ForcedRecovery.olderCopy.records)
         } catch {
             // Ignore an empty directory: its contents may have been set aside since the recovery was ordered.
             guard case .identityMissing = error else { throw error }
         }
     }
 
-    fileprivate func takeContents() -> (NodeLog<FileDisk>, RecoveredStore) {
+    fileprivate func takeContents() -> (NodeLog<FileDisk>, RecoveredDirectory) {
         guard let taken = contents.withLock({ $0.take() }) else { preconditionFailure("the store has a node already") }
         return taken
     }
@@ -185,21 +186,21 @@ extension ReplicationNode {
     ///   - otherLoops: the node's other event loops, which are watched for stalls.
     ///   - workerLoops: one for each worker shard of the configured `ShardLayout`.
     package convenience init(
-        store: OpenedDirectory, services: [any MachineService.Type], eventLoop: any EventLoop,
+        directory opened: OpenedDirectory, services: [any MachineService.Type], eventLoop: any EventLoop,
         otherLoops: [any EventLoop] = [], workerLoops: [any EventLoop] = [], logger: Logger
     ) {
         eventLoop.preconditionInEventLoop()
         let inbox = LogInbox(eventLoop: eventLoop)
-        let (log, recovered) = store.takeContents()
+        let (log, recovered) = opened.takeContents()
         let reader = LogReader(disk: log.disk)
         let writer = LogWriter(
             log: log, onCompletion: { inbox.completed($0) }, onFailure: { inbox.failed("\($0)") },
             isLive: { inbox.asked($0, answer: $1) }, onRelocation: { inbox.relocated($0) },
             onRetirement: { reader.forget($0) }, onSpaceChange: { inbox.spaceChanged($0) },
-            scrub: store.configuration.scrub, onScrub: { inbox.scrubbed($0) })
+            scrub: opened.configuration.scrub, onScrub: { inbox.scrubbed($0) })
         self.init(
-            configuration: store.configuration, opening: store.opening,
-            directory: store.directory, recovered: recovered, disk: log.disk,
+            configuration: opened.configuration, opening: opened.opening,
+            directory: opened.directory, recovered: recovered, disk: log.disk,
             io: ShardIO(writer: writer, reader: reader), services: services, eventLoop: eventLoop,
             otherLoops: otherLoops, workerLoops: workerLoops, logger: logger)
         inbox.workers.withLock { [workers] in $0 = workers }
@@ -212,7 +213,7 @@ extension ReplicationNode {
     ///   `.otherNode` or `.unknownKind` if it cannot use the data directory.
     package func start() throws(NodeStartFailure) {
         guard !isLost else { throw .clusterUnknown(directory: configuration.directory) }
-        if let owner = shard.stores.localDirectoryOwner, owner != configuration.node {
+        if let owner = shard.directories.localDirectoryOwner, owner != configuration.node {
             throw .otherNode(directory: configuration.directory, owner: owner, configured: configuration.node)
         }
         if let unknown = shard.workers.fromAll(\.lifecycle.unknownGroups).joined().first {
@@ -220,13 +221,14 @@ extension ReplicationNode {
         }
         reportDamage()
         var link = PeerLinkConfiguration(
-            identity: PeerIdentity(node: configuration.node, store: shard.store, incarnation: shard.incarnation),
+            identity: PeerIdentity(
+                node: configuration.node, directoryID: shard.directoryID, incarnation: shard.incarnation),
             cluster: driver.peers.clusterID, listen: configuration.listen, peers: endpoints,
             secrets: configuration.secrets)
         link.bindPort = configuration.bindPort
         link.features = configuration.shard.featureLevel.bits
         link.hasPrivateDescriptors = configuration.ownsProcess
-        link.found = shard.startHistories.found
+        link.positionAtStartup = shard.startHistories.positionAtStartup
         link.liveness = configuration.liveness
         link.encryption = configuration.encryption
         link.workers = workers.count
@@ -235,7 +237,7 @@ extension ReplicationNode {
         let links = PeerLinks(
             configuration: link, eventLoop: eventLoop, otherLoops: otherLoops,
             sources: HeartbeatSources(
-                diskAge: { writer.oldestUnfinishedSync(at: $0) }, digest: { digests.digest(for: $0) },
+                pendingSyncTime: { writer.oldestUnfinishedSync(at: $0) }, digest: { digests.digest(for: $0) },
                 frame: { writer.lastFrame }, wall: { .now }),
             logger: logger)
         links.bootstrap = DirectoryReport(members: shard.initialMembers).encoded()

@@ -6,38 +6,39 @@ import Primitives
 
 extension ReplicationNode {
     /// How long a stopping node waits for its leadership transfers.
-    private static let handOverLimit = Interval.seconds(2)
-    private static let handOverStep = TimeAmount.milliseconds(5)
+    private static let handOverTimeout = Interval.seconds(2)
+    private static let handOverPollInterval = TimeAmount.milliseconds(5)
     /// The retry interval for leadership transfers, whose target may have gone down or not been available yet.
-    private static let handOverRepeat = Interval.milliseconds(250)
+    private static let handOverRetryInterval = Interval.milliseconds(250)
 
     /// Transfers all leaderships. Completes when this node leads no group, after two seconds, or on `revive`.
     package func handOver() -> EventLoopFuture<Void> {
         let promise = eventLoop.makePromise(of: Void.self)
         let began = Instant.now
-        offerLeaderships()
+        requestTransfers()
         awaitHandOver(
-            until: began + ReplicationNode.handOverLimit, offerAt: began + ReplicationNode.handOverRepeat, promise)
+            until: began + ReplicationNode.handOverTimeout, retryAt: began + ReplicationNode.handOverRetryInterval,
+            promise)
         return promise.futureResult
     }
 
-    private func offerLeaderships() {
+    private func requestTransfers() {
         shard.balancer.handOver(now: .now)
         driver.flush()
     }
 
-    private func awaitHandOver(until deadline: Instant, offerAt: Instant, _ promise: EventLoopPromise<Void>) {
-        guard shard.balancer.isDraining, shard.balancer.hasUndrained, Instant.now < deadline else {
+    private func awaitHandOver(until deadline: Instant, retryAt: Instant, _ promise: EventLoopPromise<Void>) {
+        guard shard.balancer.isDraining, shard.balancer.hasLeadershipsToHandOver, Instant.now < deadline else {
             return promise.succeed()
         }
-        var offerAt = offerAt
-        if Instant.now >= offerAt {
-            offerLeaderships()
-            offerAt = .now + ReplicationNode.handOverRepeat
+        var retryAt = retryAt
+        if Instant.now >= retryAt {
+            requestTransfers()
+            retryAt = .now + ReplicationNode.handOverRetryInterval
         }
-        let unsafe = UncheckedReference(self)
-        eventLoop.scheduleTask(in: ReplicationNode.handOverStep) { [offerAt] in
-            unsafe.value.awaitHandOver(until: deadline, offerAt: offerAt, promise)
+        let nodeReference = UncheckedReference(self)
+        eventLoop.scheduleTask(in: ReplicationNode.handOverPollInterval) { [retryAt] in
+            nodeReference.value.awaitHandOver(until: deadline, retryAt: retryAt, promise)
         }
     }
 
@@ -58,9 +59,9 @@ extension ReplicationNode {
         driver.stop()
         stopTimers()
         for line in leaderships.takeAll() { line.log(to: logger, of: shard, at: .now) }
-        let noted = lastSave?.recover { _ in } ?? eventLoop.makeSucceededVoidFuture()
-        let closed = peerLinks?.shutdown() ?? eventLoop.makeSucceededVoidFuture()
-        return .andAllSucceed([closed, noted] + workers.map { $0.stop() }, on: eventLoop)
+        let positionsSaved = lastSave?.recover { _ in } ?? eventLoop.makeSucceededVoidFuture()
+        let linksClosed = peerLinks?.shutdown() ?? eventLoop.makeSucceededVoidFuture()
+        return .andAllSucceed([linksClosed, positionsSaved] + workers.map { $0.stop() }, on: eventLoop)
     }
 
     /// A closure that closes the log and records a clean shutdown. It blocks; run it off the event loop after `stop`.

@@ -26,7 +26,7 @@ package final class ReplicationNode {
     let io: ShardIO
     /// The event loops of the worker shards. Worker N is at index N - 1.
     private(set) var workers: [WorkerLoop] = []
-    let digests: DigestBoard
+    let digests: SharedDigests
     var peerLinks: PeerLinks?
     /// Whether the data directory has been used, but lacks the record of the cluster that it belongs to.
     let isLost: Bool
@@ -38,20 +38,20 @@ package final class ReplicationNode {
     /// When this instance was created, which is after log recovery.
     package let startedAt = Instant.now
     private var hasLoggedWaiting = false
-    private var hasLoggedJoiners = false
+    private var hasLoggedUnlistedPeers = false
     /// Leadership changes of queues that have not been logged yet.
     var leaderships = LeadershipSummary()
     /// The last write of `PeerLogPositions`, which a stop waits for.
     private(set) var lastSave: EventLoopFuture<Void>?
     private var isRestarting = false
-    private var majorities = MajorityWatch()
+    private var majorityWatch = LeaderlessMonitor()
     private var writeFailures = WriteFailureLog()
     private let timer: ShardTimer
     private var ticker: RepeatedTask?
 
     init(
         configuration: NodeConfiguration, opening: DirectoryOpening,
-        directory: DirectoryInfo, recovered: RecoveredStore,
+        directory: DirectoryInfo, recovered: RecoveredDirectory,
         disk: FileDisk, io: ShardIO, services: [any MachineService.Type],
         eventLoop: any EventLoop, otherLoops: [any EventLoop], workerLoops: [any EventLoop], logger: Logger
     ) {
@@ -63,16 +63,16 @@ package final class ReplicationNode {
         self.logger = logger
         self.io = io
         self.timer = ShardTimer(on: eventLoop)
-        self.digests = DigestBoard()
+        self.digests = SharedDigests()
         self.shard = Shard(
             node: configuration.node, peers: configuration.peers.map(\.node), recovered: recovered,
             configuration: configuration.shard, services: services, seed: .random(in: .min ... .max), now: .now)
         isLost = shard.initialMembers.isEmpty && !recovered.isFresh
         precondition(workerLoops.count == shard.layout.workers)
-        let unsafe = UncheckedReference(self)
+        let nodeReference = UncheckedReference(self)
         shard.workers.start(recovered) { worker in
             let thread = WorkerLoop(worker, on: workerLoops[workers.count], io: io) { report in
-                eventLoop.execute { unsafe.value.handle(report) }
+                eventLoop.execute { nodeReference.value.handle(report) }
             }
             workers.append(thread)
             return thread
@@ -84,11 +84,11 @@ package final class ReplicationNode {
     package func setNeedsFlush() { driver.setNeedsFlush() }
 
     /// Passes the result of a read or of snapshot work to the main shard; from any thread.
-    private lazy var answerShard: @Sendable (@escaping @Sendable (Shard) -> Void) -> Void = {
-        [eventLoop, unsafe = UncheckedReference(self)] input in
+    private lazy var runOnMainShard: @Sendable (@escaping @Sendable (Shard) -> Void) -> Void = {
+        [eventLoop, nodeReference = UncheckedReference(self)] input in
         eventLoop.execute {
-            input(unsafe.value.shard)
-            unsafe.value.setNeedsFlush()
+            input(nodeReference.value.shard)
+            nodeReference.value.setNeedsFlush()
         }
     }
 
@@ -108,10 +108,10 @@ package final class ReplicationNode {
 
     /// Starts the periodic timer for housekeeping and `NodeEvent.tick`.
     func startTicking() {
-        let unsafe = UncheckedReference(self)
+        let nodeReference = UncheckedReference(self)
         let interval = TimeAmount.nanoseconds(Int64(NodeDriver.tickInterval.nanoseconds))
         ticker = eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { _ in
-            unsafe.value.ticked()
+            nodeReference.value.ticked()
         }
     }
 
@@ -122,22 +122,22 @@ package final class ReplicationNode {
 
     private func ticked() {
         driver.ticked()
-        if configuration.mayHaveUnlistedPeers { watchJoiners() }
+        if configuration.mayHaveUnlistedPeers { warnOfUnlistedPeers() }
         if !hasLoggedWaiting, let formation = driver.peers.formation,
             Instant.now - startedAt >= ReplicationNode.formationNoticeDelay
         {
             hasLoggedWaiting = true
             logger.notice("the cluster is not bootstrapped yet: \(formation.waitingFor)")
         }
-        watchMajorities()
-        writeFailures.review(disk.writeFailures, now: .now, to: logger)
+        logLeaderlessGroups()
+        writeFailures.logNewFailures(disk.writeFailures, now: .now, to: logger)
         for line in leaderships.takeDue(at: .now) { line.log(to: logger, of: shard, at: .now) }
     }
 
     /// Runs on a node whose configuration lists no peers. Warns if the cluster turns out to have other nodes.
-    private func watchJoiners() {
-        guard driver.peers.formation == nil, !hasLoggedJoiners, !shard.peerNodes.isEmpty else { return }
-        hasLoggedJoiners = true
+    private func warnOfUnlistedPeers() {
+        guard driver.peers.formation == nil, !hasLoggedUnlistedPeers, !shard.peerNodes.isEmpty else { return }
+        hasLoggedUnlistedPeers = true
         logger.warning(
             """
             the cluster has other nodes, but the configuration lists none: add them to \
@@ -146,10 +146,10 @@ package final class ReplicationNode {
             """)
     }
 
-    private func watchMajorities() {
+    private func logLeaderlessGroups() {
         // Do not report idle groups that wait for the background pass: they elect a leader on first use.
-        if shard.campaigns.isRecoveringIdleGroups && shard.topologyLeader != nil { return majorities.postpone() }
-        switch majorities.check(leaderless: shard.campaigns.leaderlessGroups, at: .now) {
+        if shard.campaigns.isRecoveringIdleGroups && shard.topologyLeader != nil { return majorityWatch.postpone() }
+        switch majorityWatch.check(leaderless: shard.campaigns.leaderlessGroups, at: .now) {
         case .lost(let count)?:
             let isMetadataLost = shard.topologyLeader == nil
             let queues = isMetadataLost ? count - 1 : count
@@ -207,7 +207,7 @@ extension ReplicationNode: NodeShell {
     }
 
     package func setTimer(_ time: Instant) { timer.set(time) { [self] in driver.timerFired() } }
-    package func perform(_ output: ShardOutput) { io.perform(output, answer: answerShard) }
+    package func perform(_ output: ShardOutput) { io.perform(output, answer: runOnMainShard) }
     package var lastFrame: UInt64 { io.writer.lastFrame }
     package func setDiskAlarm(_ isRaised: Bool) { io.writer.setDiskAlarm(isRaised) }
     package func lendSegment() { io.writer.lendSegment() }
@@ -216,14 +216,14 @@ extension ReplicationNode: NodeShell {
     package func renewStamp() {
         io.snapshotThread.submit { [disk, logger] _ in
             do throws(DiskFailure) {
-                try DirectoryStamp.renew(on: disk)
+                try CopyDetectionStamp.renew(on: disk)
             } catch {
                 logger.warning("cannot write the file 'stamp': \(error)")
             }
         }
     }
 
-    package func save(_ peerLogPositions: [StoreID: ProcessFrame]) {
+    package func save(_ peerLogPositions: [StoreID: ProcessLogPosition]) {
         lastSave = io.snapshotThread.runIfActive(eventLoop: eventLoop) { [disk, logger] in
             do throws(DiskFailure) {
                 try PeerLogPositions.write(peerLogPositions, to: disk)

@@ -9,13 +9,13 @@ extension ShardEvent {
         func name(of node: NodeID) -> String { shard.topology.name(of: node) }
         switch self {
         // Queues use the debug level, because `LeadershipSummary` logs their changes in aggregate.
-        case .becameLeader(let group, let term, let before):
+        case .becameLeader(let group, let term, let previousLeader):
             let level: Logger.Level = group == .topology ? .info : .debug
             guard level >= logger.logLevel else { return }
             var metadata = shard.topology.logMetadata(of: group, in: term)
-            if let before {
-                metadata["after"] = .predecessor(before.node, isUp: before.isUp)
-                metadata["gap_ms"] = .milliseconds(before.gap)
+            if let previousLeader {
+                metadata["after"] = .predecessor(previousLeader.node, isUp: previousLeader.isUp)
+                metadata["gap_ms"] = .milliseconds(previousLeader.gap)
             }
             logger.log(level: level, "became leader", metadata: metadata)
         case .steppedDown(let group, let term):
@@ -25,10 +25,10 @@ extension ShardEvent {
             logger.error(
                 "malformed message from \(name(of: node))",
                 metadata: ["node": "\(node)", "reason": "\(reason)"])
-        case .foreignStore(let node, let store):
+        case .foreignStore(let node, let directoryID):
             logger.error(
                 "\(name(of: node)) is running on a data directory that has been replaced; ignoring its messages",
-                metadata: ["node": "\(node)", "store": "\(store)"])
+                metadata: ["node": "\(node)", "store": "\(directoryID)"])
         case .awaitsSurvivors(let nodes):
             logger.warning(
                 """
@@ -36,13 +36,13 @@ extension ShardEvent {
                 them are lost too, run it again on every survivor and add those nodes with --lost
                 """, metadata: ["nodes": "\(nodes)"])
         case .healing(let event): event.log(to: logger, shard.topology)
-        case .wentBack(let node, let store):
+        case .wentBack(let node, let directoryID):
             logger.error(
                 """
                 \(name(of: node)) is missing writes that it acknowledged: its data directory was rolled back, or \
                 its disk lost synced data
                 """,
-                metadata: ["node": "\(node)", "store": "\(store)"])
+                metadata: ["node": "\(node)", "store": "\(directoryID)"])
         case .copyVerified:
             let copied = shard.configuration.verifiesEveryStart ? "" : "copied "
             logger.notice("all nodes have confirmed that this \(copied)data directory is up to date")
@@ -63,16 +63,18 @@ extension ShardEvent {
                 metadata: ["group": "\(group)", "index": "\(index)"])
         // Events that make the node restart are not logged here, because the restart is.
         case .staleIncarnation, .historyAbandoned: break
-        case .storeReplaced(let node, let store) where store.isAwaited:
+        case .storeReplaced(let node, let directoryID) where directoryID.isAwaited:
             logger.warning(
                 "the cluster continues without the permanently lost data directory of \(name(of: node))")
-        case .storeReplaced(let node, let store):
-            let isBack = shard.topology.stores(of: node).dropLast().contains { $0.store == store }
+        case .storeReplaced(let node, let directoryID):
+            let isEarlierDirectory = shard.topology.dataDirectories(of: node).dropLast().contains {
+                $0.directoryID == directoryID
+            }
             logger.notice(
-                isBack
+                isEarlierDirectory
                     ? "\(name(of: node)) returned with an earlier data directory, which is still needed"
                     : "\(name(of: node)) lost its data directory and is rejoining with a new one",
-                metadata: ["store": "\(store)"])
+                metadata: ["store": "\(directoryID)"])
         case .rejoined(let queues, let time):
             logger.notice(
                 "node \(shard.node.rawValue) has caught up on all of its \(queues) queues",

@@ -10,21 +10,21 @@ import Synchronization
 /// A lock guards the worker, so that the main loop can access it through `withShard`. The worker's loop takes the lock
 /// once for each input and each tick, and never waits for the main loop while it holds it.
 final class WorkerLoop: @unchecked Sendable {
-    private enum Mail {
+    private enum Input {
         case batch(WorkerBatch)
         case completions([LogCompletion])
         case task(@Sendable (Shard) -> Void)
     }
 
     /// If more bytes than this are queued for the worker, the main loop blocks, which also pauses its socket reads.
-    private static let mailLimit = 16 << 20
+    private static let mailboxLimit = 16 << 20
     private static let trafficInterval = Interval.milliseconds(100)
 
     let eventLoop: any EventLoop
-    let reports: ReportWindow
+    let reports: WorkerFlowControl
     private let io: ShardIO
     private let report: @Sendable (WorkerReport) -> Void
-    private let mail = NIOLockedValueBox<(items: [Mail], bytes: Int)>(([], 0))
+    private let mailbox = NIOLockedValueBox<(items: [Input], bytes: Int)>(([], 0))
     /// Whether new inputs are dropped because the event loop is about to be shut down.
     private let isClosed = Atomic(false)
     private let lastTraffic = NIOLockedValueBox<[(peer: NodeID, traffic: PeerTraffic)]>([])
@@ -32,17 +32,17 @@ final class WorkerLoop: @unchecked Sendable {
     private let worker: WorkerShard
     private let lock = NIOLock()
     /// A fairness lock, taken first, so that a busy worker cannot retake its lock while the main loop waits for it.
-    private let turnstile = NIOLock()
+    private let fairnessLock = NIOLock()
     // Only the main event loop accesses the next two properties.
     private var isInsideWithShard = false
-    private var pauses = 0
+    private var pauseCount = 0
 
     // Only the worker's event loop accesses the remaining properties.
     private var connections: WorkerConnections?
     private let timer: ShardTimer
     private var isFlushScheduled = false
     private var isStopped = false
-    private var nextTraffic = Instant.zero
+    private var nextTrafficSampleAt = Instant.zero
 
     /// - Parameter report: is called on the worker's loop with each report for the main shard.
     init(
@@ -52,7 +52,7 @@ final class WorkerLoop: @unchecked Sendable {
         self.worker = worker
         self.eventLoop = eventLoop
         self.io = io
-        reports = ReportWindow(limit: worker.shard.configuration.tickBytesLimit)
+        reports = WorkerFlowControl(limit: worker.shard.configuration.tickBytesLimit)
         self.report = report
         timer = ShardTimer(on: eventLoop)
     }
@@ -90,20 +90,20 @@ final class WorkerLoop: @unchecked Sendable {
 
     /// Queues an input for the worker, and returns the total number of queued bytes.
     @discardableResult
-    private func add(_ item: Mail, bytes: Int = 0) -> Int {
+    private func add(_ item: Input, bytes: Int = 0) -> Int {
         guard !isClosed.load(ordering: .relaxed) else { return 0 }
-        let (isFirst, waiting) = mail.withLockedValue { mail in
-            mail.items.append(item)
-            mail.bytes += bytes
-            return (mail.items.count == 1, mail.bytes)
+        let (isFirst, queuedBytes) = mailbox.withLockedValue { mailbox in
+            mailbox.items.append(item)
+            mailbox.bytes += bytes
+            return (mailbox.items.count == 1, mailbox.bytes)
         }
         if isFirst { eventLoop.execute { [self] in flush() } }
-        return waiting
+        return queuedBytes
     }
 
     /// Processes the mailbox and runs `body` while holding the worker's lock. Called on the worker's event loop.
     func withWorker<Value>(_ body: (WorkerShard) -> Value) -> Value {
-        turnstile.withLockVoid { lock.lock() }
+        fairnessLock.withLockVoid { lock.lock() }
         defer { lock.unlock() }
         drainMailbox()
         return body(worker)
@@ -111,9 +111,9 @@ final class WorkerLoop: @unchecked Sendable {
 
     /// Processes the mailbox, which must precede any other input. The caller holds the lock.
     private func drainMailbox() {
-        let items = mail.withLockedValue { mail in
-            defer { mail = ([], 0) }
-            return mail.items
+        let items = mailbox.withLockedValue { mailbox in
+            defer { mailbox = ([], 0) }
+            return mailbox.items
         }
         for item in items {
             switch item {
@@ -137,12 +137,12 @@ final class WorkerLoop: @unchecked Sendable {
 
     private func flush(isTimerDue: Bool = false) {
         guard !isStopped else { return }
-        let delivered = flushWorker(isTimerDue: isTimerDue)
-        if nextTraffic <= .now {
-            nextTraffic = .now + Self.trafficInterval
+        let deliveredBytes = flushWorker(isTimerDue: isTimerDue)
+        if nextTrafficSampleAt <= .now {
+            nextTrafficSampleAt = .now + Self.trafficInterval
             lastTraffic.withLockedValue { $0 = connections?.traffic ?? [] }
         }
-        if delivered > 0 { reports.sent(delivered) }
+        if deliveredBytes > 0 { reports.sent(deliveredBytes) }
     }
 }
 
@@ -166,7 +166,7 @@ extension WorkerLoop: WorkerShell {
 
 extension WorkerLoop: WorkerPort {
     func post(_ batch: WorkerBatch) {
-        if add(.batch(batch), bytes: batch.byteCount) > Self.mailLimit { withShard { _ in } }
+        if add(.batch(batch), bytes: batch.byteCount) > Self.mailboxLimit { withShard { _ in } }
     }
 
     func withShard<Value>(_ body: (Shard) throws -> Value) rethrows -> Value {
@@ -184,14 +184,14 @@ extension WorkerLoop: WorkerPort {
     }
 
     func pause() {
-        if pauses == 0 { turnstile.lock() }
-        pauses += 1
+        if pauseCount == 0 { fairnessLock.lock() }
+        pauseCount += 1
     }
 
     func resume() {
-        precondition(pauses > 0, "the worker is not paused")
-        pauses -= 1
-        if pauses == 0 { turnstile.unlock() }
+        precondition(pauseCount > 0, "the worker is not paused")
+        pauseCount -= 1
+        if pauseCount == 0 { fairnessLock.unlock() }
     }
 }
 

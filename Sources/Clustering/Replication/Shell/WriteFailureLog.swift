@@ -6,13 +6,13 @@ import Primitives
 struct WriteFailureLog {
     private static let interval = Interval.seconds(10)
 
-    private var logged: UInt64 = 0
-    private var nextLine = Instant.zero
+    private var loggedCount: UInt64 = 0
+    private var nextLogAt = Instant.zero
 
-    mutating func review(_ failures: WriteFailures, now: Instant, to logger: Logger) {
-        guard failures.count > logged, now >= nextLine, let last = failures.last else { return }
+    mutating func logNewFailures(_ failures: WriteFailures, now: Instant, to logger: Logger) {
+        guard failures.count > loggedCount, now >= nextLogAt, let last = failures.last else { return }
         logger.warning(
-            "a write to the data directory failed: \(last)", metadata: ["failures": "\(failures.count - logged)"])
-        (logged, nextLine) = (failures.count, now + Self.interval)
+            "a write to the data directory failed: \(last)", metadata: ["failures": "\(failures.count - loggedCount)"])
+        (loggedCount, nextLogAt) = (failures.count, now + Self.interval)
     }
 }

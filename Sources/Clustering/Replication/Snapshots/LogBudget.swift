@@ -30,7 +30,7 @@ package final class LogBudget {
     private static let retryDelay = Interval.milliseconds(100)
 
     private unowned let shard: any LogBudgetHost
-    private var releasable = ReleasableBytes()
+    private var releasableBytes = ReleasableBytes()
     private(set) var hasDiskAlarm = false
     /// Set from when obsolete log bytes exceed the budget until they fall to three quarters of it. Without this
     /// hysteresis, idle replicas could fill the budget, and a busy one would take a snapshot at every check.
@@ -50,56 +50,58 @@ package final class LogBudget {
     func estimate(_ replica: Replica) {
         guard replica.applied > replica.snapshots.estimate.index else { return }
         guard shard.now >= replica.snapshots.estimate.notBefore, !replica.snapshots.isWriting else {
-            return shard.stayActive(replica)
+            return shard.scheduleSweep(replica)
         }
-        releasable.set(Self.size(of: replica) - Self.minimumGain, for: replica.group)
+        releasableBytes.set(Self.size(of: replica) - Self.minimumGain, for: replica.group)
         // The log size includes only durable entries, so estimate again once all applied entries are durable.
-        guard replica.applied < replica.locations.end else { return shard.stayActive(replica) }
+        guard replica.applied < replica.locations.end else { return shard.scheduleSweep(replica) }
         replica.snapshots.estimate.index = replica.applied
     }
 
     /// Drops the estimated reclaimable bytes of a replica that has begun a snapshot or was removed.
-    func forget(_ group: GroupID) { releasable.remove(group) }
+    func forget(_ group: GroupID) { releasableBytes.remove(group) }
 
     /// Takes a bounded number of snapshots if the obsolete log entries exceed their limit. Called periodically.
     /// - Parameter activeGroups: with many active groups the calls are rarer, so each may take more snapshots.
     func enforce(activeGroups: Int) {
         let quota = shard.configuration.obsoleteLogLimit / shard.configuration.shards
         let limit = hasDiskAlarm ? quota / Self.alarmDivisor : quota
-        guard isReleasing || releasable.total > limit else { return }
+        guard isReleasing || releasableBytes.total > limit else { return }
         let target = limit / 4 * 3
         let workLimit = max(Self.batchSize, activeGroups / 8) * Self.replicaWork
         var work = 0
-        while releasable.total > target, work < workLimit, let (group, bytes) = releasable.largest {
-            releasable.remove(group)
+        while releasableBytes.total > target, work < workLimit, let (group, bytes) = releasableBytes.largest {
+            releasableBytes.remove(group)
             guard let replica = shard.replicas[group] else { continue }
             work += Self.replicaWork + replica.locations.count
-            examine(replica, estimate: bytes)
+            snapshotIfWorthwhile(replica, estimate: bytes)
         }
-        isReleasing = releasable.total > target
+        isReleasing = releasableBytes.total > target
         if isReleasing { requestSweep() }
     }
 
     /// Measures how much log a snapshot would free. Takes one if that is at least half of `estimate`, and otherwise
     /// records the measured amount.
-    private func examine(_ replica: Replica, estimate: Int) {
+    private func snapshotIfWorthwhile(_ replica: Replica, estimate: Int) {
         guard replica.applied > replica.locations.base else { return }
         guard shard.snapshotTaker.canTake(replica), let state = replica.machine?.state else {
             replica.snapshots.estimate = LogEstimate(notBefore: shard.now + Self.retryDelay)
-            return shard.stayActive(replica)
+            return shard.scheduleSweep(replica)
         }
         let live = state.liveIndices
-        let needed = replica.locations.byteCount(in: live + replica.unappliedRange, overhead: Self.entryOverhead)
-        let gain = Self.size(of: replica) - needed - Self.minimumGain - state.approximateSnapshotSize
+        let neededBytes = replica.locations.byteCount(in: live + replica.unappliedRange, overhead: Self.entryOverhead)
+        let gain = Self.size(of: replica) - neededBytes - Self.minimumGain - state.approximateSnapshotSize
         if 2 * gain >= estimate { return shard.snapshotTaker.take(replica, state, live: live) }
-        releasable.set(gain, for: replica.group)
+        releasableBytes.set(gain, for: replica.group)
         // Measuring the reclaimable space takes longer in a long log, so wait longer before measuring it again.
         let pause = min(Interval.microseconds(100 * UInt64(replica.locations.count)), .seconds(2))
         replica.snapshots.estimate.notBefore = shard.now + pause
     }
 
     private func requestSweep() {
-        if let group = releasable.largest?.group, let replica = shard.replicas[group] { shard.stayActive(replica) }
+        if let group = releasableBytes.largest?.group, let replica = shard.replicas[group] {
+            shard.scheduleSweep(replica)
+        }
     }
 
     private static func size(of replica: Replica) -> Int {

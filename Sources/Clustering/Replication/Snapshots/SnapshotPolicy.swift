@@ -51,8 +51,8 @@ package struct SnapshotPolicy {
     ///
     /// - Parameter replayBytes: the size of the applied entries since the last snapshot.
     package func shortensReplay(replayBytes: Int, snapshotSize: Int, hasLaggingFollower: Bool) -> Bool {
-        let least = hasLaggingFollower ? threshold * SnapshotPolicy.followerFactor : threshold
-        return replayBytes >= max(least, snapshotSize * SnapshotPolicy.replayFactor)
+        let minimumBytes = hasLaggingFollower ? threshold * SnapshotPolicy.followerFactor : threshold
+        return replayBytes >= max(minimumBytes, snapshotSize * SnapshotPolicy.replayFactor)
     }
 
     package mutating func taken(byteCount: Int) { checkedBytes = byteCount }

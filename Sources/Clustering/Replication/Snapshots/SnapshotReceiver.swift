@@ -18,14 +18,14 @@ protocol SnapshotReceiverHost: ShardContext {
     func writeReplicaMetadata(_ replica: Replica)
     func awaitDisk(_ replica: Replica)
     func release(_ locations: [EntryLocation])
-    func dropUnneeded(_ replica: Replica)
+    func evictUnneededEntries(_ replica: Replica)
     func dropCachedEntries(of replica: Replica)
     func service(for kind: GroupKind) -> (any MachineService)?
-    func put(_ state: any GroupState, at index: LogIndex, into replica: Replica)
+    func restoreMachine(_ state: any GroupState, at index: LogIndex, into replica: Replica)
 }
 
 struct SnapshotReception {
-    private var storage = OutOfLine<IncomingSnapshot>()
+    private var storage = BoxedOptional<IncomingSnapshot>()
     fileprivate var snapshot: IncomingSnapshot? {
         get { storage.value }
         _modify { yield &storage.value }
@@ -85,7 +85,7 @@ final class SnapshotReceiver {
         }
         if replica.reception.snapshot?.name != offer.name {
             // The replica can reuse only those of its own entries that it knows to be committed.
-            var incoming = IncomingSnapshot(offer, after: heldThrough(offer, replica))
+            var incoming = IncomingSnapshot(offer, after: lastIndexAlreadyStored(offer, replica))
             if let earlier = replica.reception.snapshot { incoming.inherit(earlier) }
             if let old = replica.reception.snapshot?.received {
                 shard.release(old.filter { incoming.received.position(of: $0) == nil })
@@ -96,7 +96,7 @@ final class SnapshotReceiver {
     }
 
     /// Returns the index up to which the replica already has all log entries that the offered snapshot refers to.
-    private func heldThrough(_ offer: SnapshotOffer, _ replica: Replica) -> LogIndex {
+    private func lastIndexAlreadyStored(_ offer: SnapshotOffer, _ replica: Replica) -> LogIndex {
         for range in offer.live where range.lowerBound <= replica.raft.commit {
             for index in range.lowerBound.rawValue...min(range.upperBound, replica.raft.commit).rawValue
             where replica.locations[LogIndex(index)] == nil || replica.damaged.contains(LogIndex(index)) {
@@ -117,7 +117,7 @@ final class SnapshotReceiver {
             shard.awaitDisk(replica)
             return
         }
-        let message = SnapshotMessage.request(incoming.name, after: incoming.through, offset: incoming.stateCount)
+        let message = SnapshotMessage.request(incoming.name, after: incoming.through, offset: incoming.stateByteCount)
         shard.peers.outboxes[node]?.outbox.append(.snapshot, group: replica.group, sizeHint: 64) {
             message.encode(into: &$0)
         }
@@ -175,7 +175,7 @@ final class SnapshotReceiver {
         _ bytes: Bytes, _ name: SnapshotID, offset: Int, _ replica: Replica, from node: NodeID
     ) {
         guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isOpen,
-            incoming.through == name.index, offset == incoming.stateCount, !bytes.isEmpty,
+            incoming.through == name.index, offset == incoming.stateByteCount, !bytes.isEmpty,
             bytes.count <= incoming.byteCount - offset, node == replica.knownLeader
         else { return }
         replica.reception.snapshot?.append(bytes)
@@ -244,7 +244,7 @@ final class SnapshotReceiver {
         // The received snapshot is obsolete if the local log was compacted up to its index during the transfer.
         guard name.index > replica.locations.base else { return abandon(replica) }
         invariant(
-            incoming.through == name.index && incoming.writing == nil && incoming.stateCount == incoming.byteCount,
+            incoming.through == name.index && incoming.writing == nil && incoming.stateByteCount == incoming.byteCount,
             "a snapshot is installed only once its entries are durable and its state is complete")
         let live = liveEntries(of: incoming, replica)
         let keepsSuffix = replica.raft.keepsSuffix(afterSnapshotAt: name.index, term: name.term)
@@ -265,19 +265,21 @@ final class SnapshotReceiver {
     /// Returns where the entries that a leader's snapshot refers to are on this disk, whether received or already
     /// committed here. A missing entry is harmless: its messages were acknowledged after the snapshot was taken.
     private func liveEntries(of incoming: IncomingSnapshot, _ replica: Replica) -> [EntryLocation] {
-        let arrived = incoming.received
+        let receivedLocations = incoming.received
         var position = 0
         var live: [EntryLocation] = []
         for range in incoming.live {
             // Skip from one stored entry to the next, because a range can be far longer than the log.
             var next = range.lowerBound
             while true {
-                while position < arrived.count, arrived[position].index < next { position += 1 }
-                let fromLeader = position < arrived.count ? arrived[position] : nil
-                let own = replica.locations.first(from: next).flatMap { $0.index <= replica.raft.commit ? $0 : nil }
+                while position < receivedLocations.count, receivedLocations[position].index < next { position += 1 }
+                let fromLeader = position < receivedLocations.count ? receivedLocations[position] : nil
+                let localLocation = replica.locations.first(from: next).flatMap {
+                    $0.index <= replica.raft.commit ? $0 : nil
+                }
                 // Prefer the leader's copy of an entry, because the local copy may be damaged. If the damage was found
                 // only after the transfer began, the leader sent no copy, so keep the local one until it is repaired.
-                guard let location = [fromLeader, own].compactMap({ $0 }).min(by: { $0.index < $1.index }),
+                guard let location = [fromLeader, localLocation].compactMap({ $0 }).min(by: { $0.index < $1.index }),
                     location.index <= range.upperBound
                 else { break }
                 live.append(location)
@@ -316,12 +318,12 @@ final class SnapshotReceiver {
         }
         // Schedule a campaign again, because any that fell due during the snapshot's installation was skipped.
         if replica.knownLeader == nil && replica.election.campaignAt == nil { shard.campaigns.scheduleFirst(replica) }
-        settleInstall(of: name, replica)
+        finishIgnoredInstall(of: name, replica)
         for held in install.held { shard.receive(held.message, held.entries, replica, from: held.from) }
     }
 
     /// Handles a received snapshot that is on disk but that Raft ignored. Installs it only if the replica is stuck.
-    private func settleInstall(of name: SnapshotID, _ replica: Replica) {
+    private func finishIgnoredInstall(of name: SnapshotID, _ replica: Replica) {
         guard replica.reception.snapshot?.name == name else { return }
         if replica.isStuck(before: name.index), name.index > replica.locations.base {
             // Disk damage keeps the replica from applying its own log, so its state machine needs the snapshot.
@@ -349,9 +351,9 @@ final class SnapshotReceiver {
             shard.dropCachedEntries(of: replica)
             replica.tail = EntryTail(next: index.next)
         }
-        shard.dropUnneeded(replica)
+        shard.evictUnneededEntries(replica)
         replica.readBuffers.removeAll()
-        shard.put(install.state, at: index, into: replica)
+        shard.restoreMachine(install.state, at: index, into: replica)
         replica.applied = index
         replica.snapshots.installed(byteCount: replica.locations.byteCount)
         shard.repair.forgetDamage(replacedBy: incoming, keepsSuffix: install.keepsSuffix, replica)

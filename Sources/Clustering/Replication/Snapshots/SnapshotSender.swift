@@ -12,7 +12,7 @@ protocol SnapshotSenderHost: ShardContext {
 }
 
 struct SnapshotTransmission {
-    private var storage = OutOfLine<OutgoingSnapshot>()
+    private var storage = BoxedOptional<OutgoingSnapshot>()
     fileprivate var snapshot: OutgoingSnapshot? {
         get { storage.value }
         _modify { yield &storage.value }
@@ -100,7 +100,7 @@ final class SnapshotSender {
             outgoing.name == name, outgoing.state != nil
         else { return }
         replica.leadership?.transmission.snapshot?.asked(by: node, after: after, offset: offset, now: shard.now)
-        replica.followers.heard[node] = nil
+        replica.followers.unansweredSince[node] = nil
         shard.activate(replica)
         let position = OutgoingSnapshot.PartStart(after: after, offset: offset)
         guard outgoing.reading[node] == nil, !outgoing.wasJustSent(position, to: node, now: shard.now) else { return }

@@ -10,11 +10,11 @@ protocol SnapshotTakerHost: ShardContext {
 
     func flushDeferred(_ replica: Replica)
     func release(_ locations: [EntryLocation])
-    func dropUnneeded(_ replica: Replica)
+    func evictUnneededEntries(_ replica: Replica)
 }
 
 /// A replica's state for taking its own snapshots: the policy, and the snapshot that is being written.
-struct OwnSnapshots {
+struct LocalSnapshotState {
     fileprivate struct Pending {
         var index: LogIndex
         var term: Term
@@ -56,7 +56,7 @@ final class SnapshotTaker {
         }
         let byteCount = replica.locations.byteCount
         guard replica.snapshots.policy.isPending(byteCount: byteCount, applied: replica.applied) else { return }
-        shard.stayActive(replica)
+        shard.scheduleSweep(replica)
         guard replica.snapshots.policy.isDue(byteCount: byteCount, applied: replica.applied, now: shard.now),
             canTake(replica), let state = replica.machine?.state
         else { return }
@@ -92,13 +92,13 @@ final class SnapshotTaker {
     func replaceDamaged(_ replica: Replica) -> Bool {
         guard !replica.snapshots.isDamaged, replica.applied > .zero else { return false }
         replica.snapshots.isDamaged = true
-        renew(replica)
+        retryReplacingDamaged(replica)
         return true
     }
 
     /// Replaces a damaged snapshot by one at the same or a later index. The periodic sweep retries until one has begun.
-    func renew(_ replica: Replica) {
-        shard.stayActive(replica)
+    func retryReplacingDamaged(_ replica: Replica) {
+        shard.scheduleSweep(replica)
         if replica.applied > replica.locations.base {
             takeNow(replica)
         } else if replica.snapshots.writing == nil, !replica.reception.isActive, let state = replica.machine?.state {
@@ -118,7 +118,7 @@ final class SnapshotTaker {
         invariant(!replica.snapshots.isWriting, "a replica takes one snapshot at a time")
         invariant(!replica.reception.isActive, "no local snapshot begins while a leader's is being received")
         guard let term = replica.raft.term(at: replica.applied) else { return }
-        replica.snapshots.writing = OwnSnapshots.Pending(index: replica.applied, term: term, live: live)
+        replica.snapshots.writing = LocalSnapshotState.Pending(index: replica.applied, term: term, live: live)
         shard.logBudget.forget(replica.group)
         let index = replica.applied
         replica.machine?.persist { [weak self, weak replica] in
@@ -135,12 +135,12 @@ final class SnapshotTaker {
             guard state != nil else { return shard.output.events.append(.snapshotTooLarge(replica.group)) }
             // A leader's snapshot has displaced the local one. That transfer may fail, so reconsider a local one later.
             replica.snapshots.estimate = LogEstimate()
-            return shard.stayActive(replica)
+            return shard.scheduleSweep(replica)
         }
         // Hold the snapshot until its entries are durable. Under steady load, applying can always be ahead of the disk.
         guard index < replica.locations.end else {
             replica.snapshots.writing?.heldState = state
-            return shard.stayActive(replica)
+            return shard.scheduleSweep(replica)
         }
         write(state, at: SnapshotID(index: index, term: snapshot.term), live: snapshot.live, of: replica)
         shard.barriers.add(.snapshot(replica.group))
@@ -150,7 +150,7 @@ final class SnapshotTaker {
     /// both or neither.
     func write(_ state: Bytes, at name: SnapshotID, live: [ClosedRange<LogIndex>], of replica: Replica) {
         invariant(name.index >= replica.locations.base, "a snapshot never replaces a newer one")
-        let mark = SnapshotMark(
+        let mark = SnapshotCommit(
             group: replica.group, index: name.index, term: name.term, byteCount: state.count, live: live,
             replacesLog: replica.snapshots.replacesLog)
         var offset = 0
@@ -179,7 +179,7 @@ final class SnapshotTaker {
             replica.raft.baseIndex == replica.locations.base, "Raft and the disk locations are compacted together")
         shard.release(replica.locations.compact(through: snapshot.index, live: snapshot.live))
         replica.raft.compact(through: snapshot.index)
-        shard.dropUnneeded(replica)
+        shard.evictUnneededEntries(replica)
         replica.snapshots.policy.taken(byteCount: replica.locations.byteCount)
         shard.output.events.append(.snapshotTaken(replica.group, snapshot.index))
     }

@@ -17,12 +17,12 @@ struct OutgoingSnapshot {
     /// The ID of the disk read in progress for each follower's snapshot part.
     var reading: [NodeID: UInt64] = [:]
     /// The furthest snapshot part that each follower asked for.
-    private var furthest: [NodeID: PartStart] = [:]
+    private var furthestRequests: [NodeID: PartStart] = [:]
 
     /// Each follower's request for a part of the snapshot that is waiting for flow control (`CatchUpWindow`).
     var requested: [NodeID: PartStart] = [:]
     /// The snapshot part that each follower was sent last, and when.
-    private var sent: [NodeID: (position: PartStart, at: Instant)] = [:]
+    private var lastSentParts: [NodeID: (position: PartStart, at: Instant)] = [:]
 
     /// Where a snapshot part begins: after an entry, or at an offset in the state.
     struct PartStart: Equatable {
@@ -45,8 +45,8 @@ struct OutgoingSnapshot {
 
     /// Records a follower's request. Only a request beyond its earlier ones counts as progress.
     mutating func asked(by node: NodeID, after: LogIndex, offset: Int, now: Instant) {
-        if let position = furthest[node], (after, offset) <= (position.after, position.offset) { return }
-        furthest[node] = PartStart(after: after, offset: offset)
+        if let position = furthestRequests[node], (after, offset) <= (position.after, position.offset) { return }
+        furthestRequests[node] = PartStart(after: after, offset: offset)
         lastProgress = now
     }
 
@@ -54,18 +54,18 @@ struct OutgoingSnapshot {
     private static let resendDelay = Interval.seconds(1)
 
     func wasJustSent(_ position: PartStart, to node: NodeID, now: Instant) -> Bool {
-        sent[node].map { $0.position == position && now - $0.at < OutgoingSnapshot.resendDelay } ?? false
+        lastSentParts[node].map { $0.position == position && now - $0.at < OutgoingSnapshot.resendDelay } ?? false
     }
 
     mutating func noteSent(_ position: PartStart, to node: NodeID, now: Instant) {
-        if sent[node]?.position != position { lastProgress = now }
-        sent[node] = (position, now)
+        if lastSentParts[node]?.position != position { lastProgress = now }
+        lastSentParts[node] = (position, now)
     }
 
     /// The last snapshot part may not have reached the follower, which has to request it again.
     mutating func partLost(_ node: NodeID) {
         requested[node] = nil
-        sent[node] = nil
+        lastSentParts[node] = nil
     }
 }
 
@@ -80,7 +80,7 @@ package struct IncomingSnapshot {
     /// The durable entries that were received with this snapshot or with an earlier offered one, ascending.
     package private(set) var received: [EntryLocation] = []
     private var chunks: [Bytes] = []
-    private(set) var stateCount = 0
+    private(set) var stateByteCount = 0
     /// The received entries that are being written: the last index that their batch covers, and the term of each.
     package var writing: (through: LogIndex, entries: [LogIndex: Term])?
     /// Whether the snapshot is complete, and its state is being decoded.
@@ -113,11 +113,11 @@ package struct IncomingSnapshot {
     mutating func append(_ chunk: Bytes) {
         // Copy a small chunk, so that it does not pin the large network buffer that it came in.
         chunks.append(chunk.compacted())
-        stateCount += chunk.count
+        stateByteCount += chunk.count
     }
 
     var state: Bytes {
-        var writer = ByteWriter(capacity: stateCount)
+        var writer = ByteWriter(capacity: stateByteCount)
         for chunk in chunks { writer.write(chunk) }
         return writer.take()
     }

@@ -15,7 +15,7 @@ extension Shard {
         }
         if old.initialMembers.isEmpty && !new.initialMembers.isEmpty { reconcileReplicas() }
         if old.epoch != new.epoch { lossRecovery.enter(new.epoch) }
-        if old.trust != new.trust { trustKeeper.follow(from: old.trust) }
+        if old.trust != new.trust { trustEnforcer.trustChanged(from: old.trust) }
         guard !old.trust.mayReplicate && new.trust.mayReplicate || old.epoch != new.epoch else { return }
         idle.broadcast(.campaignsAllowed)
     }

@@ -4,34 +4,34 @@ import Topology
 /// The main thread's cache of who leads the groups on worker threads, so that looking up a leader never blocks.
 struct WorkerLeaders {
     /// The groups that have a replica on a worker.
-    private var hosted: Set<GroupID> = []
+    private var hostedGroups: Set<GroupID> = []
     private var leaders: [GroupID: (node: NodeID?, term: Term)] = [:]
 
-    var replicaCount: Int { hosted.count }
+    var replicaCount: Int { hostedGroups.count }
 
-    mutating func add(_ groups: [GroupID]) { hosted.formUnion(groups) }
+    mutating func add(_ groups: [GroupID]) { hostedGroups.formUnion(groups) }
 
     mutating func forget(_ group: GroupID) { leaders[group] = nil }
 
     mutating func apply(_ output: ShardOutput, on node: NodeID, _ topology: Topology) {
         for event in output.events {
             if case .replicaCreated(let group) = event {
-                hosted.insert(group)
+                hostedGroups.insert(group)
                 leaders[group] = nil
             } else if case .replicaRemoved(let group) = event {
-                hosted.remove(group)
+                hostedGroups.remove(group)
                 leaders[group] = nil
             }
         }
         for (group, leader, term) in output.leaderChanges {
             let isAnnounced = leader != nil && leader != node && !topology.isDeleted(group)
-            leaders[group] = hosted.contains(group) || isAnnounced ? (leader, term) : nil
+            leaders[group] = hostedGroups.contains(group) || isAnnounced ? (leader, term) : nil
         }
     }
 
     /// Returns a group's leader according to its local replica, or else a leader that has announced itself and is up.
     func leader(of group: GroupID, isUp: (NodeID) -> Bool) -> (node: NodeID?, term: Term)? {
-        if hosted.contains(group) { return leaders[group] ?? (nil, .zero) }
+        if hostedGroups.contains(group) { return leaders[group] ?? (nil, .zero) }
         return leaders[group].flatMap { $0.node.map(isUp) ?? false ? $0 : nil }
     }
 }

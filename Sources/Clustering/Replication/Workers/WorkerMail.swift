@@ -64,7 +64,7 @@ enum WorkerRequest: Sendable {
     case propose(TopologyCommand)
     /// Asks the main shard to write or send the lists of past node starts, which expose a disk restored from a backup.
     /// The worker holds back its entries and messages until that is done.
-    case startHistories(StartHistoryNeeds, id: UInt64)
+    case startHistories(StartHistoryRequest, id: UInt64)
     /// A peer lacks entries that it acknowledged earlier, so its data directory was rolled back.
     case forgot(PeerIdentity)
     /// An election waits for the peers to report where their logs end.
@@ -82,7 +82,7 @@ enum WorkerRequest: Sendable {
 
 /// What a worker is about to write or send. The main shard must first store or send the lists of past node starts, so
 /// that a later restore from a backup can be detected.
-struct StartHistoryNeeds: Equatable, Sendable {
+struct StartHistoryRequest: Equatable, Sendable {
     /// Whether the worker is about to write log entries.
     var hasEntries = false
     var isNewTerm = false

@@ -43,7 +43,7 @@ struct WorkerPeerLink {
     /// Received payloads wait until the main connection has delivered this sequence number. It starts at 1, so that the
     /// main shard first checks whether the peer was restored from a backup.
     private var awaitedMark: UInt64 = 1
-    private var waiting = Ring<Bytes>()
+    private var waitingPayloads = Ring<Bytes>()
     private var waitingBytes = 0
 
     init(number: UInt64, route: PeerRoute?) {
@@ -64,7 +64,7 @@ struct WorkerPeerLink {
 
     /// Returns a payload to send ahead of the worker's messages. It makes the peer hold them until everything sent so
     /// far on the main connection has arrived. Returns nil if the last such payload still applies.
-    mutating func takeAnnouncement() -> Bytes? {
+    mutating func takeMarkPayload() -> Bytes? {
         guard announcedMark < marks.sent else { return nil }
         announcedMark = marks.sent
         var outbox = PeerOutbox()
@@ -75,14 +75,14 @@ struct WorkerPeerLink {
     /// Queues a payload of the worker's own connection. Returns false if too much is waiting.
     mutating func add(_ payload: Bytes) -> Bool {
         guard waitingBytes < Self.waitingLimit else { return false }
-        waiting.append(payload)
+        waitingPayloads.append(payload)
         waitingBytes += payload.count
         return true
     }
 
     /// Returns the next received payload, once the messages that preceded it on the main connection have arrived.
     mutating func next() throws(DecodingFailure) -> Bytes? {
-        while awaitedMark <= marks.received, let payload = waiting.popFirst() {
+        while awaitedMark <= marks.received, let payload = waitingPayloads.popFirst() {
             waitingBytes -= payload.count
             var reader = PeerPayloadReader(payload)
             guard let first = try reader.next(), first.kind == .mark else { return payload }

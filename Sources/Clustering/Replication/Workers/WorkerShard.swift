@@ -15,30 +15,30 @@ package struct WorkerOutput {
 package final class WorkerShard {
     /// One tick's output, queued in order. Entries and votes may have to wait until the main shard has written or sent
     /// the lists of past node starts, which expose a disk restored from a backup.
-    private struct Held {
+    private struct HeldOutput {
         /// The ID of the request to the main shard that this output waits for; zero if none.
-        var awaits: UInt64 = 0
+        var awaitedRequestID: UInt64 = 0
         var work = ShardOutput()
         var payloads: [(to: NodeID, link: UInt64, payload: Bytes)] = []
         /// Replies that tell log compaction which entries are still needed. They wait with the held records, because
         /// one of those may be the snapshot or truncation that makes an entry obsolete.
-        var answers: [WorkerRequest] = []
+        var livenessReplies: [WorkerRequest] = []
     }
 
     package let shard: Shard
     private var peerLinks = NodeMap<WorkerPeerLink>()
     private var changedRoutes: [(peer: NodeID, route: PeerRoute?)] = []
     /// The size of `Peers.groupMembers` when the dormant connections were last reviewed; nil after a peer link change.
-    private var reviewedMembers: Int?
-    private var held = Ring<Held>()
-    private var answers: [WorkerRequest] = []
-    private var lastAsked: UInt64 = 0
-    private var lastDone: UInt64 = 0
+    private var connectedMemberCount: Int?
+    private var heldOutputs = Ring<HeldOutput>()
+    private var livenessReplies: [WorkerRequest] = []
+    private var lastRequestedID: UInt64 = 0
+    private var lastCompletedID: UInt64 = 0
 
     init(_ shard: Shard) { self.shard = shard }
 
     /// Whether output of earlier ticks is waiting for the main shard to write or send the lists of past node starts.
-    package var isHoldingOutput: Bool { !held.isEmpty }
+    package var isHoldingOutput: Bool { !heldOutputs.isEmpty }
 
     // MARK: From the main shard
 
@@ -58,7 +58,7 @@ package final class WorkerShard {
         case .peerLink(let peer, let number, let route):
             let opened = route?.opensOnUse == true ? nil : route
             if opened != nil || peerLinks[peer]?.route != nil { changedRoutes.append((peer, opened)) }
-            reviewedMembers = nil
+            connectedMemberCount = nil
             peerLinks[peer] = number.map { WorkerPeerLink(number: $0, route: route) }
             _ = shard.peers.outboxes[peer]?.outbox.take()
         case .peerLinkUp(let identity, let level): shard.peerLinkUp(identity, knowing: level, now: now)
@@ -89,10 +89,11 @@ package final class WorkerShard {
                 refuse(peer, error)
             }
         case .startHistoriesDone(let id):
-            invariant(id > lastDone && id <= lastAsked, "the main shard answers a worker's requests in order")
-            lastDone = id
+            invariant(
+                id > lastCompletedID && id <= lastRequestedID, "the main shard answers a worker's requests in order")
+            lastCompletedID = id
         case .isLive(let locations, let requestID):
-            answers.append(.live(shard.lifecycle.isLive(locations), requestID: requestID))
+            livenessReplies.append(.live(shard.lifecycle.isLive(locations), requestID: requestID))
         case .relocated(let relocations): shard.lifecycle.relocated(relocations, now: now)
         case .scrubbed(let report): shard.repair.scrubbed(report, now: now)
         case .task(let task): task(shard)
@@ -113,7 +114,7 @@ package final class WorkerShard {
 
     /// Opens the connections that an election would need. A small cluster opens all of them.
     private func connectGroupMembers() {
-        reviewedMembers = shard.peers.groupMembers.count
+        connectedMemberCount = shard.peers.groupMembers.count
         for peer in shard.peerNodes where !shard.peers.isLargeCluster || shard.peers.groupMembers.contains(peer) {
             openConnection(to: peer)
         }
@@ -185,7 +186,7 @@ package final class WorkerShard {
     /// Divides the result of `Shard.flush` between the worker's thread and the main shard.
     package func route(_ tick: ShardOutput) -> WorkerOutput {
         var result = WorkerOutput()
-        if reviewedMembers != shard.peers.groupMembers.count { connectGroupMembers() }
+        if connectedMemberCount != shard.peers.groupMembers.count { connectGroupMembers() }
         if !tick.reads.isEmpty || !tick.snapshotWork.isEmpty {
             var work = ShardOutput()
             work.reads = tick.reads
@@ -193,8 +194,8 @@ package final class WorkerShard {
             result.work.append(work)
         }
         hold(tick)
-        while let first = held.first, first.awaits <= lastDone {
-            held.popFirst()
+        while let first = heldOutputs.first, first.awaitedRequestID <= lastCompletedID {
+            heldOutputs.popFirst()
             result.work.append(release(first))
         }
         if shard.leaders.takeDigestChange() {
@@ -207,25 +208,25 @@ package final class WorkerShard {
 
     private func hold(_ tick: ShardOutput) {
         invariant(tick.records.isEmpty == (tick.ticket == 0), "a tick has a ticket exactly if it writes records")
-        var next = Held(answers: answers)
-        answers = []
+        var next = HeldOutput(livenessReplies: livenessReplies)
+        livenessReplies = []
         next.work.records = tick.records
         next.work.ticket = tick.ticket
         next.work.releases = tick.releases
         for (peer, payload) in tick.payloads {
             if let number = peerLinks[peer]?.number { next.payloads.append((peer, number, payload)) }
         }
-        if let needs = shard.startHistories.takeNeeds() {
-            lastAsked += 1
-            next.awaits = lastAsked
-            shard.requests.append(.startHistories(needs, id: lastAsked))
+        if let needs = shard.startHistories.takeRequest() {
+            lastRequestedID += 1
+            next.awaitedRequestID = lastRequestedID
+            shard.requests.append(.startHistories(needs, id: lastRequestedID))
         }
-        if !next.work.isEmpty || !next.payloads.isEmpty || !next.answers.isEmpty || next.awaits > 0 {
-            held.append(next)
+        if !next.work.isEmpty || !next.payloads.isEmpty || !next.livenessReplies.isEmpty || next.awaitedRequestID > 0 {
+            heldOutputs.append(next)
         }
     }
 
-    private func release(_ due: Held) -> ShardOutput {
+    private func release(_ due: HeldOutput) -> ShardOutput {
         var work = due.work
         for (peer, number, payload) in due.payloads where peerLinks[peer]?.number == number {
             let isDormant = peerLinks[peer]?.isDormant ?? false
@@ -233,11 +234,11 @@ package final class WorkerShard {
                 relay(payload, to: peer, link: number)
             } else {
                 if isDormant { openConnection(to: peer) }
-                if let announcement = peerLinks[peer]?.takeAnnouncement() { work.payloads.append((peer, announcement)) }
+                if let announcement = peerLinks[peer]?.takeMarkPayload() { work.payloads.append((peer, announcement)) }
                 work.payloads.append((peer, payload))
             }
         }
-        shard.requests += due.answers
+        shard.requests += due.livenessReplies
         return work
     }
 

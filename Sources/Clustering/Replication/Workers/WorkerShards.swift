@@ -31,7 +31,7 @@ package final class WorkerShards {
 
     private struct LiveEntriesRequest {
         var isLive: [Bool]
-        var open: Int
+        var pendingReplies: Int
         let answer: ([Bool]) -> Void
     }
 
@@ -58,7 +58,7 @@ package final class WorkerShards {
     /// Creates the workers from the recovered node log. It must be called right after the main shard was created.
     ///
     /// - Parameter port: gives a worker its thread, which must not run before the first batch is posted.
-    package func start(_ recovered: RecoveredStore, port: (WorkerShard) -> any WorkerPort) {
+    package func start(_ recovered: RecoveredDirectory, port: (WorkerShard) -> any WorkerPort) {
         let workers = batches.indices.map { Shard(worker: $0 + 1, of: shard, recovered: recovered) }
         for worker in workers { shard.lossRecovery.addLosses(of: worker.lossRecovery) }
         for worker in workers {
@@ -158,10 +158,11 @@ package final class WorkerShards {
 
     /// Asks all shards which entries are still needed; see `ReplicaLifecycle.isLive`.
     package func isLive(_ locations: [EntryLocation], answer: @escaping ([Bool]) -> Void) {
-        let own = shard.lifecycle.isLive(locations)
-        guard !isEmpty else { return answer(own) }
+        let mainShardAnswers = shard.lifecycle.isLive(locations)
+        guard !isEmpty else { return answer(mainShardAnswers) }
         let requestID = shard.nextRequestID()
-        liveRequests[requestID] = LiveEntriesRequest(isLive: own, open: ports.count, answer: answer)
+        liveRequests[requestID] = LiveEntriesRequest(
+            isLive: mainShardAnswers, pendingReplies: ports.count, answer: answer)
         enqueue(.isLive(locations, requestID: requestID))
     }
 
@@ -217,20 +218,20 @@ package final class WorkerShards {
     /// sending its messages, so that the workers' records and messages come later.
     package func post(after output: ShardOutput) {
         guard !isEmpty else { return }
-        let present = MainShardState(of: shard)
-        let changed = present == mainState ? nil : present
-        mainState = present
-        let isForAll = changed != nil || hasNewMarks || !output.topologySteps.isEmpty
+        let currentState = MainShardState(of: shard)
+        let changedState = currentState == mainState ? nil : currentState
+        mainState = currentState
+        let concernsAllWorkers = changedState != nil || hasNewMarks || !output.topologySteps.isEmpty
         hasNewMarks = false
         var marks: [(peer: NodeID, marks: PeerLinkMarks)] = []
         for peer in shard.peerNodes {
             peerLinks[peer]?.commandBytes = 0
             if let link = peerLinks[peer], link.isDirect { marks.append((peer, link.marks)) }
         }
-        for position in batches.indices where isForAll || !batches[position].inputs.isEmpty {
+        for position in batches.indices where concernsAllWorkers || !batches[position].inputs.isEmpty {
             var batch = batches[position]
             batches[position] = WorkerBatch()
-            batch.mainState = changed
+            batch.mainState = changedState
             batch.steps = output.topologySteps
             batch.byteCount += batch.steps.count * TopologyVersion.approximateSize
             batch.marks = marks
@@ -260,9 +261,9 @@ package final class WorkerShards {
         case .propose(let command): _ = shard.metadataProposer.propose(command)
         case .startHistories(let needs, let id):
             shard.startHistories.noteDurable(frame: frame)
-            shard.startHistories.meet(needs)
+            shard.startHistories.handleRequest(needs)
             enqueue(.startHistoriesDone(id), to: worker)
-        case .forgot(let process): shard.rollbacks.lostWrites(process)
+        case .forgot(let process): shard.rollbacks.handleLostWrites(process)
         case .logEnds: shard.lossRecovery.askForLogEnds()
         case .note(let event, let time): shard.reports.journal.note(event, at: time)
         case .leaderless(let isLeaderless): shard.campaigns.countGroup(isLeaderless: isLeaderless)
@@ -284,8 +285,8 @@ package final class WorkerShards {
         case .live(let isLive, let id):
             guard var pending = liveRequests.removeValue(forKey: id) else { return }
             pending.isLive = zip(pending.isLive, isLive).map { $0 || $1 }
-            pending.open -= 1
-            if pending.open == 0 { pending.answer(pending.isLive) } else { liveRequests[id] = pending }
+            pending.pendingReplies -= 1
+            if pending.pendingReplies == 0 { pending.answer(pending.isLive) } else { liveRequests[id] = pending }
         }
     }
 }

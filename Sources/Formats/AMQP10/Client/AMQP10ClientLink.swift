@@ -22,7 +22,7 @@ package final class AMQP10ClientLink {
     var receiveCredit = ReceiveAllowance()
     /// The receiver, which may be either side, has asked for a drain that is not complete.
     var isDraining = false
-    private var partial: PartialMessage?
+    private var partialMessage: PartialMessage?
     private var assembly = ByteWriter()
 
     init(_ request: Performative.Attach) {
@@ -52,14 +52,14 @@ package final class AMQP10ClientLink {
     func receive(
         _ transfer: Transfer, payload: UnsafeRawBufferPointer, maximumSize: Int, assembled: inout Bytes
     ) throws(AMQP10ClientFailure) -> AMQP10ClientEvent.Delivery? {
-        guard let id = partial?.id ?? transfer.deliveryID, transfer.deliveryID ?? id == id else {
+        guard let id = partialMessage?.id ?? transfer.deliveryID, transfer.deliveryID ?? id == id else {
             throw .violation("amqp:invalid-field", "a transfer has a missing or wrong delivery-id")
         }
-        guard partial != nil || receiveCredit.consume() else {
+        guard partialMessage != nil || receiveCredit.consume() else {
             throw .violation("amqp:link:transfer-limit-exceeded", "a message arrived without link credit")
         }
-        let isSettled = transfer.isSettled || partial?.isSettled == true
-        partial = nil
+        let isSettled = transfer.isSettled || partialMessage?.isSettled == true
+        partialMessage = nil
         guard !transfer.isAborted else {
             assembly = ByteWriter()
             return nil
@@ -72,12 +72,12 @@ package final class AMQP10ClientLink {
         }
         assembly.write(payload)
         guard !transfer.hasMore else {
-            partial = PartialMessage(id: id, isSettled: isSettled)
+            partialMessage = PartialMessage(id: id, isSettled: isSettled)
             return nil
         }
         assembled = assembly.take()
-        let whole = assembled.withUnsafeBytes { $0 }
-        return AMQP10ClientEvent.Delivery(link: self, id: id, isSettled: isSettled, payload: whole)
+        let completePayload = assembled.withUnsafeBytes { $0 }
+        return AMQP10ClientEvent.Delivery(link: self, id: id, isSettled: isSettled, payload: completePayload)
     }
 }
 

@@ -22,7 +22,7 @@ package final class AMQP10ClientSession {
     /// The ID that the next sent message gets. IDs start at 0, are consecutive over all links, and wrap around.
     package private(set) var nextDeliveryID: UInt32 = 0
     /// The rest of a message that the server's closing window interrupted. No other message is sent before it.
-    private var unsent: (link: AMQP10ClientLink, payload: Bytes)?
+    private var unsentRemainder: (link: AMQP10ClientLink, payload: Bytes)?
     /// Consecutive settlements with one outcome, which become one frame.
     private var pendingDisposition: Performative.Disposition?
     /// The memory of the latest received message, if it had several frames.
@@ -54,7 +54,7 @@ package final class AMQP10ClientSession {
         for link in links { link?.state = .detached }
         phase = .ended
         links = []
-        unsent = nil
+        unsentRemainder = nil
         pendingDisposition = nil
     }
 
@@ -86,7 +86,7 @@ package final class AMQP10ClientSession {
 
     private func detach(_ link: AMQP10ClientLink, isClosed: Bool, _ error: AMQP10Error?) {
         guard link.state == .attaching || link.state == .attached else { return }
-        if unsent?.link === link { unsent = nil }
+        if unsentRemainder?.link === link { unsentRemainder = nil }
         link.state = .detaching
         write(.detach(handle: link.handle, isClosed: isClosed, error))
     }
@@ -95,7 +95,7 @@ package final class AMQP10ClientSession {
 
     /// Whether the link has credit and the server's window is open.
     package func canSend(on link: AMQP10ClientLink) -> Bool {
-        link.state == .attached && link.sendCredit.remaining > 0 && sendWindow.remaining > 0 && unsent == nil
+        link.state == .attached && link.sendCredit.remaining > 0 && sendWindow.remaining > 0 && unsentRemainder == nil
     }
 
     /// Sends a message, in as many frames as it needs. Those beyond the server's window follow when that reopens.
@@ -120,7 +120,7 @@ package final class AMQP10ClientSession {
             transfer.isSettled = isSettled
             transfer.state = state
             let rest = writeFrames(of: payload, startingWith: transfer)
-            if !rest.isEmpty { unsent = (link, Bytes(copying: rest)) }
+            if !rest.isEmpty { unsentRemainder = (link, Bytes(copying: rest)) }
         }
         return id
     }
@@ -140,14 +140,16 @@ package final class AMQP10ClientSession {
     }
 
     private func resumeUnsent() {
-        guard let (link, payload) = unsent else { return }
-        let left = payload.withUnsafeBytes { writeFrames(of: $0, startingWith: Transfer(handle: link.handle)).count }
-        unsent = left == 0 ? nil : (link, payload[(payload.count - left)..<payload.count])
+        guard let (link, payload) = unsentRemainder else { return }
+        let unsentCount = payload.withUnsafeBytes {
+            writeFrames(of: $0, startingWith: Transfer(handle: link.handle)).count
+        }
+        unsentRemainder = unsentCount == 0 ? nil : (link, payload[(payload.count - unsentCount)..<payload.count])
     }
 
     /// Answers drain requests once no frame is waiting. A sender buffers no messages, so it returns all its credit.
     private func answerDrains() {
-        guard unsent == nil else { return }
+        guard unsentRemainder == nil else { return }
         for case let link? in links where link.role == .sender && link.isDraining && link.state == .attached {
             link.sendCredit.drain()
             writeFlow(of: link)
@@ -272,8 +274,10 @@ package final class AMQP10ClientSession {
         guard !links.contains(where: { $0?.serverHandle == answer.handle }) else {
             throw .violation("amqp:session:handle-in-use", "the server used the handle \(answer.handle) twice")
         }
-        let asked = links.first { $0?.name == answer.name && $0?.role != answer.role && $0?.serverHandle == nil }
-        guard let link = asked ?? nil else {
+        let requestedLink = links.first {
+            $0?.name == answer.name && $0?.role != answer.role && $0?.serverHandle == nil
+        }
+        guard let link = requestedLink ?? nil else {
             throw .violation("amqp:not-allowed", "the server attached a link that the client did not ask for")
         }
         link.answer = answer
@@ -290,15 +294,15 @@ package final class AMQP10ClientSession {
         sendWindow.grant(flow.incomingWindow, after: flow.nextIncomingID)
         resumeUnsent()
         var event = AMQP10ClientEvent.flow(nil, properties: flow.properties)
-        var echoed: AMQP10ClientLink?
+        var linkToEcho: AMQP10ClientLink?
         if let state = flow.link {
             let link = try self.link(withServerHandle: state.handle)
             if link.state == .attached {
                 event = try update(link, with: state) ? .drained(link) : .flow(link, properties: flow.properties)
-                echoed = link
+                linkToEcho = link
             }
         }
-        if flow.wantsEcho { writeFlow(of: echoed) }
+        if flow.wantsEcho { writeFlow(of: linkToEcho) }
         answerDrains()
         return event
     }

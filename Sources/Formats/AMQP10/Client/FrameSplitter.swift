@@ -24,21 +24,21 @@ struct FrameSplitter: ~Copyable {
 
     private mutating func take(_ size: Int, from input: inout UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         if buffer.isEmpty && input.count >= size {
-            let whole = UnsafeRawBufferPointer(rebasing: input[..<size])
+            let completeBytes = UnsafeRawBufferPointer(rebasing: input[..<size])
             input = UnsafeRawBufferPointer(rebasing: input[size...])
-            return whole
+            return completeBytes
         }
         fill(to: size, from: &input)
         guard buffer.count == size else { return nil }
-        let whole = buffer.contents
+        let completeBytes = buffer.contents
         buffer.removeAll()
-        return whole
+        return completeBytes
     }
 
     private mutating func fill(to size: Int, from input: inout UnsafeRawBufferPointer) {
-        let taken = min(input.count, max(0, size - buffer.count))
-        buffer.write(UnsafeRawBufferPointer(rebasing: input[..<taken]))
-        input = UnsafeRawBufferPointer(rebasing: input[taken...])
+        let copiedCount = min(input.count, max(0, size - buffer.count))
+        buffer.write(UnsafeRawBufferPointer(rebasing: input[..<copiedCount]))
+        input = UnsafeRawBufferPointer(rebasing: input[copiedCount...])
     }
 }
 

@@ -56,12 +56,12 @@ enum FilterValue: Sendable {
     /// A number, or the one that a decimal text spells; otherwise unknown.
     var asNumber: FilterValue {
         guard approximation == nil else { return self }
-        let spelt: FilterValue? = withBytes { bytes in
+        let parsedNumber: FilterValue? = withBytes { bytes in
             guard bytes.count <= 64, bytes.allSatisfy({ "0123456789+-.eE".utf8.contains($0) }) else { return nil }
             let text = String(decoding: bytes, as: UTF8.self)
             return Int128(text).map { .integer($0) } ?? Double(text).map { FilterValue(finite: $0) }
         }
-        return spelt ?? .unknown
+        return parsedNumber ?? .unknown
     }
 
     /// Calls `body` with the bytes of a text or a binary. Returns nil for any other value.
@@ -91,15 +91,15 @@ enum FilterValue: Sendable {
         return withBytes { a in
             other.withBytes { b -> Int? in
                 // Compare 16 bytes at a time, because one expression can compare long values about fifty times.
-                let common = min(a.count, b.count)
-                var offset = a.baseAddress == b.baseAddress ? common : 0
-                while offset + 16 <= common,
+                let commonLength = min(a.count, b.count)
+                var offset = a.baseAddress == b.baseAddress ? commonLength : 0
+                while offset + 16 <= commonLength,
                     a.loadUnaligned(fromByteOffset: offset, as: UInt128.self)
                         == b.loadUnaligned(fromByteOffset: offset, as: UInt128.self)
                 {
                     offset += 16
                 }
-                for index in offset..<common where a[index] != b[index] { return sign(a[index], b[index]) }
+                for index in offset..<commonLength where a[index] != b[index] { return sign(a[index], b[index]) }
                 return sign(a.count, b.count)
             }
         }

@@ -49,27 +49,27 @@ struct LikePattern: Sendable {
     /// Like `matches(_:)`, but uses the caller's step budget.
     func matches(_ subject: UnsafeRawBufferPointer, steps: inout Int) -> Bool? {
         var (element, offset) = (0, 0)
-        var retry: (element: Int, offset: Int)?
-        var left = steps
-        defer { steps = left }
-        while left > 0 {
-            left -= 1
+        var backtrackPoint: (element: Int, offset: Int)?
+        var stepsLeft = steps
+        defer { steps = stepsLeft }
+        while stepsLeft > 0 {
+            stepsLeft -= 1
             guard offset < subject.count else { return elements[element...].allSatisfy { $0 == .anyCharacters } }
             let next: Element? = element < elements.count ? elements[element] : nil
             switch next {
             case .anyCharacters:
                 element += 1
                 if element == elements.count { return true }
-                retry = (element, offset)
+                backtrackPoint = (element, offset)
             case .oneCharacter: (element, offset) = (element + 1, LikePattern.end(ofCharacterAt: offset, in: subject))
             case .byte(let byte) where byte == subject[offset]: (element, offset) = (element + 1, offset + 1)
             default:
-                guard let last = retry else { return false }
+                guard let last = backtrackPoint else { return false }
                 (element, offset) = (last.element, LikePattern.end(ofCharacterAt: last.offset, in: subject))
                 if case .byte(let byte) = elements[element] {
                     offset += LikePattern.skip(to: byte, in: subject, offset)
                 }
-                retry = (element, offset)
+                backtrackPoint = (element, offset)
             }
         }
         return nil

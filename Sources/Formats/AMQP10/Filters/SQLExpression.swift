@@ -35,7 +35,7 @@ indirect enum SQLExpression: Sendable {
         func evaluate(_ operand: SQLExpression) -> FilterValue { operand.value(in: &context) }
 
         /// One operand with the value `decisive` decides the result, even if the other one is unknown.
-        func connect(_ first: Bool?, _ right: @autoclosure () -> Bool?, decisive: Bool) -> FilterValue {
+        func combine(_ first: Bool?, _ right: @autoclosure () -> Bool?, decisive: Bool) -> FilterValue {
             if first == decisive { return .boolean(decisive) }
             let second = right()
             return FilterValue(truth: second == decisive || first != nil ? second : nil)
@@ -45,8 +45,8 @@ indirect enum SQLExpression: Sendable {
             let right = evaluate(right)
             switch context.dialect {
             case .amqp: return comparison.apply(left, right)
-            case .browsing: return comparison.applyToStored(left, right)
-            case .jms: return context.charge(comparing: left, right) ? comparison.applyStrictly(left, right) : .unknown
+            case .browsing: return comparison.applyForBrowsing(left, right)
+            case .jms: return context.charge(comparing: left, right) ? comparison.applyForJMS(left, right) : .unknown
             }
         }
 
@@ -54,8 +54,8 @@ indirect enum SQLExpression: Sendable {
         case .constant(let value): return value
         case .field(let field): return context.value(of: field)
         case .currentTime: return context.now.map { .integer(Int128($0)) } ?? .unknown
-        case .and(let left, let right): return connect(evaluate(left).truth, evaluate(right).truth, decisive: false)
-        case .or(let left, let right): return connect(evaluate(left).truth, evaluate(right).truth, decisive: true)
+        case .and(let left, let right): return combine(evaluate(left).truth, evaluate(right).truth, decisive: false)
+        case .or(let left, let right): return combine(evaluate(left).truth, evaluate(right).truth, decisive: true)
         case .not(let operand): return FilterValue(truth: evaluate(operand).truth.map { !$0 })
         case .comparison(let comparison, let left, let right): return compare(comparison, evaluate(left), right)
         case .arithmetic(let operation, let left, let right):
@@ -67,7 +67,7 @@ indirect enum SQLExpression: Sendable {
             return quotient.overflow ? .unknown : .integer(quotient.partialValue)
         case .isBetween(let operand, let low, let high, let isNegated):
             let value = evaluate(operand)
-            return connect(
+            return combine(
                 compare(isNegated ? .less : .greaterOrEqual, value, low).truth,
                 compare(isNegated ? .greater : .lessOrEqual, value, high).truth, decisive: isNegated)
         case .isIn(let operand, let list):
@@ -104,13 +104,13 @@ extension SQLExpression.Comparison {
 
     /// Headers hold numbers as text or as numbers, depending on the client, so those are compared by value. Any other
     /// comparison of different kinds is unknown, so that a negation selects no message by mistake.
-    fileprivate func applyToStored(_ left: FilterValue, _ right: FilterValue) -> FilterValue {
+    fileprivate func applyForBrowsing(_ left: FilterValue, _ right: FilterValue) -> FilterValue {
         if left.approximation != nil || right.approximation != nil { return apply(left.asNumber, right.asNumber) }
         return (left.truth == nil) == (right.truth == nil) ? apply(left, right) : .unknown
     }
 
     /// In JMS, every comparison of different kinds is false, and only numbers have an order.
-    fileprivate func applyStrictly(_ left: FilterValue, _ right: FilterValue) -> FilterValue {
+    fileprivate func applyForJMS(_ left: FilterValue, _ right: FilterValue) -> FilterValue {
         if left.isUnknown || right.isUnknown { return .unknown }
         if left.approximation != nil && right.approximation != nil { return apply(left, right) }
         guard self == .equal || self == .notEqual else { return .boolean(false) }
@@ -124,7 +124,7 @@ extension SQLExpression.Comparison {
 extension SQLExpression.Arithmetic {
     /// Integers stay exact unless they are divided or overflow. A result that is not a finite number is unknown.
     fileprivate func apply(_ left: FilterValue, _ right: FilterValue) -> FilterValue {
-        if case .integer(let a) = left, case .integer(let b) = right, let result = exact(a, b) {
+        if case .integer(let a) = left, case .integer(let b) = right, let result = exactResult(a, b) {
             return .integer(result)
         }
         guard let a = left.approximation, let b = right.approximation else { return .unknown }
@@ -137,7 +137,7 @@ extension SQLExpression.Arithmetic {
         }
     }
 
-    private func exact(_ a: Int128, _ b: Int128) -> Int128? {
+    private func exactResult(_ a: Int128, _ b: Int128) -> Int128? {
         let result: (partialValue: Int128, overflow: Bool)
         switch self {
         case .add: result = a.addingReportingOverflow(b)

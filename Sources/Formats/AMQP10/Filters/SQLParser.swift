@@ -95,7 +95,6 @@ struct SQLParser {
         return isNegated ? .not(test) : test
     }
 
-    /// How many patterns the whole expression has.
     private var patternCount: Int {
         var parser = SQLParser(tokens, dialect)
         return tokens.indices.count { index in

@@ -28,7 +28,7 @@ package final class SelectorFields {
     private var properties: EncodedValue?
     private var applicationProperties: EncodedValue?
     private var headers: [JMSHeader: FilterValue] = [:]
-    private var known: [Bytes: FilterValue] = [:]
+    private var cachedProperties: [Bytes: FilterValue] = [:]
     /// Keeps the sections alive, if they are not the caller's.
     private var storage: UnsafeMutableRawBufferPointer?
     /// The bytes of the sections that precede the body.
@@ -71,23 +71,23 @@ package final class SelectorFields {
     }
 
     private func applicationProperty(_ name: Bytes, steps: inout Int) -> FilterValue {
-        if let value = known[name] { return value }
+        if let value = cachedProperties[name] { return value }
         var found: EncodedValue?
-        var left = steps
+        var stepsLeft = steps
         name.withUnsafeBytes { name in
             try? applicationProperties?.forEachPair { key, value throws(DecodingFailure) in
-                left -= SelectorFields.stepsPerProperty
+                stepsLeft -= SelectorFields.stepsPerProperty
                 if let text = key.contents, text.count == name.count {
-                    left -= name.count / 8
+                    stepsLeft -= name.count / 8
                     if text.elementsEqual(name) { found = value }
                 }
                 // Throwing ends the search.
-                if found != nil || left <= 0 { throw .truncated }
+                if found != nil || stepsLeft <= 0 { throw .truncated }
             }
         }
-        steps = max(0, left)
+        steps = max(0, stepsLeft)
         let value = FilterValue(found)
-        if found != nil || left > 0 { known[name] = value }
+        if found != nil || stepsLeft > 0 { cachedProperties[name] = value }
         return value
     }
 

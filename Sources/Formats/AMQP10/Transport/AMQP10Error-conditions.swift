@@ -29,7 +29,8 @@ extension AMQP10Error {
     private static let descriptionLimit = 360
 
     package init(_ condition: Condition, _ description: String, info: [AMQP10Value.Pair] = []) {
-        let shown = String(decoding: description.utf8.prefix(AMQP10Error.descriptionLimit), as: UTF8.self)
-        self.init(condition.rawValue, shown, info: info)
+        let truncatedDescription = String(
+            decoding: description.utf8.prefix(AMQP10Error.descriptionLimit), as: UTF8.self)
+        self.init(condition.rawValue, truncatedDescription, info: info)
     }
 }

@@ -95,9 +95,10 @@ extension ByteWriter {
     package mutating func write(
         _ transfer: Transfer, payload: UnsafeRawBufferPointer, channel: UInt16, maximumSize: Int
     ) -> UnsafeRawBufferPointer {
-        let taken = writeHead(of: transfer, payloadSize: payload.count, channel: channel, maximumSize: maximumSize)
-        write(UnsafeRawBufferPointer(rebasing: payload[..<taken]))
-        return UnsafeRawBufferPointer(rebasing: payload[taken...])
+        let payloadInFrame = writeHead(
+            of: transfer, payloadSize: payload.count, channel: channel, maximumSize: maximumSize)
+        write(UnsafeRawBufferPointer(rebasing: payload[..<payloadInFrame]))
+        return UnsafeRawBufferPointer(rebasing: payload[payloadInFrame...])
     }
 
     /// Writes a transfer frame up to its payload, and returns the number of payload bytes that the caller must append.
@@ -105,10 +106,10 @@ extension ByteWriter {
         let start = count
         beginFrame(.amqp, channel: channel)
         let moreOffset = transfer.write(to: &self)
-        let taken = min(payloadSize, max(1, maximumSize - (count - start)))
-        if taken < payloadSize { overwrite(at: moreOffset, with: FormatCode.booleanTrue.rawValue) }
-        overwrite(at: start, with: UInt32(count - start + taken).byteSwapped)
-        return taken
+        let payloadInFrame = min(payloadSize, max(1, maximumSize - (count - start)))
+        if payloadInFrame < payloadSize { overwrite(at: moreOffset, with: FormatCode.booleanTrue.rawValue) }
+        overwrite(at: start, with: UInt32(count - start + payloadInFrame).byteSwapped)
+        return payloadInFrame
     }
 
     private mutating func beginFrame(_ type: AMQP10Frame.FrameType, channel: UInt16) {

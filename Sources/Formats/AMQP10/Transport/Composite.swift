@@ -61,9 +61,9 @@ struct FieldReader {
     private mutating func advance() throws(DecodingFailure) -> Bool {
         guard remaining > 0 else { return false }
         remaining -= 1
-        var ahead = reader
-        guard try ahead.readFormatCode() == .null else { return true }
-        reader = ahead
+        var lookaheadReader = reader
+        guard try lookaheadReader.readFormatCode() == .null else { return true }
+        reader = lookaheadReader
         return false
     }
 
@@ -147,23 +147,23 @@ struct FieldWriter: ~Copyable {
     fileprivate var writer: ByteWriter
     fileprivate var count = 0
     /// The null fields since the last one with a value.
-    private var nulls = 0
+    private var pendingNulls = 0
 
     fileprivate init(_ writer: consuming ByteWriter) { self.writer = writer }
 
     /// Writes a field with `write`, unless `value` is nil.
     mutating func field<Value>(_ value: Value?, _ write: (inout ByteWriter, Value) -> Void) {
         guard let value else {
-            nulls += 1
+            pendingNulls += 1
             return
         }
-        for _ in 0..<nulls { writer.writeCode(.null) }
-        count = count + nulls + 1
-        nulls = 0
+        for _ in 0..<pendingNulls { writer.writeCode(.null) }
+        count = count + pendingNulls + 1
+        pendingNulls = 0
         write(&writer, value)
     }
 
-    mutating func skip(_ count: Int = 1) { nulls += count }
+    mutating func skip(_ count: Int = 1) { pendingNulls += count }
     mutating func value(_ value: AMQP10Value?) { field(value) { $0.writeAMQP10($1) } }
     mutating func uint(_ number: UInt32?) { field(number) { $0.writeAMQP10(uint: $1) } }
     mutating func string(_ text: String?) { value(text.map(AMQP10Value.string)) }

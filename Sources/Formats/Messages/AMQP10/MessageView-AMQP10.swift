@@ -2,7 +2,7 @@ import AMQP
 import AMQP10
 package import Primitives
 
-// A stored message of either format, as a consumer of AMQP 1.0 receives it.
+// A stored message (an *envelope*) of either format, as a consumer of AMQP 1.0 receives it.
 extension MessageView {
     /// Appends the message's sections. The header and the annotations are the broker's; the bare message and the footer
     /// of an AMQP 1.0 message are copied unchanged, apart from a `UsedDirective`.
@@ -21,15 +21,18 @@ extension MessageView {
                 }
             }
         }
-        let own = hasHeaders ? MessageConversion.annotations(ofBrokerHeaders: properties) : []
+        let brokerAnnotations = hasHeaders ? MessageConversion.annotations(ofBrokerHeaders: properties) : []
         var hasAnnotations = false
         do throws(DecodingFailure) {
             try MessageSection.forEach(in: body) { section, value, bytes in
                 guard section != .header && section != .deliveryAnnotations else { return }
-                if !hasAnnotations { appendAnnotations(own, section == .messageAnnotations ? value : nil, to: &writer) }
+                if !hasAnnotations {
+                    appendAnnotations(brokerAnnotations, section == .messageAnnotations ? value : nil, to: &writer)
+                }
                 hasAnnotations = true
-                if section == .applicationProperties, !own.isEmpty, let used = UsedDirective.publishingID(in: own),
-                    used.appendApplicationProperties(value, to: &writer)
+                if section == .applicationProperties, !brokerAnnotations.isEmpty,
+                    let usedDirective = UsedDirective.publishingID(in: brokerAnnotations),
+                    usedDirective.appendApplicationProperties(value, to: &writer)
                 {
                     return
                 }
@@ -39,7 +42,7 @@ extension MessageView {
             // Published messages are validated, so this one is damaged. Deliver it, so that a consumer can reject it.
             hasAnnotations = true
         }
-        if !hasAnnotations { appendAnnotations(own, nil, to: &writer) }
+        if !hasAnnotations { appendAnnotations(brokerAnnotations, nil, to: &writer) }
     }
 
     /// Appends the message's sections for a client of the stream protocol.
@@ -65,24 +68,26 @@ extension MessageView {
     }
 
     /// Appends the message's address, the broker's headers, and the publisher's annotations that these do not replace.
-    private func appendAnnotations(_ own: [AMQP10Value.Pair], _ published: EncodedValue?, to writer: inout ByteWriter) {
+    private func appendAnnotations(
+        _ brokerAnnotations: [AMQP10Value.Pair], _ published: EncodedValue?, to writer: inout ByteWriter
+    ) {
         let (exchangeName, keyName): (StaticString, StaticString) = ("x-exchange", "x-routing-key")
-        let delay = own.isEmpty ? nil : UsedDirective.delay(in: own)
+        let delay = brokerAnnotations.isEmpty ? nil : UsedDirective.delay(in: brokerAnnotations)
         writer.writeAMQP10Descriptor(.messageAnnotations)
         let map = writer.beginAMQP10Map()
         writer.writeAMQP10(symbol: exchangeName.bytes)
         writer.writeStringOrBinary(exchange)
         writer.writeAMQP10(symbol: keyName.bytes)
         writer.writeStringOrBinary(routingKey)
-        for pair in own {
+        for pair in brokerAnnotations {
             writer.writeAMQP10(pair.key)
             writer.writeAMQP10(pair.value)
         }
-        var count = 2 + own.count
+        var count = 2 + brokerAnnotations.count
         try? published?.forEachPair { key, value in
             if let name = key.contents {
                 if name.elementsEqual(exchangeName.bytes) || name.elementsEqual(keyName.bytes) { return }
-                if own.contains(where: { $0.key.text?.utf8.elementsEqual(name) == true }) { return }
+                if brokerAnnotations.contains(where: { $0.key.text?.utf8.elementsEqual(name) == true }) { return }
             }
             writer.write(key.bytes)
             if let negated = delay?.negated(key, value) {
@@ -104,7 +109,7 @@ extension ByteWriter {
     package mutating func appendEnvelope(
         keeping message: UnsafeRawBufferPointer, stream: Bytes, offset: UInt64
     ) -> Bool {
-        guard let arrived = try? ArrivedMessage(message, now: WallTime(milliseconds: .max)) else { return false }
+        guard let arrived = try? InboundAMQP10Message(message, now: WallTime(milliseconds: .max)) else { return false }
         var head = EnvelopeHead()
         var properties = ByteWriter()
         arrived.appendBrokerProperties(to: &properties)

@@ -8,7 +8,9 @@ extension MessageView {
     /// - Parameter annotations: names of at most 255 bytes, with values in the encoding of AMQP 1.0.
     package func append(annotatedWith annotations: [(name: Bytes, value: Bytes)], to writer: inout ByteWriter) {
         var head = EnvelopeHead()
-        head.begin(exchange: exchange, routingKey: routingKey, deaths: deaths, furtherKeys: furtherKeys, format: format)
+        head.begin(
+            exchange: exchange, routingKey: routingKey, deaths: deaths, extraRoutingKeys: extraRoutingKeys,
+            format: format)
         if format == .amqp091, let annotated = properties(with: annotations) {
             annotated.withUnsafeBytes { head.finish(properties: $0) }
         } else {

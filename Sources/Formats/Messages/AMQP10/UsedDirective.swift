@@ -9,14 +9,14 @@ import Primitives
 struct UsedDirective {
     private let name: StaticString
 
-    /// - Parameter marks: the annotations for the broker's headers.
-    static func publishingID(in marks: [AMQP10Value.Pair]) -> UsedDirective? {
-        marks[key: "x-publishing-id"]?.integer ?? 0 < 0 ? UsedDirective(name: "x-publishing-id") : nil
+    /// - Parameter brokerAnnotations: the annotations for the broker's headers.
+    static func publishingID(in brokerAnnotations: [AMQP10Value.Pair]) -> UsedDirective? {
+        brokerAnnotations[key: "x-publishing-id"]?.integer ?? 0 < 0 ? UsedDirective(name: "x-publishing-id") : nil
     }
 
     /// Negating the delay shows that a positive `x-opt-delivery-delay` on a republished message asks for a new delay.
-    static func delay(in marks: [AMQP10Value.Pair]) -> UsedDirective? {
-        marks[key: "x-delay"]?.integer ?? 0 < 0 ? UsedDirective(name: "x-opt-delivery-delay") : nil
+    static func delay(in brokerAnnotations: [AMQP10Value.Pair]) -> UsedDirective? {
+        brokerAnnotations[key: "x-delay"]?.integer ?? 0 < 0 ? UsedDirective(name: "x-opt-delivery-delay") : nil
     }
 
     /// Returns the value for a consumer, or nil if the pair stays unchanged.

@@ -16,24 +16,24 @@ struct AMQP091Content {
 
     /// Converts the body of an envelope in the format of AMQP 1.0, and applies the broker's properties.
     init(amqp10 envelope: MessageView) {
-        let own = envelope.decodedProperties ?? BasicProperties()
+        let brokerProperties = envelope.decodedProperties ?? BasicProperties()
         guard let message = try? AMQP10Message(envelope.body) else {
             // The message is beyond the limits of the decoder, but a consumer may still be able to read it.
-            self.init(properties: own, body: [envelope.body])
+            self.init(properties: brokerProperties, body: [envelope.body])
             properties.type = BodyLayout.encodedType.description
             return
         }
-        self.init(message, ttl: own.expiration.flatMap { UInt32($0) }.map { .uint($0) } ?? .null)
+        self.init(message, ttl: brokerProperties.expiration.flatMap { UInt32($0) }.map { .uint($0) } ?? .null)
         // Use the user ID that the broker has validated.
-        properties[bytes: .userID] = own[bytes: .userID]
-        for field in own.headers?.fields ?? [] { properties.setHeader(field.name, field.value) }
+        properties[bytes: .userID] = brokerProperties[bytes: .userID]
+        for field in brokerProperties.headers?.fields ?? [] { properties.setHeader(field.name, field.value) }
     }
 
     /// - Parameter ttl: replaces the one in the message's header.
     init(_ message: AMQP10Message, ttl: AMQP10Value) {
         var (layout, parts) = BodyLayout.of(message)
         let mapping = ItemMapping(isTypeTaken: layout == .encoded)
-        let attached = message[annotation: ConversionName.properties]?.textOrBinary?.withUnsafeBytes {
+        let attachedOriginals = message[annotation: ConversionName.properties]?.textOrBinary?.withUnsafeBytes {
             try? BasicProperties(decoding: $0)
         }
         var items = [AMQP10Item(header: .durable, .boolean(message[.durable] == .boolean(true)))]
@@ -41,14 +41,14 @@ struct AMQP091Content {
         if case .uint = ttl { items.append(AMQP10Item(header: .ttl, ttl)) }
         items += AMQP10Item.items(of: message).filter { !ConversionName.isAddedAnnotation($0.annotationName) }
         // The broker acts on the user and on the expiration, so an annotation must not introduce them.
-        let restorable = (attached.map { AMQP091Item.items(of: $0) } ?? []).filter {
+        let restorableItems = (attachedOriginals.map { AMQP091Item.items(of: $0) } ?? []).filter {
             $0.property != .userID && ($0.property != .expiration || mapping.amqp10($0) != nil)
         }
         let (converted, originals) = ItemConversion(forward: mapping.amqp091, backward: mapping.amqp10)
-            .convert(items, restoring: restorable)
+            .convert(items, restoring: restorableItems)
 
         var properties = BasicProperties(converted)
-        if properties.headers == nil, attached?.headers?.isEmpty == true { properties.headers = FieldTable() }
+        if properties.headers == nil, attachedOriginals?.headers?.isEmpty == true { properties.headers = FieldTable() }
         if properties.deliveryMode == 1, message[annotation: ConversionName.noDeliveryMode] == .boolean(true) {
             properties.deliveryMode = nil
         }
@@ -62,12 +62,12 @@ struct AMQP091Content {
         }
 
         if layout == .encoded { properties.type = BodyLayout.encodedType.description }
-        let isMarked = properties.type == BodyLayout.encodedType.description
-        if isMarked, case .encoded(let sections) = message.body {
+        let hasEncodedType = properties.type == BodyLayout.encodedType.description
+        if hasEncodedType, case .encoded(let sections) = message.body {
             layout = .encoded
             parts = [sections]
         }
-        if let header = layout.header, layout != .data || isMarked && BodyLayout.isEncoded(parts[0]) {
+        if let header = layout.header, layout != .data || hasEncodedType && BodyLayout.isEncoded(parts[0]) {
             properties.setHeader(ConversionName.body, .string(header))
         }
         self.properties = properties
@@ -77,36 +77,39 @@ struct AMQP091Content {
     /// Appends the sections of the AMQP 1.0 message that is equivalent to an envelope in the format of AMQP 0-9-1.
     static func appendAMQP10(of envelope: MessageView, to writer: inout ByteWriter) {
         var properties = envelope.decodedProperties ?? BasicProperties()
-        let isMarked = properties.type == BodyLayout.encodedType.description
+        let hasEncodedType = properties.type == BodyLayout.encodedType.description
         let layout =
             properties.headers?[ConversionName.body]?.text.flatMap { BodyLayout(header: $0, body: envelope.body) }
-            ?? (isMarked && BodyLayout.isEncoded(envelope.body) ? .encoded : .data)
+            ?? (hasEncodedType && BodyLayout.isEncoded(envelope.body) ? .encoded : .data)
         // A string or binary value keeps the type marker as an annotation, or it would convert back to plain bytes.
         let mapping = ItemMapping(isTypeTaken: layout == .encoded && BodyLayout.plainValue(envelope.body) == nil)
         if mapping.isTypeTaken { properties.type = nil }
-        let attached = properties.headers?[ConversionName.sections]?.rawBytes?.withUnsafeBytes {
+        let attachedOriginals = properties.headers?[ConversionName.sections]?.rawBytes?.withUnsafeBytes {
             (try? AMQP10Message($0)).map { AMQP10Item.items(of: $0) }
         }
         // The broker validates the user and the route, so a header must not introduce them.
-        let restorable = (attached ?? []).filter {
+        let restorableItems = (attachedOriginals ?? []).filter {
             $0.propertyField != .userID && !ConversionName.isAddedAnnotation($0.annotationName)
         }
         let items = AMQP091Item.items(of: properties).filter { !ConversionName.isAddedHeader($0.field.name) }
         let (converted, originals) = ItemConversion(forward: mapping.amqp10, backward: mapping.amqp091)
-            .convert(items, restoring: restorable)
+            .convert(items, restoring: restorableItems)
 
-        var added = [(ConversionName.exchange, envelope.exchange), (ConversionName.routingKey, envelope.routingKey)]
-            .map { AMQP10Item(annotation: $0.0, AMQP10Value(.longString(Bytes(copying: $0.1)))) }
+        var routeAnnotations = [
+            (ConversionName.exchange, envelope.exchange), (ConversionName.routingKey, envelope.routingKey),
+        ]
+        .map { AMQP10Item(annotation: $0.0, AMQP10Value(.longString(Bytes(copying: $0.1)))) }
         if properties.deliveryMode == nil {
-            added.append(AMQP10Item(header: .durable, .boolean(false)))
-            added.append(AMQP10Item(annotation: ConversionName.noDeliveryMode, .boolean(true)))
+            routeAnnotations.append(AMQP10Item(header: .durable, .boolean(false)))
+            routeAnnotations.append(AMQP10Item(annotation: ConversionName.noDeliveryMode, .boolean(true)))
         }
-        var kept = BasicProperties(originals)
-        if properties.headers?.isEmpty == true { kept.headers = FieldTable() }
-        if !kept.flags.isEmpty {
-            added.append(AMQP10Item(annotation: ConversionName.properties, .binary(kept.encoded())))
+        var originalProperties = BasicProperties(originals)
+        if properties.headers?.isEmpty == true { originalProperties.headers = FieldTable() }
+        if !originalProperties.flags.isEmpty {
+            routeAnnotations.append(
+                AMQP10Item(annotation: ConversionName.properties, .binary(originalProperties.encoded())))
         }
-        let sections = AMQP10Sections(added + converted)
+        let sections = AMQP10Sections(routeAnnotations + converted)
         sections.appendHead(to: &writer)
         layout.appendSections(of: envelope.body, to: &writer)
         sections.appendFooter(to: &writer)

@@ -3,7 +3,7 @@ import Primitives
 
 /// A property or a header of an AMQP 0-9-1 message.
 struct AMQP091Item: MessageItem {
-    private static let texts: [PropertyFlags] = [
+    private static let stringProperties: [PropertyFlags] = [
         .contentType, .contentEncoding, .correlationID, .replyTo, .expiration, .messageID, .type, .userID, .appID,
         .clusterID,
     ]
@@ -59,7 +59,9 @@ struct AMQP091Item: MessageItem {
     /// The properties, followed by the headers.
     static func items(of properties: BasicProperties) -> [AMQP091Item] {
         let flags = properties.flags
-        var items = texts.filter { flags.contains($0) }.compactMap { AMQP091Item($0, text: properties[bytes: $0]) }
+        var items = stringProperties.filter { flags.contains($0) }.compactMap {
+            AMQP091Item($0, text: properties[bytes: $0])
+        }
         if let mode = properties.deliveryMode { items.append(AMQP091Item(.deliveryMode, .uint8(mode))) }
         if let priority = properties.priority { items.append(AMQP091Item(.priority, .uint8(priority))) }
         if let seconds = properties.timestamp { items.append(AMQP091Item(.timestamp, .timestamp(seconds))) }

@@ -14,7 +14,7 @@ package enum MQTTConversion {
     private static let userPropertiesHeader = "x-mqtt-user-properties"
     private static let replyHeader = "x-reply-to-topic"
     private static let correlationHeader = "x-correlation-id"
-    private static let ownHeaders: Set = [
+    private static let conversionHeaders: Set = [
         topicHeader, qosHeader, formatHeader, contentTypeHeader, responseTopicHeader, userPropertiesHeader, replyHeader,
         correlationHeader,
     ]
@@ -26,7 +26,7 @@ package enum MQTTConversion {
         var properties = BasicProperties()
         var headers: [FieldTable.Field] = []
         var names = Set<Bytes>()
-        var extra: [FieldValue] = []
+        var extraUserProperties: [FieldValue] = []
         func text(_ bytes: UnsafeRawBufferPointer) -> String { String(decoding: bytes, as: UTF8.self) }
         func add(_ name: String, _ value: FieldValue) { headers.append(FieldTable.Field(name, value)) }
         message.properties.withUnsafeBytes { encoded in
@@ -45,18 +45,18 @@ package enum MQTTConversion {
                 case .userProperty:
                     let name = text(value.name)
                     // The broker would treat `CC` and `BCC` as additional routing keys.
-                    if value.name.count <= 255, !ownHeaders.contains(name), name != "CC", name != "BCC",
+                    if value.name.count <= 255, !conversionHeaders.contains(name), name != "CC", name != "BCC",
                         names.insert(Bytes(name)).inserted
                     {
                         add(name, .string(text(value.bytes)))
                     } else {
-                        extra += [.string(name), .string(text(value.bytes))]
+                        extraUserProperties += [.string(name), .string(text(value.bytes))]
                     }
                 default: break
                 }
             }
         }
-        if !extra.isEmpty { add(userPropertiesHeader, .array(extra)) }
+        if !extraUserProperties.isEmpty { add(userPropertiesHeader, .array(extraUserProperties)) }
         if message.withTopic(hasDots) { add(topicHeader, .string(message.withTopic(text))) }
         if message.qos == .exactlyOnce { add(qosHeader, .int32(2)) }
         properties.headers = headers.isEmpty ? nil : FieldTable(headers)
@@ -76,12 +76,12 @@ package enum MQTTConversion {
 
     /// Uses the original topic only if it maps to this routing key, for which the publisher's permissions were checked.
     private static func topic(forRoutingKey key: UnsafeRawBufferPointer, original: FieldValue?) -> [UInt8]? {
-        guard let translated = Topic.name(forRoutingKey: key) else { return nil }
-        guard let original = original?.text.map({ Array($0.utf8) }) else { return translated }
+        guard let translatedTopic = Topic.name(forRoutingKey: key) else { return nil }
+        guard let original = original?.text.map({ Array($0.utf8) }) else { return translatedTopic }
         let isSame = original.withUnsafeBytes {
             Topic.problem(inName: $0) == nil && Topic.routingKey(for: $0).elementsEqual(key)
         }
-        return isSame ? original : translated
+        return isSame ? original : translatedTopic
     }
 
     /// Returns nil if the message's routing key has no valid topic name.
@@ -126,11 +126,13 @@ package enum MQTTConversion {
         {
             writer.write(.correlationData, data)
         }
-        for field in headers.fields where !ownHeaders.contains(field.name) {
+        for field in headers.fields where !conversionHeaders.contains(field.name) {
             addUserProperty(field.name, field.value.userPropertyText)
         }
-        if case .array(let extra)? = headers[userPropertiesHeader] {
-            for pair in 0..<extra.count / 2 { addUserProperty(extra[2 * pair].text, extra[2 * pair + 1].text) }
+        if case .array(let extraUserProperties)? = headers[userPropertiesHeader] {
+            for pair in 0..<extraUserProperties.count / 2 {
+                addUserProperty(extraUserProperties[2 * pair].text, extraUserProperties[2 * pair + 1].text)
+            }
         }
         return writer.take()
     }

@@ -20,7 +20,7 @@ package enum MessageConversion {
         var head = EnvelopeHead()
         head.begin(
             exchange: envelope.exchange, routingKey: envelope.routingKey, deaths: envelope.deaths,
-            furtherKeys: envelope.furtherKeys)
+            extraRoutingKeys: envelope.extraRoutingKeys)
         content.properties.encoded().withUnsafeBytes { head.finish(properties: $0) }
         head.withUnsafeBytes { writer.write($0) }
         for part in content.body { writer.write(part) }

@@ -28,38 +28,40 @@ struct ItemConversion<Source: MessageItem, Target: MessageItem> {
         var converted: [Target] = []
         var originals: [Source] = []
         for group in ItemGroup.groups(of: remaining, convertedBy: forward) {
-            if let image = group.image { converted.append(image) }
+            if let convertedItem = group.convertedItem { converted.append(convertedItem) }
             let isReversible =
-                group.members.count == 1 && group.image.flatMap(backward)?.isIdentical(to: group.members[0]) == true
+                group.members.count == 1
+                && group.convertedItem.flatMap(backward)?.isIdentical(to: group.members[0]) == true
             if !isReversible { originals += group.members }
         }
         guard !restored.isEmpty else { return (converted, originals) }
-        let taken = Set(converted.map(\.slot))
-        return (converted + restored.filter { !taken.contains($0.slot) }, originals)
+        let usedSlots = Set(converted.map(\.slot))
+        return (converted + restored.filter { !usedSlots.contains($0.slot) }, originals)
     }
 
     /// Returns the originals that still apply, and the items that none of them replaces.
     private func restore(_ attached: [Target], among items: [Source]) -> (remaining: [Source], restored: [Target]) {
         let slots = items.map(\.slot)
         let indexes = Dictionary(zip(slots, items.indices)) { first, _ in first }
-        var replaced = Set<Int>()
+        var replacedIndexes = Set<Int>()
         var restored: [Target] = []
         for group in ItemGroup.groups(of: attached, convertedBy: backward) {
-            if let image = group.image {
-                guard let index = indexes[image.slot], items[index].fieldValue.isEquivalent(to: image.fieldValue)
+            if let convertedItem = group.convertedItem {
+                guard let index = indexes[convertedItem.slot],
+                    items[index].fieldValue.isEquivalent(to: convertedItem.fieldValue)
                 else { continue }
-                replaced.insert(index)
+                replacedIndexes.insert(index)
             }
             restored += group.members
         }
-        return (items.indices.filter { !replaced.contains($0) }.map { items[$0] }, restored)
+        return (items.indices.filter { !replacedIndexes.contains($0) }.map { items[$0] }, restored)
     }
 }
 
 /// Items that have the same slot before or after a conversion. Only the first one is converted.
 private struct ItemGroup<Source: MessageItem, Target: MessageItem> {
     /// The conversion of the first member; nil if the other protocol cannot represent it.
-    let image: Target?
+    let convertedItem: Target?
     var members: [Source] = []
 
     static func groups(of items: [Source], convertedBy convert: (Source) -> Target?) -> [ItemGroup] {
@@ -68,11 +70,11 @@ private struct ItemGroup<Source: MessageItem, Target: MessageItem> {
         var byTarget: [Bytes: Int] = [:]
         for item in items {
             let slot = item.slot
-            let image = convert(item)
-            let target = image?.slot
+            let convertedItem = convert(item)
+            let target = convertedItem?.slot
             let index = bySource[slot] ?? target.flatMap { byTarget[$0] } ?? groups.count
             if index == groups.count {
-                groups.append(ItemGroup(image: image))
+                groups.append(ItemGroup(convertedItem: convertedItem))
                 if let target { byTarget[target] = index }
             }
             bySource[slot] = index

@@ -9,8 +9,9 @@ extension MessageView {
     package var origin: (queue: String?, reason: String?) {
         guard case .array(let entries)? = header("x-death")?.decoded else { return firstDeath }
         // Use only the broker's own entries, if there are any. A publisher may have written those after them.
-        let known = entries.prefix(deaths > 0 ? deaths : entries.count).compactMap(\.table)
-        let death = known.first { ["rejected", "delivery_limit"].contains($0["reason"]?.text) } ?? known.first
+        let brokerDeaths = entries.prefix(deaths > 0 ? deaths : entries.count).compactMap(\.table)
+        let death =
+            brokerDeaths.first { ["rejected", "delivery_limit"].contains($0["reason"]?.text) } ?? brokerDeaths.first
         func text(_ field: String) -> String? { death?[field]?.text.flatMap { 1...255 ~= $0.utf8.count ? $0 : nil } }
         return (text("queue"), text("reason"))
     }
@@ -105,18 +106,18 @@ extension AMQP10Value {
 
     fileprivate init?(simple value: HeaderValue) {
         guard !value.isCompound,
-            let simple = AMQP10Value(copying: value.stringBytes) ?? value.scalar
+            let scalarValue = AMQP10Value(copying: value.stringBytes) ?? value.scalar
                 ?? value.decoded.map({ AMQP10Value($0) })
         else { return nil }
-        self = simple
+        self = scalarValue
     }
 
     /// A UUID becomes the text that the HTTP API shows for it.
     fileprivate init?(simple value: EncodedValue) {
         let hasFixedSize = (4...9).contains(value.bytes[0] >> 4)
-        guard let simple = hasFixedSize ? try? value.decoded() : AMQP10Value(copying: value.contents) else {
+        guard let scalarValue = hasFixedSize ? try? value.decoded() : AMQP10Value(copying: value.contents) else {
             return nil
         }
-        if case .uuid(let bits) = simple { self = .string(bits.urn) } else { self = simple }
+        if case .uuid(let bits) = scalarValue { self = .string(bits.urn) } else { self = scalarValue }
     }
 }

@@ -48,9 +48,10 @@ struct ExpirySweep: Sendable {
     {
         defer { queues.charge(MQTTStoreWork.scan(queues.sessions.count)) }
         // Every session but the last costs a lookup, so the budget runs out before this many are visited.
-        let most = (limit - queues.work) / MQTTStoreWork.lookup + 2
-        for number in queues.sessions.clients.values.lazy.filter({ $0 >= first }).least(most, by: <) {
-            guard queues.work < limit, mayStay(queues.expire(inSession: number, until: limit), queues.time) else {
+        let maxVisits = (limit - queues.work) / MQTTStoreWork.lookup + 2
+        for number in queues.sessions.clients.values.lazy.filter({ $0 >= first }).smallest(maxVisits, by: <) {
+            guard queues.work < limit, scheduleIfUnexpired(queues.expire(inSession: number, until: limit), queues.time)
+            else {
                 return .sessions(from: number)
             }
         }
@@ -59,9 +60,10 @@ struct ExpirySweep: Sendable {
 
     private mutating func sweepShared(from first: Bytes, _ queues: inout SessionQueues, until limit: Int) -> Position {
         defer { queues.charge(MQTTStoreWork.scan(queues.shared.count)) }
-        let most = (limit - queues.work) / MQTTStoreWork.lookup + 2
-        for filter in queues.shared.keys.filter({ !$0.precedes(first) }).least(most, by: { $0.precedes($1) }) {
-            guard queues.work < limit, mayStay(queues.expire(inShared: filter, until: limit), queues.time) else {
+        let maxVisits = (limit - queues.work) / MQTTStoreWork.lookup + 2
+        for filter in queues.shared.keys.filter({ !$0.precedes(first) }).smallest(maxVisits, by: { $0.precedes($1) }) {
+            guard queues.work < limit, scheduleIfUnexpired(queues.expire(inShared: filter, until: limit), queues.time)
+            else {
                 return .sharedSubscriptions(from: filter)
             }
         }
@@ -73,7 +75,7 @@ struct ExpirySweep: Sendable {
     ) -> Position? {
         let time = queues.time
         let part = retained.remove(below: bound, &queues.messages, limit: limit - queues.work) {
-            !mayStay($0.expiresAt, time)
+            !scheduleIfUnexpired($0.expiresAt, time)
         }
         queues.losses.expired += UInt64(part.removed)
         queues.charge(part.work)
@@ -81,7 +83,7 @@ struct ExpirySweep: Sendable {
     }
 
     /// Returns whether a message is still unexpired, and if so schedules a sweep for its expiry.
-    private mutating func mayStay(_ expiry: WallTime?, _ time: WallTime) -> Bool {
+    private mutating func scheduleIfUnexpired(_ expiry: WallTime?, _ time: WallTime) -> Bool {
         guard let expiry else { return true }
         if expiry >= time { schedule(for: expiry) }
         return expiry >= time

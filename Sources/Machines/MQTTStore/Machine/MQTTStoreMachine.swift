@@ -3,6 +3,7 @@ package import Primitives
 
 /// The replicated state of one virtual host's MQTT clients: sessions, shared subscriptions, wills and retained
 /// messages. Message bodies stay in their log entries.
+/// A connection's *stamp* is a timestamp that orders the connections of one client identifier; the highest wins.
 package struct MQTTStoreMachine: Sendable {
     /// The most wills and session expiries that one entry handles, so that a lost node does not stall the others.
     private static let deadlinesPerEntry = 1_000
@@ -16,7 +17,7 @@ package struct MQTTStoreMachine: Sendable {
     package internal(set) var lastStamp: UInt64 = 0
     /// The number of malformed batches and misdirected commands.
     package internal(set) var faults: UInt64 = 0
-    var restoration = Restoration()
+    var restoration = RestoreProgress()
     var sweep = ExpirySweep()
     var pendingWills = PendingWills()
     package var planted = BugSwitch<MQTTBug>()
@@ -61,7 +62,9 @@ package struct MQTTStoreMachine: Sendable {
         }
         let start = work
         for _ in 0..<MQTTStoreMachine.deadlinesPerEntry {
-            guard work < start + MQTTStoreWork.limit, let session = queues.sessions.takeDue(at: time) else { break }
+            guard work < start + MQTTStoreWork.limit, let session = queues.sessions.popDueSession(at: time) else {
+                break
+            }
             handleDeadline(of: session)
         }
         // Sweep last, so that no message expires before `cleanUp` has returned it to its shared subscription.
@@ -90,12 +93,12 @@ package struct MQTTStoreMachine: Sendable {
 
     private mutating func apply(_ batch: MQTTStoreBatch, from start: MessagePosition) throws(DecodingFailure) {
         // A leader may split a batch, so the first commands of a retransmitted batch may already be applied.
-        var repeated = batch.sender.map { gateways[$0].applied + 1 - batch.firstSequence } ?? 0
+        var duplicateCount = batch.sender.map { gateways[$0].applied + 1 - batch.firstSequence } ?? 0
         try batch.commands.decode { reader throws(DecodingFailure) in
             while !reader.isAtEnd {
                 let command = try MQTTStoreCommand(decoding: &reader, in: batch.commands)
-                guard repeated == 0 else {
-                    repeated -= 1
+                guard duplicateCount == 0 else {
+                    duplicateCount -= 1
                     continue
                 }
                 var position = start
@@ -103,13 +106,13 @@ package struct MQTTStoreMachine: Sendable {
                 if let gateway = batch.sender?.gateway {
                     gateways.record(apply(command, from: gateway, at: position), for: gateway)
                 } else {
-                    applyOwn(command, at: position)
+                    applyLeaderCommand(command, at: position)
                 }
             }
         }
     }
 
-    private mutating func applyOwn(_ command: MQTTStoreCommand, at position: MessagePosition) {
+    private mutating func applyLeaderCommand(_ command: MQTTStoreCommand, at position: MessagePosition) {
         switch command {
         case .nodeLost(let node): disconnectClients(of: node)
         case .nodeRestarted(let node, let incarnation): recordIncarnation(incarnation, of: node)
@@ -125,13 +128,14 @@ package struct MQTTStoreMachine: Sendable {
         switch command {
         case .configure(let new): limits = new
         case .connect(let number, let request):
-            guard let process = gateways.incarnations[gateway.node] else { return .gone }
-            return connect(ConnectionID(gateway: gateway, incarnation: process, number: number), request, at: position)
+            guard let incarnation = gateways.incarnations[gateway.node] else { return .gone }
+            return connect(
+                ConnectionID(gateway: gateway, incarnation: incarnation, number: number), request, at: position)
         case .disconnect(let connection, let expiry, let publishesWill, let sentThrough):
             guard let session = session(of: connection, on: gateway) else { break }
             if let expiry { queues.sessions.update(session) { $0.expiry = expiry } }
             disconnect(session, publishesWill: publishesWill, sentThrough: sentThrough, reason: nil)
-            if queues.sessions.read(session, { $0.expiry == 0 }) == true { end(session) }
+            if queues.sessions.read(session, { $0.expiry == 0 }) == true { endSession(session) }
         case .subscribe(let connection, let subscriptions):
             return session(of: connection, on: gateway).map { subscribe(subscriptions, for: $0) } ?? .gone
         case .unsubscribe(let connection, let filters):
@@ -174,20 +178,20 @@ package struct MQTTStoreMachine: Sendable {
         _ connection: ConnectionID, _ request: SessionRequest, at position: MessagePosition
     ) -> MQTTStoreOutcome {
         guard session(of: connection.number, on: connection.gateway) == nil else { return .gone }
-        var existing = queues.sessions.clients[request.clientID]
-        if let stamp = existing.flatMap({ queues.sessions.read($0) { $0.stamp } }), stamp > request.stamp {
+        var existingSession = queues.sessions.clients[request.clientID]
+        if let stamp = existingSession.flatMap({ queues.sessions.read($0) { $0.stamp } }), stamp > request.stamp {
             return .superseded(stamp: stamp)
         }
-        guard hasCapacity(for: request, isReturning: existing != nil) else { return .quotaExceeded }
+        guard hasCapacity(for: request, isReturning: existingSession != nil) else { return .quotaExceeded }
         queues.charge(MQTTStoreWork.connection)
-        if let number = existing {
+        if let number = existingSession {
             disconnect(number, publishesWill: true, sentThrough: nil, reason: .takenOver)
-            queues.returnBorrowed(of: number)
+            queues.returnSharedMessages(of: number)
             handleDeadline(of: number)
-            if request.cleanStart { end(number) }
-            existing = queues.sessions.clients[request.clientID]
+            if request.cleanStart { endSession(number) }
+            existingSession = queues.sessions.clients[request.clientID]
         }
-        let number = existing ?? queues.sessions.add(StoredSession(clientID: request.clientID))
+        let number = existingSession ?? queues.sessions.add(StoredSession(clientID: request.clientID))
         invariant(queues.sessions[number]?.connection == nil, "a takeover closes the previous connection first")
         cancelWill(of: number)
         let will = request.will.map { will in
@@ -196,7 +200,7 @@ package struct MQTTStoreMachine: Sendable {
                 topic: will.message.topic.compacted(), delay: will.delay, isEmpty: will.message.payload.isEmpty)
         }
         let now = time
-        let forgets = planted(.forgetsPacketIDs)
+        let forgetsPacketIDs = planted(.forgetsPacketIDs)
         queues.sessions.update(number) { session in
             session.user = request.user
             session.expiry = request.expiry
@@ -205,13 +209,13 @@ package struct MQTTStoreMachine: Sendable {
             session.since = now
             session.will = will
             session.receiveMaximum = request.receiveMaximum
-            if forgets { session.incoming = [:] }
+            if forgetsPacketIDs { session.incoming = [:] }
         }
         lastStamp = max(lastStamp, request.stamp)
         gateways.records[connection.gateway]?.sessions[connection.number] = number
         queues.effects.append(.opened(connection, session: number))
         queues.resumeShared(of: number)
-        return .connected(connection: connection.number, isPresent: existing != nil)
+        return .connected(connection: connection.number, isPresent: existingSession != nil)
     }
 
     private func hasCapacity(for request: SessionRequest, isReturning: Bool) -> Bool {
@@ -219,8 +223,8 @@ package struct MQTTStoreMachine: Sendable {
         if isReturning && request.will == nil { return true }
         if (isReturning || request.expiry == 0) && queues.sessions.connectionSize < rules.connectionQuota {
             // A published will leaves `connectionQuota`, but stays in the store while its queue is unavailable.
-            let published = pendingWills.count * (8 + StoredMessage.snapshotSize + PendingWills.snapshotSize)
-            if published < rules.willReserve { return true }
+            let pendingWillBytes = pendingWills.count * (8 + StoredMessage.snapshotSize + PendingWills.snapshotSize)
+            if pendingWillBytes < rules.willReserve { return true }
         }
         return freeBytes > -(isReturning ? rules.reserve : rules.sessionReserve)
     }
@@ -237,8 +241,9 @@ package struct MQTTStoreMachine: Sendable {
         queues.charge(MQTTStoreWork.connection)
         let now = time
         queues.sessions.update(number) { session in
-            let sent = min(sentThrough ?? session.queue.first + DeliveryQueue.window - 1, session.queue.next - 1)
-            session.queue.sentThrough = max(session.queue.sentThrough, sent)
+            let lastSentNumber = min(
+                sentThrough ?? session.queue.first + DeliveryQueue.window - 1, session.queue.next - 1)
+            session.queue.sentThrough = max(session.queue.sentThrough, lastSentNumber)
             session.connection = nil
             session.since = now
         }
@@ -251,11 +256,11 @@ package struct MQTTStoreMachine: Sendable {
 
     private mutating func discard(_ clientID: Bytes, stamp: UInt64?) -> MQTTStoreOutcome {
         guard let number = queues.sessions.clients[clientID] else { return .notFound }
-        if let own = queues.sessions.read(number, { $0.stamp }), let stamp, own > stamp {
-            return .superseded(stamp: own)
+        if let sessionStamp = queues.sessions.read(number, { $0.stamp }), let stamp, sessionStamp > stamp {
+            return .superseded(stamp: sessionStamp)
         }
         disconnect(number, publishesWill: true, sentThrough: nil, reason: stamp == nil ? .deleted : .takenOver)
-        end(number)
+        endSession(number)
         return .done
     }
 
@@ -271,7 +276,7 @@ package struct MQTTStoreMachine: Sendable {
 
     /// Disconnects the clients of a node's earlier incarnations when a newer incarnation appears.
     private mutating func recordIncarnation(_ incarnation: Incarnation, of node: NodeID) {
-        if let known = gateways.incarnations[node], known >= incarnation { return }
+        if let knownIncarnation = gateways.incarnations[node], knownIncarnation >= incarnation { return }
         disconnectClients(of: node)
         gateways.records = gateways.records.filter { $0.key.node != node }
         gateways.incarnations[node] = incarnation
@@ -281,10 +286,10 @@ package struct MQTTStoreMachine: Sendable {
     private mutating func handleDeadline(of number: UInt64) {
         guard let deadline = queues.sessions.read(number, { $0.deadline }) ?? nil, deadline <= time else { return }
         publishWill(of: number)
-        if let expiry = queues.sessions.read(number, { $0.expiresAt }) ?? nil, expiry <= time { end(number) }
+        if let expiry = queues.sessions.read(number, { $0.expiresAt }) ?? nil, expiry <= time { endSession(number) }
     }
 
-    private mutating func end(_ number: UInt64) {
+    private mutating func endSession(_ number: UInt64) {
         publishWill(of: number)
         queues.remove(number)
     }
@@ -322,7 +327,7 @@ package struct MQTTStoreMachine: Sendable {
         var replay = RetainedReplay()
         var size = 0
         let (queued, replayed) = queues.sessions.read(number) { ($0.queue.count, $0.queue.replayed) } ?? (0, 0)
-        let allowed = min(
+        let freeSlots = min(
             limits.queuedMessages + limits.retainedMessages - queued, limits.totalQueuedMessages - queues.rows,
             freeBytes / 8
         )
@@ -334,17 +339,17 @@ package struct MQTTStoreMachine: Sendable {
             guard work <= limit else { return .quotaExceeded }
             let ids = retained.messages(matching: subscription.filter, work: &queues.work)
             replay.add(ids, for: subscription, in: queues)
-            guard replay.items.count <= max(0, allowed) + replayed else { return .quotaExceeded }
+            guard replay.items.count <= max(0, freeSlots) + replayed else { return .quotaExceeded }
         }
-        let matched = replay.items.count
-        let scanned = queues.sessions.read(number) { replay.removeUnsent(in: $0.queue) }
-        queues.charge(MQTTStoreWork.delivery * matched + (scanned ?? 0))
-        guard replay.items.count <= max(0, allowed), size == 0 || size <= freeBytes + rules.sessionReserve else {
+        let matchCount = replay.items.count
+        let scanWork = queues.sessions.read(number) { replay.removeUnsent(in: $0.queue) }
+        queues.charge(MQTTStoreWork.delivery * matchCount + (scanWork ?? 0))
+        guard replay.items.count <= max(0, freeSlots), size == 0 || size <= freeBytes + rules.sessionReserve else {
             return .quotaExceeded
         }
         for subscription in subscriptions { queues.subscribe(subscription, for: number) }
         queues.append(replay, to: number)
-        let last = matched == 0 ? nil : queues.sessions.read(number) { $0.queue.next - 1 }
+        let last = matchCount == 0 ? nil : queues.sessions.read(number) { $0.queue.next - 1 }
         return .subscribed(filterVersion: queues.index.version, retainedThrough: last ?? 0)
     }
 
@@ -357,8 +362,9 @@ package struct MQTTStoreMachine: Sendable {
         _ message: MQTTMessage?, _ packetID: UInt16, _ checksum: UInt32, _ number: UInt64, _ position: MessagePosition
     ) -> MQTTStoreOutcome {
         // A restarted device may have lost its session state, and reuse the identifier for another message.
-        if let known = queues.sessions.read(number, { $0.incoming[packetID] }) ?? nil, known.checksum == checksum {
-            return .recorded(session: number, serial: known.serial)
+        if let received = queues.sessions.read(number, { $0.incoming[packetID] }) ?? nil, received.checksum == checksum
+        {
+            return .recorded(session: number, serial: received.serial)
         }
         guard freeBytes > -rules.reserve else { return .quotaExceeded }
         // Publish atomically: the client may resend a refused message, which would otherwise be duplicated.
@@ -396,10 +402,10 @@ package struct MQTTStoreMachine: Sendable {
             queues.effects.append(.notRetained(topic: topic))
         }
         guard fits || !isAtomic else { return .quotaExceeded }
-        let (recipients, full) = queues.route(
+        let (recipients, fullCount) = queues.route(
             message, topic: topic, from: session, limits: limits, freeRows: freeRows,
             isAtomic: isAtomic && !limits.dropsOverflow)
-        let isRefused = full > 0 && !limits.dropsOverflow
+        let isRefused = fullCount > 0 && !limits.dropsOverflow
         if message.retain && fits && !(isRefused && isAtomic) {
             retained.set(isEmpty ? nil : message, on: topic, &queues.messages)
         }

@@ -80,7 +80,7 @@ extension MQTTStoreMachine {
             else { throw .invalid("retained message") }
             retained.set(message, on: topic, &queues.messages)
         }
-        restoration = try Restoration(decoding: &reader)
+        restoration = try RestoreProgress(decoding: &reader)
         for id in restoration.messages.values { try queues.messages.restoreReference(to: id) }
         if rules.hasExtendedSnapshot {
             queues.abandoned = try reader.numbers()

@@ -31,12 +31,12 @@ extension MQTTStoreMachine {
             return MQTTStoreWork.delivery * message.withTopic(queues.index.subscriberCount)
                 + (message.retain ? MQTTStoreWork.topic : 0)
         case .subscribe(let connection, let subscriptions):
-            let queued = session(of: connection, on: gateway).flatMap { number in
+            let queuedCount = session(of: connection, on: gateway).flatMap { number in
                 queues.sessions.read(number) { $0.queue.replayed > 0 ? $0.queue.count : 0 }
             }
-            return subscriptions.reduce(MQTTStoreWork.scan(queued ?? 0)) { work, one in
-                guard work < MQTTStoreWork.limit, !one.isShared else { return work + MQTTStoreWork.topic }
-                return work + MQTTStoreWork.topic + retained.work(ofReplaying: one.filter)
+            return subscriptions.reduce(MQTTStoreWork.scan(queuedCount ?? 0)) { work, subscription in
+                guard work < MQTTStoreWork.limit, !subscription.isShared else { return work + MQTTStoreWork.topic }
+                return work + MQTTStoreWork.topic + retained.work(ofReplaying: subscription.filter)
             }
         case .unsubscribe(_, let filters): return MQTTStoreWork.topic * filters.count
         case .connect(_, let request): return work(ofClosing: queues.sessions.clients[request.clientID])
@@ -52,11 +52,11 @@ extension MQTTStoreMachine {
     /// A pessimistic estimate: the session ends, and earlier disconnects have doubled its shared messages.
     private func work(ofClosing number: UInt64?) -> Int {
         guard let number else { return MQTTStoreWork.connection }
-        let own = queues.sessions.read(number) {
-            MQTTStoreWork.topic * $0.subscriptions.count + 4 * MQTTStoreWork.sharedMessage * $0.borrowed.count
+        let sessionWork = queues.sessions.read(number) {
+            MQTTStoreWork.topic * $0.subscriptions.count + 4 * MQTTStoreWork.sharedMessage * $0.sharedDeliveries.count
                 + MQTTStoreWork.scan($0.queue.count)
         }
         let members = queues.sharedFilters(of: number).reduce(0) { $0 + (queues.shared[$1]?.ready.count ?? 0) }
-        return MQTTStoreWork.connection + (own ?? 0) + MQTTStoreWork.scan(members)
+        return MQTTStoreWork.connection + (sessionWork ?? 0) + MQTTStoreWork.scan(members)
     }
 }

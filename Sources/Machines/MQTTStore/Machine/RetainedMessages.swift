@@ -35,8 +35,8 @@ package struct RetainedMessages: Sendable {
     func work(ofReplaying filter: Bytes) -> Int {
         var search = TopicTree.Search()
         var work = 0
-        let found = messages(matching: filter, &search, limit: MQTTStoreWork.limit, work: &work)
-        return work + MQTTStoreWork.delivery * found.count
+        let matchingIDs = messages(matching: filter, &search, limit: MQTTStoreWork.limit, work: &work)
+        return work + MQTTStoreWork.delivery * matchingIDs.count
     }
 
     func topic(of message: StoredMessage) -> Bytes { topics.key(at: Int(message.retainedSlot)) }
@@ -45,10 +45,10 @@ package struct RetainedMessages: Sendable {
 
     /// Whether the limits allow a message of `length` bytes on a topic. A replacement that is no larger always fits.
     func hasCapacity(for length: Int, on topic: Bytes, _ limits: MQTTStoreLimits, _ messages: StoredMessages) -> Bool {
-        guard let replaced = topics[topic].flatMap({ messages[$0] }) else {
+        guard let replacedMessage = topics[topic].flatMap({ messages[$0] }) else {
             return count < limits.retainedMessages && bytes + length <= limits.retainedBytes
         }
-        return length <= replaced.length || bytes - replaced.length + length <= limits.retainedBytes
+        return length <= replacedMessage.length || bytes - replacedMessage.length + length <= limits.retainedBytes
     }
 
     mutating func set(_ message: StoredMessage?, on topic: Bytes, _ messages: inout StoredMessages) {
@@ -56,13 +56,13 @@ package struct RetainedMessages: Sendable {
             if let id = topics[topic] { remove(id, &messages) }
             return
         }
-        let replaced = topics.update(topic) { value in
+        let replacedID = topics.update(topic) { value in
             defer { value = message.id }
             return value
         }
         bytes += messages.addReferences(to: message.id)
         messages.setRetainedSlot(topics.slot(of: topic) ?? 0, of: message.id)
-        if let replaced { release(replaced, &messages) } else { topicBytes += topic.count }
+        if let replacedID { release(replacedID, &messages) } else { topicBytes += topic.count }
     }
 
     private mutating func remove(_ id: UInt64, _ messages: inout StoredMessages) {
@@ -91,13 +91,13 @@ package struct RetainedMessages: Sendable {
     mutating func remove(matching filter: Bytes, _ messages: inout StoredMessages, limit: Int) -> Part {
         var search = TopicTree.Search()
         var part = Part()
-        let found = self.messages(matching: filter, &search, limit: limit, work: &part.work)
-        guard search.isFinished, found.count <= limit / MQTTStoreWork.topic else {
+        let matchingIDs = self.messages(matching: filter, &search, limit: limit, work: &part.work)
+        guard search.isFinished, matchingIDs.count <= limit / MQTTStoreWork.topic else {
             part.rest = messages.lastID + 1
             return part
         }
-        for id in found { remove(id, &messages) }
-        return Part(removed: found.count, work: part.work + MQTTStoreWork.topic * found.count)
+        for id in matchingIDs { remove(id, &messages) }
+        return Part(removed: matchingIDs.count, work: part.work + MQTTStoreWork.topic * matchingIDs.count)
     }
 
     /// Examines the messages below an ID until the work reaches `limit`, and removes those that are selected.
@@ -111,7 +111,7 @@ package struct RetainedMessages: Sendable {
         where isSelected: (StoredMessage) -> Bool = { _ in true }
     ) -> Part {
         var part = Part()
-        var selected: [UInt64] = []
+        var selectedIDs: [UInt64] = []
         for message in messages.messages(below: bound) {
             guard part.work < limit else {
                 part.rest = message.id + 1
@@ -127,10 +127,10 @@ package struct RetainedMessages: Sendable {
                     continue
                 }
             }
-            selected.append(message.id)
+            selectedIDs.append(message.id)
         }
-        for id in selected { remove(id, &messages) }
-        part.removed = selected.count
+        for id in selectedIDs { remove(id, &messages) }
+        part.removed = selectedIDs.count
         return part
     }
 }

@@ -17,8 +17,7 @@ struct RetainedReplay {
     }
 
     /// Drops the messages that an earlier subscription has queued and that cannot have been sent yet, so that a client
-    /// that subscribes on every connection does not collect copies. Messages that may have been sent are sent again
-    /// (MQTT-3.8.4-4).
+    /// that subscribes on every connection collects no copies. Those that may have been sent are resent (MQTT-3.8.4-4).
     ///
     /// - Returns: the work done.
     mutating func removeUnsent(in queue: DeliveryQueue) -> Int {
@@ -27,10 +26,10 @@ struct RetainedReplay {
         let order = items.indices.sorted { items[$0].message < items[$1].message }
         var isQueued = [Bool](repeating: false, count: items.count)
         for number in firstUnsent..<queue.next {
-            guard let queued = queue[number], queued.isReplay else { continue }
-            var position = order.partitioningIndex { items[$0].message >= queued.message }
-            while position < order.count && items[order[position]].message == queued.message {
-                if items[order[position]] == queued { isQueued[order[position]] = true }
+            guard let queuedItem = queue[number], queuedItem.isReplay else { continue }
+            var position = order.partitioningIndex { items[$0].message >= queuedItem.message }
+            while position < order.count && items[order[position]].message == queuedItem.message {
+                if items[order[position]] == queuedItem { isQueued[order[position]] = true }
                 position += 1
             }
         }

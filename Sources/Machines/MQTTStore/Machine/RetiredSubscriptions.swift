@@ -23,19 +23,19 @@ struct RetiredSubscriptions: Sendable {
     /// - Returns: the session, the removed filters, and the number of filters that were compared.
     mutating func take(atMost limit: Int) -> (session: UInt64, filters: [Bytes], compared: Int)? {
         guard let number = sessions.keys.min(), var rest = sessions.removeValue(forKey: number) else { return nil }
-        let compared = rest.count
-        let filters: [Bytes] = rest.keys.least(min(limit, compared), by: { $0.precedes($1) })
+        let comparedCount = rest.count
+        let filters: [Bytes] = rest.keys.smallest(min(limit, comparedCount), by: { $0.precedes($1) })
         for filter in filters { rest[filter] = nil }
         add(rest, of: number)
-        return (session: number, filters: filters, compared: compared)
+        return (session: number, filters: filters, compared: comparedCount)
     }
 
     func encode(into writer: inout ByteWriter) {
         writer.put(sessions.count)
         for (number, subscriptions) in sessions.sorted(by: { $0.key < $1.key }) {
-            let ordered: [MQTTSubscription] = subscriptions.values.sorted { $0.filter.precedes($1.filter) }
+            let sortedSubscriptions: [MQTTSubscription] = subscriptions.values.sorted { $0.filter.precedes($1.filter) }
             writer.put(number)
-            writer.put(ordered)
+            writer.put(sortedSubscriptions)
         }
     }
 }

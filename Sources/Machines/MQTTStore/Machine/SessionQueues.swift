@@ -2,6 +2,7 @@ import MQTT
 package import Primitives
 
 /// The messages that have left the store without being delivered.
+/// A *row* is one queued message. *Work* is the cost of applying the current entry, in `MQTTStoreWork` units.
 package struct MQTTStoreLosses: Hashable, Sendable {
     /// Their expiry interval passed while their session was offline, or while they were retained.
     package internal(set) var expired: UInt64 = 0
@@ -42,15 +43,15 @@ package struct SessionQueues: Sendable {
     var needsCleanUp: Bool { !abandoned.isEmpty || !returning.isEmpty || !retired.isEmpty }
 
     /// Counts work only from version 2 on. Version 1's count decides how many sessions an entry ends, so it is frozen.
-    mutating func charge(_ added: Int) {
-        if rules.splitsLongJobs { work += added }
+    mutating func charge(_ units: Int) {
+        if rules.splitsLongJobs { work += units }
     }
 
     /// Continues the deferred cleanup of ended connections and sessions, until the entry's work reaches `limit`.
     mutating func cleanUp(until limit: Int) {
         while work < limit, let number = returning.popFirst() {
             work += MQTTStoreWork.lookup
-            returnBorrowed(of: number)
+            returnSharedMessages(of: number)
             if returning.isEmpty { returning.removeAll() }
         }
         while work < limit, let message = abandoned.popLast() {
@@ -79,7 +80,7 @@ package struct SessionQueues: Sendable {
     /// - Parameter filter: the shared subscription that the message comes from.
     mutating func append(_ item: QueuedMessage, length: Int, to number: UInt64, from filter: Bytes? = nil) {
         let isConnected = sessions.update(number) { session in
-            if let filter { session.borrowed[session.queue.next] = filter }
+            if let filter { session.sharedDeliveries[session.queue.next] = filter }
             session.queue.append(item)
             session.queuedBytes += length
             return session.connection != nil
@@ -105,15 +106,15 @@ package struct SessionQueues: Sendable {
             guard let item = session.queue.advance(delivery, to: state) else { return nil }
             if item.state == .waiting { session.queuedBytes -= messages.release(item.message) }
             return (
-                state == .done ? session.borrowed.removeValue(forKey: delivery) : nil,
+                state == .done ? session.sharedDeliveries.removeValue(forKey: delivery) : nil,
                 session.connection == nil ? nil : session.sharedPrefetch
             )
         }
         guard let change = change ?? nil else { return }
         if state == .done { effects.append(.ready(session: number)) }
-        guard let filter = change.filter, let held = shared[filter]?.members[number] else { return }
-        shared[filter]?.members[number] = held - 1
-        guard held == change.prefetch else { return }
+        guard let filter = change.filter, let heldCount = shared[filter]?.members[number] else { return }
+        shared[filter]?.members[number] = heldCount - 1
+        guard heldCount == change.prefetch else { return }
         shared[filter]?.ready.append(number)
         dispatch(filter)
     }
@@ -142,10 +143,10 @@ package struct SessionQueues: Sendable {
             } ?? true
         }
         filters.removeAll { shared[$0]?.queue.count ?? limit >= limit }
-        let full = count - recipients.count - filters.count
-        losses.overflowed += UInt64(full)
-        guard full == 0 || !isAtomic else { return (count, full) }
-        messages.addReferences(count - full, to: message.id)
+        let fullCount = count - recipients.count - filters.count
+        losses.overflowed += UInt64(fullCount)
+        guard fullCount == 0 || !isAtomic else { return (count, fullCount) }
+        messages.addReferences(count - fullCount, to: message.id)
         for recipient in recipients {
             let item = QueuedMessage(
                 message: message.id, subscriptionID: recipient.subscriptionID,
@@ -154,33 +155,32 @@ package struct SessionQueues: Sendable {
             append(item, length: message.length, to: recipient.session)
         }
         for filter in filters { append(message.id, length: message.length, toShared: filter) }
-        return (count, full)
+        return (count, fullCount)
     }
 
     // MARK: Expiry
 
-    /// Removes the expired messages at the head of an offline session's unsent messages, until the work reaches
-    /// `limit`.
+    /// Removes expired messages from the head of an offline session's unsent ones, until the work reaches `limit`.
     ///
     /// - Returns: when the first remaining message expires.
     mutating func expire(inSession number: UInt64, until limit: Int) -> WallTime? {
-        var removed = 0
-        var allowed = (limit - work) / MQTTStoreWork.lookup + 1
+        var removedCount = 0
+        var remainingBudget = (limit - work) / MQTTStoreWork.lookup + 1
         let expiry = sessions.update(number) { session -> WallTime? in
             guard session.connection == nil else { return nil }
             for delivery in session.queue.unsent {
                 guard let item = session.queue[delivery], item.state == .waiting else { continue }
                 let expiry = messages[item.message]?.expiresAt
-                guard let expiry, expiry < time, allowed > 0 else { return expiry }
+                guard let expiry, expiry < time, remainingBudget > 0 else { return expiry }
                 _ = session.queue.advance(delivery, to: .done)
                 session.queuedBytes -= messages.release(item.message)
-                removed += 1
-                allowed -= 1
+                removedCount += 1
+                remainingBudget -= 1
             }
             return nil
         }
-        losses.expired += UInt64(removed)
-        charge(MQTTStoreWork.lookup * (1 + removed))
+        losses.expired += UInt64(removedCount)
+        charge(MQTTStoreWork.lookup * (1 + removedCount))
         return expiry ?? nil
     }
 
@@ -248,18 +248,20 @@ package struct SessionQueues: Sendable {
         charge(MQTTStoreWork.topic)
         guard Topic.isShared(filter) else { return emit(index.set(nil, for: filter, of: number)) }
         shared[filter]?.members[number] = nil
-        unlist(number, from: filter)
-        guard shared[filter]?.members.isEmpty == true, let ended = shared.removeValue(forKey: filter) else { return }
-        for message in ended.queue { abandon(message) }
-        sharedBacklog -= ended.queue.count
-        charge(MQTTStoreWork.scan(ended.queue.count))
+        removeFromRotation(number, from: filter)
+        guard shared[filter]?.members.isEmpty == true, let endedSubscription = shared.removeValue(forKey: filter) else {
+            return
+        }
+        for message in endedSubscription.queue { abandon(message) }
+        sharedBacklog -= endedSubscription.queue.count
+        charge(MQTTStoreWork.scan(endedSubscription.queue.count))
         emit(index.setShared(filter, exists: false))
     }
 
     /// Removes an offline session with all that it holds.
     mutating func remove(_ number: UInt64) {
         invariant(sessions[number]?.connection == nil, "a session is disconnected before it is removed")
-        returnBorrowed(of: number)
+        returnSharedMessages(of: number)
         let total: Int = sessions.read(number) { $0.subscriptions.count } ?? 0
         if rules.splitsLongJobs && total > RetiredSubscriptions.threshold {
             charge(MQTTStoreWork.scan(total))
@@ -305,13 +307,13 @@ package struct SessionQueues: Sendable {
 
     private mutating func join(_ filter: Bytes, _ number: UInt64) {
         if shared[filter] == nil { emit(index.setShared(filter, exists: true)) }
-        let held = sessions.read(number) { $0.borrowedCount(from: filter) }
-        shared[filter, default: SharedSubscription()].members[number] = held
+        let heldCount = sessions.read(number) { $0.sharedMessageCount(from: filter) }
+        shared[filter, default: SharedSubscription()].members[number] = heldCount
     }
 
-    private mutating func unlist(_ number: UInt64, from filter: Bytes) {
+    private mutating func removeFromRotation(_ number: UInt64, from filter: Bytes) {
         charge(MQTTStoreWork.scan(shared[filter]?.ready.count ?? 0))
-        shared[filter]?.unlist { $0 == number }
+        shared[filter]?.removeFromRotation { $0 == number }
     }
 
     func sharedFilters(of number: UInt64) -> [Bytes] {
@@ -326,8 +328,8 @@ package struct SessionQueues: Sendable {
     }
 
     private mutating func markReady(of number: UInt64, to filter: Bytes) {
-        guard let held = shared[filter]?.members[number],
-            sessions.read(number, { $0.connection != nil && held < $0.sharedPrefetch }) == true
+        guard let heldCount = shared[filter]?.members[number],
+            sessions.read(number, { $0.connection != nil && heldCount < $0.sharedPrefetch }) == true
         else { return }
         shared[filter]?.ready.append(number)
         dispatch(filter)
@@ -335,8 +337,8 @@ package struct SessionQueues: Sendable {
 
     /// Removes a disconnected session from the round-robin of its shared subscriptions.
     mutating func suspendShared(of number: UInt64) {
-        for filter in sharedFilters(of: number) { unlist(number, from: filter) }
-        returnBorrowed(of: number)
+        for filter in sharedFilters(of: number) { removeFromRotation(number, from: filter) }
+        returnSharedMessages(of: number)
     }
 
     /// Suspends all sessions of a lost node at once, so that none gets the messages that `cleanUp` returns.
@@ -344,24 +346,26 @@ package struct SessionQueues: Sendable {
         let lost = Set(numbers)
         for filter in Set(numbers.flatMap(sharedFilters)) {
             work += shared[filter]?.ready.count ?? 0
-            shared[filter]?.unlist(where: lost.contains)
+            shared[filter]?.removeFromRotation(where: lost.contains)
         }
-        for number in numbers where sessions.read(number, { $0.borrowed.isEmpty }) == false { returning.append(number) }
+        for number in numbers where sessions.read(number, { $0.sharedDeliveries.isEmpty }) == false {
+            returning.append(number)
+        }
     }
 
     /// Returns the messages of an offline session to their shared subscriptions. A QoS 2 message that may have been
     /// sent stays, because it must not reach a second client (MQTT-4.8.2-4).
-    mutating func returnBorrowed(of number: UInt64) {
-        let borrowed = sessions.update(number) { session -> [(key: UInt64, value: Bytes)] in
+    mutating func returnSharedMessages(of number: UInt64) {
+        let sharedDeliveries = sessions.update(number) { session -> [(key: UInt64, value: Bytes)] in
             guard session.connection == nil else { return [] }
-            defer { session.borrowed = [:] }
-            return session.borrowed.sorted { $0.key > $1.key }
+            defer { session.sharedDeliveries = [:] }
+            return session.sharedDeliveries.sorted { $0.key > $1.key }
         }
-        charge(MQTTStoreWork.sharedMessage * (borrowed?.count ?? 0))
+        charge(MQTTStoreWork.sharedMessage * (sharedDeliveries?.count ?? 0))
         var filters: [Bytes] = []
-        for (delivery, filter) in borrowed ?? [] where shared[filter] != nil {
+        for (delivery, filter) in sharedDeliveries ?? [] where shared[filter] != nil {
             if shared[filter]?.members[number] != nil { shared[filter]?.members[number] = 0 }
-            let returned = sessions.update(number) { session -> StoredMessage? in
+            let returnedMessage = sessions.update(number) { session -> StoredMessage? in
                 guard let item = session.queue[delivery], item.state == .waiting,
                     item.qos != .exactlyOnce || delivery > session.queue.sentThrough,
                     let message = messages[item.message]
@@ -370,7 +374,7 @@ package struct SessionQueues: Sendable {
                 session.queuedBytes -= message.length
                 return message
             }
-            guard let message = returned ?? nil else { continue }
+            guard let message = returnedMessage ?? nil else { continue }
             shared[filter]?.queue.prepend(message.id)
             shared[filter]?.bytes += message.length
             sharedBacklog += 1
@@ -402,10 +406,10 @@ package struct SessionQueues: Sendable {
                 messages.release(message.id)
                 continue
             }
-            let held = (shared[filter]?.members[member] ?? 0) + 1
-            shared[filter]?.members[member] = held
+            let heldCount = (shared[filter]?.members[member] ?? 0) + 1
+            shared[filter]?.members[member] = heldCount
             shared[filter]?.ready.popFirst()
-            if held < prefetch { shared[filter]?.ready.append(member) }
+            if heldCount < prefetch { shared[filter]?.ready.append(member) }
             let item = QueuedMessage(
                 message: message.id, subscriptionID: subscription.identifier,
                 qos: min(message.qos, subscription.options.qos),

@@ -45,15 +45,15 @@ package struct SessionTable: Sendable {
         let before = Footprint(sessions.values[index])
         let result = change(&sessions.values[index])
         let after = Footprint(sessions.values[index])
-        account(after, replacing: before)
+        updateTotals(after, replacing: before)
         if after.deadline != before.deadline { schedule(number, at: after.deadline) }
         return result
     }
 
     /// Adds a session under a number that is new, or that a snapshot names.
     mutating func insert(_ session: StoredSession, as number: UInt64) {
-        let replaced = sessions.updateValue(session, forKey: number)
-        account(Footprint(session), replacing: replaced.map { Footprint($0) } ?? Footprint())
+        let replacedSession = sessions.updateValue(session, forKey: number)
+        updateTotals(Footprint(session), replacing: replacedSession.map { Footprint($0) } ?? Footprint())
         guard number != StoredSession.wills else { return }
         numbers[session.clientID] = number
         schedule(number, at: session.deadline)
@@ -69,12 +69,12 @@ package struct SessionTable: Sendable {
     mutating func remove(_ number: UInt64) -> StoredSession? {
         guard let session = sessions.removeValue(forKey: number) else { return nil }
         numbers[session.clientID] = nil
-        account(Footprint(), replacing: Footprint(session))
+        updateTotals(Footprint(), replacing: Footprint(session))
         return session
     }
 
     /// Returns a session whose deadline has come.
-    mutating func takeDue(at time: WallTime) -> UInt64? {
+    mutating func popDueSession(at time: WallTime) -> UInt64? {
         while let first = deadlines.min, first.time <= time {
             deadlines.removeMin()
             if read(first.session, { $0.deadline }) == first.time { return first.session }
@@ -113,7 +113,7 @@ package struct SessionTable: Sendable {
         }
     }
 
-    private mutating func account(_ after: Footprint, replacing before: Footprint) {
+    private mutating func updateTotals(_ after: Footprint, replacing before: Footprint) {
         size += after.size - before.size
         connectionSize += after.connectionSize - before.connectionSize
         replayed += after.replayed - before.replayed

@@ -13,7 +13,7 @@ package struct SharedSubscription: Sendable {
     package internal(set) var queue = Ring<UInt64>()
     var bytes = 0
 
-    mutating func unlist(where isLeaving: (UInt64) -> Bool) {
+    mutating func removeFromRotation(where isLeaving: (UInt64) -> Bool) {
         for _ in 0..<ready.count {
             if let member = ready.popFirst(), !isLeaving(member) { ready.append(member) }
         }
@@ -24,5 +24,5 @@ extension StoredSession {
     /// The most unacknowledged messages that the session holds from one shared subscription.
     var sharedPrefetch: Int { Int(max(1, min(receiveMaximum, SharedSubscription.prefetch))) }
 
-    func borrowedCount(from filter: Bytes) -> Int { borrowed.values.count { $0 == filter } }
+    func sharedMessageCount(from filter: Bytes) -> Int { sharedDeliveries.values.count { $0 == filter } }
 }

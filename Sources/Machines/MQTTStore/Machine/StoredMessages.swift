@@ -83,7 +83,7 @@ struct MessagePosition {
 /// Both tables are sorted arrays, whose dead rows are removed once they are the majority. Arrays are cheap to copy for
 /// a snapshot, and yield the live entries without sorting.
 package struct StoredMessages: Sendable {
-    private struct EntryUse {
+    private struct EntryUsage {
         let index: LogIndex
         let size: UInt32
         /// The bytes of the entry's messages that are still referenced.
@@ -91,7 +91,7 @@ package struct StoredMessages: Sendable {
     }
 
     private var rows = PagedArray<StoredMessage>()
-    private var entries: [EntryUse] = []
+    private var entries: [EntryUsage] = []
     private var liveEntries = 0
     private(set) var lastID: UInt64 = 0
     package private(set) var count = 0
@@ -159,10 +159,10 @@ package struct StoredMessages: Sendable {
     }
 
     /// Returns the length of the message.
-    @discardableResult mutating func addReferences(_ added: Int = 1, to id: UInt64) -> Int {
+    @discardableResult mutating func addReferences(_ addedCount: Int = 1, to id: UInt64) -> Int {
         invariant(self[id] != nil, "only a message that is still referenced gets further references")
         guard let position = position(of: id) else { return 0 }
-        rows[position].references += UInt32(added)
+        rows[position].references += UInt32(addedCount)
         return rows[position].length
     }
 
@@ -201,7 +201,7 @@ package struct StoredMessages: Sendable {
 
     private mutating func pin(_ message: StoredMessage, entrySize: Int) {
         if entries.last?.index != message.index {
-            entries.append(EntryUse(index: message.index, size: UInt32(clamping: entrySize)))
+            entries.append(EntryUsage(index: message.index, size: UInt32(clamping: entrySize)))
         }
         if entries[entries.count - 1].liveBytes == 0 {
             liveEntries += 1
@@ -238,7 +238,7 @@ extension StoredMessages {
     init(decoding reader: inout ByteReader, appliedIndex: LogIndex) throws(DecodingFailure) {
         lastID = try reader.number()
         for _ in 0..<(try reader.count()) {
-            let entry = EntryUse(index: LogIndex(try reader.number()), size: try reader.number())
+            let entry = EntryUsage(index: LogIndex(try reader.number()), size: try reader.number())
             guard entry.index > entries.last?.index ?? .zero, entry.index <= appliedIndex else {
                 throw .invalid("entry of stored messages")
             }

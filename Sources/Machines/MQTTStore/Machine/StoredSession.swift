@@ -33,7 +33,7 @@ package struct StoredSession: Sendable {
     /// The size of the messages that the queue refers to.
     var queuedBytes = 0
     /// The shared subscriptions from which deliveries came, by delivery number.
-    var borrowed: [UInt64: Bytes] = [:]
+    var sharedDeliveries: [UInt64: Bytes] = [:]
     /// The QoS 2 messages that the client has published and not released, by packet identifier.
     var incoming: [UInt16: (serial: UInt64, checksum: UInt32)] = [:]
     var lastSerial: UInt64 = 0
@@ -83,7 +83,7 @@ extension StoredSession {
         }
         writer.put(sortedSubscriptions)
         queue.encode(into: &writer)
-        writer.put(borrowed.sorted { $0.key < $1.key }) {
+        writer.put(sharedDeliveries.sorted { $0.key < $1.key }) {
             $0.put($1.key)
             $0.put($1.value)
         }
@@ -115,7 +115,7 @@ extension StoredSession {
         for _ in 0..<(try reader.count()) {
             let number: UInt64 = try reader.number()
             guard queue[number] != nil else { throw .invalid("shared delivery") }
-            borrowed[number] = try reader.filter()
+            sharedDeliveries[number] = try reader.filter()
         }
         lastSerial = try reader.number()
         for _ in 0..<(try reader.count()) {

@@ -15,11 +15,11 @@ package struct SubscriptionIndex: Sendable {
         /// Ascending by session.
         var sessions: [Recipient] = []
         /// The number of sessions with a QoS above 0. QoS 0 subscribers get their messages directly from gateways.
-        var keeping = 0
+        var queueingCount = 0
         /// The whole filters of shared subscriptions.
         var shared: [Bytes] = []
 
-        var interest: Interest { !shared.isEmpty ? .all : keeping > 0 ? .kept : [] }
+        var interest: Interest { !shared.isEmpty ? .all : queueingCount > 0 ? .kept : [] }
     }
 
     private var filters = TopicMap<Subscribers>()
@@ -40,13 +40,15 @@ package struct SubscriptionIndex: Sendable {
         change(filter) { subscribers in
             let position = subscribers.sessions.partitioningIndex { $0.session >= session }
             if position < subscribers.sessions.count && subscribers.sessions[position].session == session {
-                if subscribers.sessions.remove(at: position).options.qos != .atMostOnce { subscribers.keeping -= 1 }
+                if subscribers.sessions.remove(at: position).options.qos != .atMostOnce {
+                    subscribers.queueingCount -= 1
+                }
             }
             guard let subscription else { return }
-            let added = Recipient(
+            let recipient = Recipient(
                 session: session, options: subscription.options, subscriptionID: subscription.identifier)
-            subscribers.sessions.insert(added, at: position)
-            if added.options.qos != .atMostOnce { subscribers.keeping += 1 }
+            subscribers.sessions.insert(recipient, at: position)
+            if recipient.options.qos != .atMostOnce { subscribers.queueingCount += 1 }
         }
     }
 

@@ -1,8 +1,7 @@
 import MQTT
 import Primitives
 
-/// Where the next page of a store's backup begins. The store keeps no state for a backup, so the backup survives a
-/// failover.
+/// Where the next page of an MQTT store's backup begins. The store keeps no cursor, so a backup survives a failover.
 ///
 /// A backup has the messages that were waiting when it began, unless they were delivered before their page was read.
 package struct ExportCursor: Hashable, Sendable {
@@ -17,12 +16,12 @@ package struct ExportCursor: Hashable, Sendable {
     fileprivate var key: UInt64 = 0
     /// Within a queue: the last delivery number or message that has been written, and how many have been.
     fileprivate var last: UInt64 = 0
-    fileprivate var written: UInt64 = 0
+    fileprivate var writtenCount: UInt64 = 0
 
     /// The start of a backup.
     package init() {}
 
-    private var fields: [UInt64] { [part.rawValue, lastMessage, key, last, written] }
+    private var fields: [UInt64] { [part.rawValue, lastMessage, key, last, writtenCount] }
 
     private init?(fields: [UInt64]) {
         guard fields.count == 5, let part = Part(rawValue: fields[0]), fields.allSatisfy({ $0 < 1 << 62 }) else {
@@ -32,7 +31,7 @@ package struct ExportCursor: Hashable, Sendable {
         lastMessage = fields[1]
         key = fields[2]
         last = fields[3]
-        written = fields[4]
+        writtenCount = fields[4]
     }
 
     /// A form for URLs.
@@ -51,7 +50,7 @@ package struct ExportCursor: Hashable, Sendable {
         self.part = part
         self.key = key
         last = 0
-        written = 0
+        writtenCount = 0
     }
 }
 
@@ -100,16 +99,17 @@ extension MQTTStoreReader {
             if number > cursor.key { cursor.move(to: .sessions, key: number) }
             guard page.count < MQTTStoreReader.pageSize else { return }
             guard let session = machine.queues.sessions[number], session.expiry > 0 else { continue }
-            if cursor.written == 0 {
+            if cursor.writtenCount == 0 {
                 RestoreCommand.session(
                     clientID: session.clientID, user: session.user, expiry: session.expiry, session.sortedSubscriptions
                 ).encode(into: &page)
             }
             let queue = session.queue
-            let waiting = (min(max(queue.first, cursor.last + 1), queue.next)..<queue.next).lazy.compactMap { number in
+            let waitingMessages = (min(max(queue.first, cursor.last + 1), queue.next)..<queue.next).lazy.compactMap {
+                number in
                 queue[number].flatMap { $0.state == .waiting ? (number, $0) : nil }
             }
-            guard write(waiting, of: .session(clientID: session.clientID), &cursor, into: &page) else { return }
+            guard write(waitingMessages, of: .session(clientID: session.clientID), &cursor, into: &page) else { return }
         }
         cursor.move(to: .sharedSubscriptions, key: 0)
     }
@@ -120,8 +120,10 @@ extension MQTTStoreReader {
             guard page.count < MQTTStoreReader.pageSize else { return false }
             let last = cursor.last
             let ids = (machine.queues.shared[filter]?.queue.filter { $0 > last } ?? []).sorted()
-            let waiting = ids.lazy.map { ($0, QueuedMessage(message: $0, qos: .atMostOnce)) }
-            guard write(waiting, of: .sharedSubscription(filter: filter), &cursor, into: &page) else { return false }
+            let waitingMessages = ids.lazy.map { ($0, QueuedMessage(message: $0, qos: .atMostOnce)) }
+            guard write(waitingMessages, of: .sharedSubscription(filter: filter), &cursor, into: &page) else {
+                return false
+            }
             cursor.move(to: .sharedSubscriptions, key: cursor.key + 1)
         }
         return true
@@ -129,17 +131,18 @@ extension MQTTStoreReader {
 
     /// Writes one record of a queue's messages, and returns whether that was its last.
     private func write(
-        _ waiting: some Sequence<(UInt64, QueuedMessage)>, of owner: RestoreCommand.QueueOwner,
+        _ waitingMessages: some Sequence<(UInt64, QueuedMessage)>, of owner: RestoreCommand.QueueOwner,
         _ cursor: inout ExportCursor, into page: inout ByteWriter
     ) -> Bool {
         let lastMessage = cursor.lastMessage
-        let items = Array(waiting.lazy.filter { $1.message <= lastMessage }.prefix(MQTTStoreReader.deliveriesPerRecord))
+        let items = Array(
+            waitingMessages.lazy.filter { $1.message <= lastMessage }.prefix(MQTTStoreReader.deliveriesPerRecord))
         guard let last = items.last else { return true }
         var deliveries = items.map(\.1)
         for index in deliveries.indices { deliveries[index].isReplay = false }
-        RestoreCommand.deliveries(owner, position: Int(cursor.written), deliveries).encode(into: &page)
+        RestoreCommand.deliveries(owner, position: Int(cursor.writtenCount), deliveries).encode(into: &page)
         cursor.last = last.0
-        cursor.written = cursor.written + UInt64(items.count)
+        cursor.writtenCount = cursor.writtenCount + UInt64(items.count)
         return items.count < MQTTStoreReader.deliveriesPerRecord
     }
 }

@@ -91,9 +91,9 @@ package struct MessagePage: Hashable, Sendable {
     var references: [Int: Reference] = [:]
 
     /// Fills in the messages that the gateway keeps, and returns false if one is missing.
-    package mutating func resolve(with kept: [UInt64: MQTTMessage]) -> Bool {
+    package mutating func resolve(with cachedMessages: [UInt64: MQTTMessage]) -> Bool {
         for (position, reference) in references {
-            guard let content = kept[reference.id] else { return false }
+            guard let content = cachedMessages[reference.id] else { return false }
             messages[position] = Message(content: content, age: reference.age)
         }
         references = [:]

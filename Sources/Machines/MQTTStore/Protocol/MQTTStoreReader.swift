@@ -94,16 +94,16 @@ package struct MQTTStoreReader {
         let table = machine.queues.sessions
         let hasSize = machine.rules.hasExtendedFrames
         guard !selection.isExact else {
-            let found = table.clients[selection.prefix].flatMap { table[$0] }
-            let page = found.map { [SessionSummary($0, isDetailed: true, hasSize: hasSize)] } ?? []
+            let session = table.clients[selection.prefix].flatMap { table[$0] }
+            let page = session.map { [SessionSummary($0, isDetailed: true, hasSize: hasSize)] } ?? []
             return .sessions(page, matching: page.count)
         }
         let prefix = selection.prefix.toArray()
         var rows: [(clientID: Bytes, number: UInt64, backlog: Int)] = []
-        var matching = 0
+        var matchCount = 0
         work += table.count
         for (clientID, number) in table.clients where clientID.withUnsafeBytes({ $0.starts(with: prefix) }) {
-            matching += 1
+            matchCount += 1
             guard selection.after.precedes(clientID) else { continue }
             let backlog: Int? =
                 switch selection.order {
@@ -113,13 +113,13 @@ package struct MQTTStoreReader {
                 }
             rows.append((clientID, number, backlog ?? 0))
         }
-        let page = rows.least(selection.limit) {
+        let page = rows.smallest(selection.limit) {
             $0.backlog == $1.backlog ? $0.clientID.precedes($1.clientID) : $0.backlog > $1.backlog
         }
         return .sessions(
             page.compactMap { row in table[row.number].map { SessionSummary($0, isDetailed: false, hasSize: hasSize) }
             },
-            matching: matching)
+            matching: matchCount)
     }
 }
 

@@ -9,7 +9,7 @@ package struct RetainedSearch {
     /// The filter that is being searched.
     private var position = 0
     private var search = TopicTree.Search()
-    private var visited = 0
+    private var workDone = 0
     /// Nil if there are too many matches or the search takes too long. Sorted by message once finished.
     private(set) var matches: [RetainedMatch]? = []
     package private(set) var isFinished = false
@@ -22,20 +22,20 @@ package struct RetainedSearch {
 
     /// Searches until the work reaches `limit`, and returns the work.
     package mutating func proceed(limit: Int) -> Int {
-        let start = visited
+        let start = workDone
         while position < filters.count && matches != nil {
-            guard visited - start < limit else { return visited - start }
-            let rest = limit - (visited - start)
-            let found = retained.messages(matching: filters[position], &search, limit: rest, work: &visited)
-            for id in found { matches?.append(RetainedMatch(message: id, filter: position)) }
+            guard workDone - start < limit else { return workDone - start }
+            let rest = limit - (workDone - start)
+            let matchingIDs = retained.messages(matching: filters[position], &search, limit: rest, work: &workDone)
+            for id in matchingIDs { matches?.append(RetainedMatch(message: id, filter: position)) }
             guard search.isFinished else { continue }
             position += 1
             search = TopicTree.Search()
-            let isTooLong = position < filters.count && visited > RetainedMessages.searchLimit
+            let isTooLong = position < filters.count && workDone > RetainedMessages.searchLimit
             if isTooLong || matches?.count ?? 0 > maxMatches { matches = nil }
         }
         matches?.sort { ($0.message, $0.filter) < ($1.message, $1.filter) }
         isFinished = true
-        return visited - start + (matches?.count ?? 0)
+        return workDone - start + (matches?.count ?? 0)
     }
 }

@@ -53,7 +53,7 @@ package struct MQTTStoreSummary: Hashable, Sendable {
             Shared(
                 filter: $0, members: $1.members.count, waiting: $1.queue.count, waitingBytes: hasSizes ? $1.bytes : nil)
         }
-        shared = all.least(MQTTStoreSummary.sharedLimit) {
+        shared = all.smallest(MQTTStoreSummary.sharedLimit) {
             $0.waiting == $1.waiting ? $0.filter.precedes($1.filter) : $0.waiting > $1.waiting
         }
     }
@@ -193,15 +193,15 @@ package struct SessionSummary: Hashable, Sendable {
 
 extension Sequence {
     /// The first `limit` elements in an order, found without sorting all of them.
-    func least(_ limit: Int, by precedes: (Element, Element) -> Bool) -> [Element] {
-        var kept: [Element] = []
+    func smallest(_ limit: Int, by precedes: (Element, Element) -> Bool) -> [Element] {
+        var candidates: [Element] = []
         var bound: Element?
         for element in self where bound.map({ precedes(element, $0) }) ?? true {
-            kept.append(element)
-            guard kept.count > 2 * limit else { continue }
-            kept = Array(kept.sorted(by: precedes).prefix(limit))
-            bound = kept.last
+            candidates.append(element)
+            guard candidates.count > 2 * limit else { continue }
+            candidates = Array(candidates.sorted(by: precedes).prefix(limit))
+            bound = candidates.last
         }
-        return Array(kept.sorted(by: precedes).prefix(limit))
+        return Array(candidates.sorted(by: precedes).prefix(limit))
     }
 }

@@ -1,6 +1,7 @@
 import Primitives
 
 /// The messages that no consumer holds, and per-message data such as annotations and job keys.
+/// A *run* is consecutive messages of one log entry. A *parked* message is a dead letter that is still in the queue.
 package struct Backlog: Sendable {
     var ready = ReadySet()
     var delayed = DelayedMessages()
@@ -45,8 +46,7 @@ package struct Backlog: Sendable {
 
     // MARK: Single messages
 
-    /// Finds a message that is not reserved. Mutating, because it prepares a ready message for removal, which changes
-    /// the snapshot.
+    /// Finds an unreserved message. It prepares a ready message for removal, which changes the snapshot.
     mutating func find(_ position: Position) -> WaitingMessage? {
         if let item = delayed.runs.message(at: position) {
             return WaitingMessage(run: item.run, status: .delayed, isBackOff: item.isBackOff, due: item.rank)
@@ -56,7 +56,7 @@ package struct Backlog: Sendable {
     }
 
     /// Removes a message that `find` has returned, without freeing any slot that it uses in its message group.
-    private mutating func detach(_ message: WaitingMessage) {
+    private mutating func removeFromList(_ message: WaitingMessage) {
         switch message.status {
         case .ready, .unacknowledged: ready.remove(message.run)
         case .delayed: delayed.remove(message.run, isBackOff: message.isBackOff)
@@ -66,7 +66,11 @@ package struct Backlog: Sendable {
 
     /// Removes a waiting or reserved message from the queue.
     mutating func delete(_ message: WaitingMessage) {
-        if let reservation = reserved[message.run.first] { end(reservation) } else { detach(message) }
+        if let reservation = reserved[message.run.first] {
+            endReservation(reservation)
+        } else {
+            removeFromList(message)
+        }
         var run = message.run
         if message.status == .delayed { ready.endDelay(of: run) } else { ready.unpark(&run) }
         forget(run)
@@ -74,9 +78,9 @@ package struct Backlog: Sendable {
 
     /// Ends a message's delay, or revives a dead letter.
     mutating func makeReady(_ message: WaitingMessage, version: UInt32) {
-        detach(message)
+        removeFromList(message)
         if message.status == .delayed { ready.endDelay(of: message.run) }
-        let run = message.status == .parked ? revived(message.run, version: version) : message.run
+        let run = message.status == .parked ? revivedRun(message.run, version: version) : message.run
         ready.insert(run)
     }
 
@@ -85,12 +89,12 @@ package struct Backlog: Sendable {
     /// Reserves a message for a move, or extends its reservation. Returns false at the limit on reservations.
     mutating func reserve(_ reservation: Reservations.Reservation) -> Bool {
         let message = reservation.message
-        if let earlier = reserved[message.run.first] {
-            reserved.remove(earlier)
+        if let existingReservation = reserved[message.run.first] {
+            reserved.remove(existingReservation)
         } else {
             guard reserved.count < Reservations.limit else { return false }
             adjustSlot(ofReserved: message, by: 1)
-            detach(message)
+            removeFromList(message)
         }
         reserved.insert(reservation)
         return true
@@ -104,10 +108,10 @@ package struct Backlog: Sendable {
         case .delayed: delayed.insert(message.run, due: message.due, isBackOff: message.isBackOff)
         case .parked: deadLetters.append(message.run)
         }
-        end(reservation)
+        endReservation(reservation)
     }
 
-    private mutating func end(_ reservation: Reservations.Reservation) {
+    private mutating func endReservation(_ reservation: Reservations.Reservation) {
         reserved.remove(reservation)
         adjustSlot(ofReserved: reservation.message, by: -1)
     }
@@ -123,16 +127,16 @@ package struct Backlog: Sendable {
     /// Drops the ready and delayed messages, and returns their number.
     mutating func purge() -> Int {
         let count = ready.count + delayed.count
-        let (reservations, returned, waiting) = (reserved, ready.returned, delayed)
+        let (reservations, returned, delayedRuns) = (reserved, ready.returned, delayed)
         jobs.freeAll { reservations[$0] != nil }
         if hasAnnotationsOrPlaces {
             returned.forEach { forget($0) }
-            waiting.forEach { forget($0) }
-            let grouped = ready.hasGroups ? ready.groups.returned : IndexedRuns()
-            grouped.forEach { forget($0) }
+            delayedRuns.forEach { forget($0) }
+            let groupedRuns = ready.hasGroups ? ready.groups.returned : IndexedRuns()
+            groupedRuns.forEach { forget($0) }
         }
         ready.removeAll()
-        waiting.forEach { ready.endDelay(of: $0) }
+        delayedRuns.forEach { ready.endDelay(of: $0) }
         delayed = DelayedMessages()
         return count
     }
@@ -147,13 +151,13 @@ package struct Backlog: Sendable {
 
     mutating func reviveDeadLetters(version: UInt32) {
         var runs: [MessageRun] = []
-        while let run = deadLetters.popFirst(limit: .max) { runs.append(revived(run, version: version)) }
+        while let run = deadLetters.popFirst(limit: .max) { runs.append(revivedRun(run, version: version)) }
         ready.insert(&runs)
     }
 
     /// Prepares dead letters for redelivery: frees their group slots, and resets their poison message counters.
-    private mutating func revived(_ dead: MessageRun, version: UInt32) -> MessageRun {
-        var run = dead
+    private mutating func revivedRun(_ deadRun: MessageRun, version: UInt32) -> MessageRun {
+        var run = deadRun
         // A consumer received and rejected this message, so its next delivery is a redelivery.
         if QueueBehaviour(version).marksRevivedAsRedelivered, run.state.death == .rejected {
             run.state.redelivered = true
@@ -185,10 +189,10 @@ extension Backlog {
         delayed.runs.forEachItem { waiting in
             writer.writeVarint(waiting.rank)
             if QueueBehaviour(version).backsOffInOrder { writer.write((waiting.isBackOff ? 1 : 0) as UInt8) }
-            waiting.run.encode(behind: &index, into: &writer)
+            waiting.run.encode(after: &index, into: &writer)
         }
         writer.writeVarint(UInt64(deadLetters.runs.countJoinedRuns()))
-        deadLetters.forEach { $0.encode(behind: &index, into: &writer) }
+        deadLetters.forEach { $0.encode(after: &index, into: &writer) }
     }
 
     mutating func restore(_ reader: inout ByteReader, _ decoder: RunDecoder, version: UInt32) throws(DecodingFailure) {
@@ -197,12 +201,12 @@ extension Backlog {
         for _ in 0..<(try reader.readCount(ofSize: 1 + RunDecoder.runSize)) {
             let due = try reader.readVarint()
             let isBackOff = QueueBehaviour(version).backsOffInOrder ? try reader.readFlags(below: 2) != 0 : false
-            let run = try decoder.run(behind: &index, &reader)
+            let run = try decoder.run(after: &index, &reader)
             guard run.state.death == nil else { throw .invalid("delayed message") }
             delayed.insert(run, due: due, isBackOff: isBackOff)
         }
         for _ in 0..<(try reader.readCount(ofSize: RunDecoder.runSize)) {
-            let run = try decoder.run(behind: &index, &reader)
+            let run = try decoder.run(after: &index, &reader)
             guard run.state.death != nil else { throw .invalid("dead letter") }
             deadLetters.append(run)
         }

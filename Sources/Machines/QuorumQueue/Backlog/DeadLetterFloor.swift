@@ -21,10 +21,10 @@ public struct DeadLetterFloor: Hashable, Sendable {
 extension DeadLetterFloor {
     /// Computes the floor in time linear in the unsettled dead letters. `queue` is `inout` only to avoid a copy.
     package init(of queue: inout QueueMachine) {
-        var lowest = queue.deadLetterNumbers.next
+        var lowestNumber = queue.deadLetterNumbers.next
         func include(_ run: MessageRun) {
             if run.state.deadLetterOffset != 0 {
-                lowest = min(lowest, run.first.rawValue &+ run.state.deadLetterOffset)
+                lowestNumber = min(lowestNumber, run.first.rawValue &+ run.state.deadLetterOffset)
             }
         }
         if !queue.planted(.floorPassesBlockedLetters) {
@@ -36,9 +36,9 @@ extension DeadLetterFloor {
         queue.backlog.reserved.all.forEach { reservation in
             // A dead letter keeps its own number while it is being moved, because the move may fail.
             include(reservation.message.run)
-            if reservation.number != 0 { lowest = min(lowest, reservation.number) }
+            if reservation.number != 0 { lowestNumber = min(lowestNumber, reservation.number) }
         }
-        self.init(epoch: queue.deadLetterNumbers.epoch, time: queue.time.milliseconds, number: lowest)
+        self.init(epoch: queue.deadLetterNumbers.epoch, time: queue.time.milliseconds, number: lowestNumber)
     }
 
     func encode(into writer: inout ByteWriter) { for value in [epoch, time, number] { writer.writeVarint(value) } }

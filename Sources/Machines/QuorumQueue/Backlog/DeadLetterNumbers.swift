@@ -33,8 +33,8 @@ struct DeadLetterNumbers: Sendable {
 
     /// Counts messages from before a forced recovery as possible duplicates: the lost end of the log may have forwarded
     /// them under other numbers.
-    func countIfRecovered(_ run: MessageRun, in traffic: inout QueueTraffic) {
-        if run.first.index < epochStart { traffic.recordUnchecked(Int(run.count)) }
+    func countPossibleDuplicates(_ run: MessageRun, in traffic: inout QueueTraffic) {
+        if run.first.index < epochStart { traffic.recordPossibleDuplicates(Int(run.count)) }
     }
 
     func encodeSection(into writer: inout ByteWriter) {

@@ -18,8 +18,8 @@ struct DeadLetters: Sendable {
     mutating func append(_ run: MessageRun) { insert(run, rank: (runs.last?.rank ?? DeadLetters.middleRank) + 1) }
 
     /// Puts dead letters that were not forwarded back at the front, preserving their order.
-    mutating func prepend(_ returned: [MessageRun]) {
-        for run in returned.reversed() { insert(run, rank: (runs.first?.rank ?? DeadLetters.middleRank) - 1) }
+    mutating func prepend(_ returnedRuns: [MessageRun]) {
+        for run in returnedRuns.reversed() { insert(run, rank: (runs.first?.rank ?? DeadLetters.middleRank) - 1) }
     }
 
     private mutating func insert(_ run: MessageRun, rank: UInt64) {

@@ -16,17 +16,17 @@ struct FreshRuns: Sendable {
     private(set) var count = 0
 
     /// Appends messages of one entry. They must follow all previously added messages in log order.
-    mutating func append(_ first: Position, count added: Int, state: MessageState = .plain) {
-        states.append(state, count: added, behind: count &- spans.count)
-        count += added
-        guard let last = runs.last else { return runs.append(Run(first: first, entries: 1, count: UInt16(added))) }
+    mutating func append(_ first: Position, count addedCount: Int, state: MessageState = .plain) {
+        states.append(state, count: addedCount, after: count &- spans.count)
+        count += addedCount
+        guard let last = runs.last else { return runs.append(Run(first: first, entries: 1, count: UInt16(addedCount))) }
         let lastEntry = last.first.advanced(entries: last.entries - 1)
         if lastEntry.index == first.index && lastEntry.advanced(by: Int(last.count)) == first {
             runs.popLast()
             if last.entries > 1 { runs.append(Run(first: last.first, entries: last.entries - 1, count: last.count)) }
-            join(Run(first: lastEntry, entries: 1, count: last.count + UInt16(added)))
+            appendMerging(Run(first: lastEntry, entries: 1, count: last.count + UInt16(addedCount)))
         } else {
-            join(Run(first: first, entries: 1, count: UInt16(added)))
+            appendMerging(Run(first: first, entries: 1, count: UInt16(addedCount)))
         }
     }
 
@@ -34,7 +34,7 @@ struct FreshRuns: Sendable {
 
     /// Appends one log entry's messages. If they lie at the same offsets as those of the previous entry, both entries
     /// share one element of `runs`.
-    private mutating func join(_ run: Run) {
+    private mutating func appendMerging(_ run: Run) {
         if var last = runs.last, last.count == run.count, last.entries < .max,
             last.first.advanced(entries: last.entries) == run.first
         {
@@ -60,20 +60,20 @@ struct FreshRuns: Sendable {
     @inline(__always)
     private mutating func popRun(limit: Int) -> MessageRun? {
         guard let run = runs.first else { return nil }
-        let (state, alike) = states.first
-        let taken = min(limit, Int(run.count), alike)
-        states.removeFirst(taken)
-        count -= taken
+        let (state, sameStateCount) = states.first
+        let takenCount = min(limit, Int(run.count), sameStateCount)
+        states.removeFirst(takenCount)
+        count -= takenCount
         if run.entries > 1 {
             runs[0] = Run(first: run.first.advanced(entries: 1), entries: run.entries - 1, count: run.count)
         } else {
             runs.popFirst()
         }
-        if taken < Int(run.count) {
+        if takenCount < Int(run.count) {
             runs.prepend(
-                Run(first: run.first.advanced(by: taken), entries: 1, count: run.count - UInt16(taken)))
+                Run(first: run.first.advanced(by: takenCount), entries: 1, count: run.count - UInt16(takenCount)))
         }
-        return MessageRun(first: run.first, count: UInt16(taken), state: state)
+        return MessageRun(first: run.first, count: UInt16(takenCount), state: state)
     }
 
     /// Returns a message's attributes, and prepares it for `remove`.
@@ -81,8 +81,9 @@ struct FreshRuns: Sendable {
         let at = firstRun(endingAfter: position)
         guard at < runs.count, runs[at].contains(position) else { return spans.state(at: position) }
         while let run = runs.first, run.first <= position {
-            let (state, alike) = states.first
-            let entries = min(run.entries(before: position), run.entries - 1, UInt32(clamping: alike / Int(run.count)))
+            let (state, sameStateCount) = states.first
+            let entries = min(
+                run.entries(before: position), run.entries - 1, UInt32(clamping: sameStateCount / Int(run.count)))
             if entries > 0 {
                 let span = Run(first: run.first, entries: entries, count: run.count)
                 spans.append(span, state: state)
@@ -108,18 +109,18 @@ struct FreshRuns: Sendable {
     }
 
     /// Restores `spans` from a snapshot. Call it after the newer messages have been restored.
-    mutating func restore(_ restored: FreshSpans) throws(DecodingFailure) {
-        guard let last = restored.items.last, first.map({ last.span.end <= $0 }) ?? true else {
+    mutating func restore(_ restoredSpans: FreshSpans) throws(DecodingFailure) {
+        guard let last = restoredSpans.items.last, first.map({ last.span.end <= $0 }) ?? true else {
             throw .invalid("order of messages")
         }
-        spans = restored
-        count += restored.count
+        spans = restoredSpans
+        count += restoredSpans.count
     }
 
     /// Restores `entries` consecutive log entries of `count` messages each from a snapshot, without their attributes.
-    mutating func append(_ first: Position, entries: UInt32, count added: Int) {
-        count += Int(entries) * added
-        runs.append(Run(first: first, entries: entries, count: UInt16(added)))
+    mutating func append(_ first: Position, entries: UInt32, count addedCount: Int) {
+        count += Int(entries) * addedCount
+        runs.append(Run(first: first, entries: entries, count: UInt16(addedCount)))
     }
 
     /// Sets the attributes (such as expiry and length) of all messages from a snapshot. None may have been set before.
@@ -143,11 +144,11 @@ struct FreshRuns: Sendable {
         for number in 1..<runs.count {
             var next = runs[number]
             if run.count == next.count && run.first.advanced(entries: run.entries) == next.first {
-                let joined = min(next.entries, .max - run.entries)
-                run.entries += joined
-                if joined == next.entries { continue }
-                next.first = next.first.advanced(entries: joined)
-                next.entries -= joined
+                let joinedEntries = min(next.entries, .max - run.entries)
+                run.entries += joinedEntries
+                if joinedEntries == next.entries { continue }
+                next.first = next.first.advanced(entries: joinedEntries)
+                next.entries -= joinedEntries
             }
             visit(run.first, run.entries, Int(run.count))
             run = next
@@ -165,12 +166,12 @@ struct FreshRuns: Sendable {
 
     /// Visits the messages as `forEach` does, but begins in the entry of `start` and ends when `visit` returns false.
     func scan(from start: Position, _ visit: (Position, Int) -> Bool) {
-        var continues = true
+        var shouldContinue = true
         spans.items.scan(from: spans.items.search { $0.span.end > start }) {
-            continues = $0.span.scan(from: start, visit)
-            return continues
+            shouldContinue = $0.span.scan(from: start, visit)
+            return shouldContinue
         }
-        guard continues else { return }
+        guard shouldContinue else { return }
         _ = (firstRun(endingAfter: start)..<runs.count).allSatisfy { runs[$0].scan(from: start, visit) }
     }
 }

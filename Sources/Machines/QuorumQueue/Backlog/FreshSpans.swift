@@ -62,7 +62,7 @@ struct FreshSpans: Sendable {
         guard let item = items[at] else { return }
         count -= Int(run.count)
         var isReplaced = false
-        func keep(_ first: Position, entries: UInt32 = 1, count: UInt16) {
+        func keepPart(_ first: Position, entries: UInt32 = 1, count: UInt16) {
             guard entries > 0 && count > 0 else { return }
             let part = Item(span: EntrySpan(first: first, entries: entries, count: count), state: item.state)
             if isReplaced { return items.insert(part, at: items.search { $0.span.first > first }) }
@@ -70,13 +70,13 @@ struct FreshSpans: Sendable {
             isReplaced = true
         }
         let span = item.span
-        let earlier = span.entries(before: run.first)
-        let start = span.first.advanced(entries: earlier)
-        let skipped = run.first.ordinal - start.ordinal
-        keep(span.first, entries: earlier, count: span.count)
-        keep(start, count: skipped)
-        keep(run.end, count: span.count - skipped - run.count)
-        keep(start.advanced(entries: 1), entries: span.entries - earlier - 1, count: span.count)
+        let earlierEntries = span.entries(before: run.first)
+        let start = span.first.advanced(entries: earlierEntries)
+        let skippedMessages = run.first.ordinal - start.ordinal
+        keepPart(span.first, entries: earlierEntries, count: span.count)
+        keepPart(start, count: skippedMessages)
+        keepPart(run.end, count: span.count - skippedMessages - run.count)
+        keepPart(start.advanced(entries: 1), entries: span.entries - earlierEntries - 1, count: span.count)
         if !isReplaced { items.remove(at: at) }
     }
 }
@@ -87,7 +87,7 @@ extension FreshSpans {
         writer.writeVarint(UInt64(items.count))
         items.forEach { item in
             MessageRun(first: item.span.first, count: item.span.count, state: item.state)
-                .encode(behind: &index, into: &writer)
+                .encode(after: &index, into: &writer)
             writer.writeVarint(UInt64(item.span.entries))
         }
     }
@@ -95,7 +95,7 @@ extension FreshSpans {
     init(decoding reader: inout ByteReader, _ decoder: RunDecoder) throws(DecodingFailure) {
         var index: UInt64 = 0
         for _ in 0..<(try reader.readCount(ofSize: RunDecoder.runSize + 1)) {
-            let run = try decoder.run(behind: &index, &reader)
+            let run = try decoder.run(after: &index, &reader)
             let span = EntrySpan(first: run.first, entries: try reader.readVarint32("entries"), count: run.count)
             guard span.entries >= 1, UInt64(span.entries) - 1 <= decoder.appliedIndex.rawValue - index,
                 items.last.map({ $0.span.end <= run.first }) ?? true, count < 1 << 52,

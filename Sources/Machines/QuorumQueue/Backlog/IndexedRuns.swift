@@ -112,26 +112,30 @@ struct IndexedRuns: Sendable {
         if rest.run.count > 0 { insert(rest) }
     }
 
-    private mutating func removeFront(_ removed: Int, ofFirst item: Item) {
-        guard removed < item.run.count else { return remove(item, at: .start) }
+    private mutating func removeFront(_ removedCount: Int, ofFirst item: Item) {
+        guard removedCount < item.run.count else { return remove(item, at: .start) }
         var rest = item
-        _ = rest.split(at: removed)
-        count -= removed
+        _ = rest.split(at: removedCount)
+        count -= removedCount
         items.replace(at: .start, with: rest)
         keys.replace(at: keys.search { $0.first >= item.run.first }, with: rest.key)
     }
 
     /// Removes up to `limit` (at least 1) consecutive messages from the front, joining runs if needed.
     mutating func popFirst(limit: Int) -> MessageRun? {
-        var joined: Item?
-        var wanted = limit
-        while wanted > 0, var next = first, joined?.isContinued(by: next) ?? true {
-            let taken = min(wanted, Int(next.run.count))
-            removeFront(taken, ofFirst: next)
-            if joined == nil { joined = next.split(at: taken) } else { joined?.run.count += UInt16(taken) }
-            wanted -= taken
+        var joinedItem: Item?
+        var remainingCount = limit
+        while remainingCount > 0, var next = first, joinedItem?.isContinued(by: next) ?? true {
+            let takenCount = min(remainingCount, Int(next.run.count))
+            removeFront(takenCount, ofFirst: next)
+            if joinedItem == nil {
+                joinedItem = next.split(at: takenCount)
+            } else {
+                joinedItem?.run.count += UInt16(takenCount)
+            }
+            remainingCount -= takenCount
         }
-        return joined?.run
+        return joinedItem?.run
     }
 
     /// Visits the runs in order, as they are stored.
@@ -148,16 +152,16 @@ struct IndexedRuns: Sendable {
 
     /// Visits the runs in order, and joins consecutive ones.
     func forEach(_ visit: (MessageRun) -> Void) {
-        var open: Item?
+        var pendingItem: Item?
         items.forEach { item in
-            if open?.isContinued(by: item) ?? false {
-                open?.run.count += item.run.count
+            if pendingItem?.isContinued(by: item) ?? false {
+                pendingItem?.run.count += item.run.count
             } else {
-                if let open { visit(open.run) }
-                open = item
+                if let pendingItem { visit(pendingItem.run) }
+                pendingItem = item
             }
         }
-        if let open { visit(open.run) }
+        if let pendingItem { visit(pendingItem.run) }
     }
 
     /// The number of runs that `forEach` visits, in linear time.

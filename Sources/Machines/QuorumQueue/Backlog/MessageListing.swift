@@ -15,7 +15,7 @@ public struct ListedRange: Hashable, Sendable {
     public var index: LogIndex
     /// The numbers of the messages within their log entry, from 0.
     public var ordinals: Range<Int>
-    public var history = DeliveryRecord()
+    public var deliveryRecord = DeliveryRecord()
     /// When delayed messages become ready.
     public var due: WallTime?
     /// The consumer that holds unacknowledged messages.
@@ -32,7 +32,7 @@ public struct ListedRange: Hashable, Sendable {
 
     init(_ run: MessageRun, due: UInt64? = nil, consumer: ConsumerID? = nil, isReserved: Bool = false) {
         self.init(run.first, count: Int(run.count))
-        history = run.state.history
+        deliveryRecord = run.state.deliveryRecord
         self.due = due.map { WallTime(milliseconds: $0) }
         self.consumer = consumer
         self.isReserved = isReserved
@@ -55,10 +55,10 @@ private struct MessageListing {
     init(from start: Position, limit: Int) { (self.start, self.limit) = (start, limit) }
 
     /// Adds a range of messages. Returns whether to continue with the current list.
-    private mutating func add(_ listed: ListedRange) -> Bool {
-        guard listed.first <= last else { return false }
-        guard listed.end > start else { return true }
-        var range = listed
+    private mutating func add(_ listedRange: ListedRange) -> Bool {
+        guard listedRange.first <= last else { return false }
+        guard listedRange.end > start else { return true }
+        var range = listedRange
         if range.first < start { range.ordinals = Int(start.ordinal)..<range.ordinals.upperBound }
         ranges.append(range)
         count += range.ordinals.count
@@ -73,9 +73,9 @@ private struct MessageListing {
 
     private mutating func add(_ ready: ReadySet) {
         add(ready.returned)
-        ready.forEachLevel { _, fresh in
+        ready.forEachLevel { _, freshRuns in
             count = 0
-            fresh.scan(from: start) { add(ListedRange($0, count: $1)) }
+            freshRuns.scan(from: start) { add(ListedRange($0, count: $1)) }
         }
         guard ready.hasGroups else { return }
         add(ready.groups.returned)
@@ -97,12 +97,12 @@ private struct MessageListing {
             guard $0.message.status == status else { return $0.position <= last }
             return add(ListedRange($0.message.run, due: status == .delayed ? $0.message.due : nil, isReserved: true))
         }
-        var wanted = limit
+        var remainingCount = limit
         return ranges.sorted { $0.first < $1.first }.compactMap { range in
-            guard wanted > 0 else { return nil }
+            guard remainingCount > 0 else { return nil }
             var part = range
-            part.ordinals = range.ordinals.prefix(wanted)
-            wanted -= part.ordinals.count
+            part.ordinals = range.ordinals.prefix(remainingCount)
+            remainingCount -= part.ordinals.count
             return part
         }
     }

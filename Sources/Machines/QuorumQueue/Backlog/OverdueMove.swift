@@ -26,14 +26,15 @@ package struct OverdueMove: Sendable {
     /// unavailable one delays no other.
     package init?(in backlog: borrowing Backlog, at time: WallTime, after previous: UInt64) {
         let now = time.milliseconds
-        var overdue: [Reservations.Reservation] = []
-        backlog.reserved.all.forEach { if $0.number != 0 && $0.until <= now { overdue.append($0) } }
-        overdue.sort { ($0.order.destination, $0.number) < ($1.order.destination, $1.number) }
-        let rest = overdue.dropFirst(overdue.firstIndex { $0.order.destination > previous } ?? 0)
-        guard let first = rest.first else { return nil }
+        var overdueReservations: [Reservations.Reservation] = []
+        backlog.reserved.all.forEach { if $0.number != 0 && $0.until <= now { overdueReservations.append($0) } }
+        overdueReservations.sort { ($0.order.destination, $0.number) < ($1.order.destination, $1.number) }
+        let candidates = overdueReservations.dropFirst(
+            overdueReservations.firstIndex { $0.order.destination > previous } ?? 0)
+        guard let first = candidates.first else { return nil }
         order = first.order
         status = first.message.status
-        let batch = rest.prefix { $0.order == first.order && $0.message.status == first.message.status }
+        let batch = candidates.prefix { $0.order == first.order && $0.message.status == first.message.status }
         messages = batch.prefix(OverdueMove.messageLimit).map {
             Message(
                 id: $0.position.messageID, number: $0.number, delay: $0.message.due > now ? $0.message.due - now : nil)

@@ -18,22 +18,22 @@ public struct PlaceListing: Sendable {
             replacements.append($0)
             return replacements.count < limit
         }
-        let byID = machine.messages(status, after: start, limit: limit)
+        let rangesByID = machine.messages(status, after: start, limit: limit)
         // If either list was cut off at `limit`, end the page there; otherwise its remaining messages would be skipped.
         var last = Position(end)
         if replacements.count == limit { last = min(last, replacements[limit - 1].place) }
-        if let final = byID.last, byID.reduce(0, { $0 + $1.ordinals.count }) == limit {
+        if let final = rangesByID.last, rangesByID.reduce(0, { $0 + $1.ordinals.count }) == limit {
             last = min(last, final.first.advanced(by: final.ordinals.count - 1))
         }
-        for var range in byID where range.first <= last {
+        for var range in rangesByID where range.first <= last {
             if range.index == last.index { range.ordinals = range.ordinals.clamped(to: 0..<Int(last.ordinal) + 1) }
             places.split(range.ordinals, of: range.index) { ordinals, place in
                 range.ordinals = ordinals
                 if place == nil { ranges.append(range) }
             }
         }
-        let wanted = replacements.filter { $0.place <= last && $0.position <= Position(end) }
-        for var range in machine.messages(status, among: wanted.map(\.position.messageID)) {
+        let replacementsOnPage = replacements.filter { $0.place <= last && $0.position <= Position(end) }
+        for var range in machine.messages(status, among: replacementsOnPage.map(\.position.messageID)) {
             range.place = machine.backlog.place(of: range.first.messageID)
             ranges.append(range)
         }

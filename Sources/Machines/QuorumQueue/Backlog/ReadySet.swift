@@ -3,6 +3,7 @@ import Primitives
 /// The messages that are ready for delivery, by priority and then in log order. Within a priority, requeued messages
 /// are older than all fresh (never delivered) ones, unless they were published with a delay. Messages that belong
 /// to a group are in `groups` instead, and are included in the totals.
+/// A message's *place* is its log position, or that of the message with the same job key that it replaced.
 struct ReadySet: Sendable {
     /// The never-delivered messages of one priority other than the default.
     struct Level: Sendable {
@@ -21,9 +22,9 @@ struct ReadySet: Sendable {
     /// The never-delivered messages of the default priority.
     private(set) var defaultLevel = FreshRuns()
     /// The never-delivered messages of each non-default priority that has any, highest first.
-    private(set) var others: [Level] = []
-    /// The number of messages in `others` and `groups`.
-    private var otherCount = 0
+    private(set) var otherLevels: [Level] = []
+    /// The number of messages in `otherLevels` and `groups`.
+    private var otherLevelAndGroupCount = 0
     /// Holds `groups` as its only element, if any. An array keeps this struct small for queues without groups.
     private var groupStorage: [MessageGroups] = []
     /// The size of the ready messages, as counted towards the queue's byte limit.
@@ -32,9 +33,9 @@ struct ReadySet: Sendable {
     private(set) var expiringCount = 0
     /// Whether a message whose delay has ended waits behind older messages of its priority. Before state machine
     /// version 3, it goes ahead of all never-delivered messages of that priority.
-    var delayedWait = false
+    var dueMessagesKeepLogOrder = false
 
-    var count: Int { returned.count + defaultLevel.count + otherCount }
+    var count: Int { returned.count + defaultLevel.count + otherLevelAndGroupCount }
     var isEmpty: Bool { count == 0 }
 
     private mutating func adjustTotals(_ state: MessageState, _ change: Int) {
@@ -57,24 +58,26 @@ struct ReadySet: Sendable {
         guard priority != ReadySet.defaultPriority else {
             return defaultLevel.append(first, count: count, state: state)
         }
-        otherCount += count
-        others[level(of: priority)].fresh.append(first, count: count, state: state)
+        otherLevelAndGroupCount += count
+        otherLevels[level(of: priority)].fresh.append(first, count: count, state: state)
     }
 
     /// Saves memory in a long backlog by replacing the lengths of a priority's newest messages with their mean.
     mutating func averageLengths(of priority: UInt8) {
         if priority == ReadySet.defaultPriority {
             bytes &+= defaultLevel.averageLengths()
-        } else if let index = others.firstIndex(where: { $0.priority == priority }) {
-            bytes &+= others[index].fresh.averageLengths()
+        } else if let index = otherLevels.firstIndex(where: { $0.priority == priority }) {
+            bytes &+= otherLevels[index].fresh.averageLengths()
         }
     }
 
-    /// Returns the index in `others` of a priority's message list, creating the list if needed.
+    /// Returns the index in `otherLevels` of a priority's message list, creating the list if needed.
     private mutating func level(of priority: UInt8) -> Int {
         var at = 0
-        while at < others.count && others[at].priority > priority { at += 1 }
-        if at == others.count || others[at].priority != priority { others.insert(Level(priority: priority), at: at) }
+        while at < otherLevels.count && otherLevels[at].priority > priority { at += 1 }
+        if at == otherLevels.count || otherLevels[at].priority != priority {
+            otherLevels.insert(Level(priority: priority), at: at)
+        }
         return at
     }
 
@@ -101,7 +104,7 @@ struct ReadySet: Sendable {
         if run.state.group == 0 {
             returned.insert(joining: IndexedRuns.Item(rank: UInt64(.max - run.state.priority), place: place, run: run))
         } else {
-            otherCount += Int(run.count)
+            otherLevelAndGroupCount += Int(run.count)
             groups.insert(run, at: place)
         }
     }
@@ -110,9 +113,9 @@ struct ReadySet: Sendable {
     mutating func find(_ position: Position) -> MessageRun? {
         if let item = returned.message(at: position) { return item.run }
         if let state = defaultLevel.find(position) { return MessageRun(first: position, count: 1, state: state) }
-        for index in others.indices {
-            guard var state = others[index].fresh.find(position) else { continue }
-            state.priority = others[index].priority
+        for index in otherLevels.indices {
+            guard var state = otherLevels[index].fresh.find(position) else { continue }
+            state.priority = otherLevels[index].priority
             return MessageRun(first: position, count: 1, state: state)
         }
         return hasGroups ? groups.message(at: position) : nil
@@ -123,44 +126,46 @@ struct ReadySet: Sendable {
         adjustTotals(message.state, -1)
         if returned.message(at: message.first) != nil { return returned.remove(message) }
         if defaultLevel.spans.state(at: message.first) != nil { return defaultLevel.remove(message) }
-        otherCount -= 1
+        otherLevelAndGroupCount -= 1
         guard message.state.group == 0 else { return groups.remove(message) }
         let index = level(of: message.state.priority)
-        others[index].fresh.remove(message)
-        if others[index].fresh.count == 0 { others.remove(at: index) }
+        otherLevels[index].fresh.remove(message)
+        if otherLevels[index].fresh.count == 0 { otherLevels.remove(at: index) }
     }
 
     /// Removes up to `limit` (at least 1) ungrouped messages from the front, of one entry and with equal attributes.
     mutating func popFirst(limit: Int) -> MessageRun? {
-        guard let run = isReturnedDue ? returned.popFirst(limit: limit) : popFresh(limit: limit) else { return nil }
+        guard let run = isReturnedNext ? returned.popFirst(limit: limit) : popFresh(limit: limit) else { return nil }
         if run.state != .plain { adjustTotals(run.state, -Int(run.count)) }
         return run
     }
 
     /// Whether the next message to deliver is a requeued or formerly delayed one.
-    private var isReturnedDue: Bool {
+    private var isReturnedNext: Bool {
         guard let run = returned.first else { return false }
         return precedes(run, defaultLevel, ReadySet.defaultPriority)
-            && others.first.map { precedes(run, $0.fresh, $0.priority) } ?? true
+            && otherLevels.first.map { precedes(run, $0.fresh, $0.priority) } ?? true
     }
 
     private func precedes(_ item: IndexedRuns.Item, _ fresh: FreshRuns, _ priority: UInt8) -> Bool {
         guard let first = fresh.first, item.run.state.priority <= priority else { return true }
-        return item.run.state.priority == priority && (!delayedWait || item.place < first)
+        return item.run.state.priority == priority && (!dueMessagesKeepLogOrder || item.place < first)
     }
 
     private mutating func popFresh(limit: Int) -> MessageRun? {
-        guard let highest = others.first, defaultLevel.count == 0 || highest.priority > ReadySet.defaultPriority else {
+        guard let highestLevel = otherLevels.first,
+            defaultLevel.count == 0 || highestLevel.priority > ReadySet.defaultPriority
+        else {
             return defaultLevel.popFirst(limit: limit)
         }
-        return popOther(at: 0, limit: limit)
+        return popNonDefaultLevel(at: 0, limit: limit)
     }
 
-    private mutating func popOther(at index: Int, limit: Int) -> MessageRun? {
-        guard var run = others[index].fresh.popFirst(limit: limit) else { return nil }
-        run.state.priority = others[index].priority
-        otherCount -= Int(run.count)
-        if others[index].fresh.count == 0 { others.remove(at: index) }
+    private mutating func popNonDefaultLevel(at index: Int, limit: Int) -> MessageRun? {
+        guard var run = otherLevels[index].fresh.popFirst(limit: limit) else { return nil }
+        run.state.priority = otherLevels[index].priority
+        otherLevelAndGroupCount -= Int(run.count)
+        if otherLevels[index].fresh.count == 0 { otherLevels.remove(at: index) }
         return run
     }
 
@@ -173,10 +178,10 @@ struct ReadySet: Sendable {
             run = returned.popFirst(limit: .max)
         } else if defaultLevel.count > 0, defaultLevel.firstState.expiry < time {
             run = defaultLevel.popFirst(limit: .max)
-        } else if let index = others.firstIndex(where: { $0.fresh.firstState.expiry < time }) {
-            run = popOther(at: index, limit: .max)
+        } else if let index = otherLevels.firstIndex(where: { $0.fresh.firstState.expiry < time }) {
+            run = popNonDefaultLevel(at: index, limit: .max)
         } else if hasGroups {
-            return removed(groups.popExpired(before: time))
+            return subtractFromTotals(groups.popExpired(before: time))
         }
         if let run { adjustTotals(run.state, -Int(run.count)) }
         return run
@@ -187,7 +192,7 @@ struct ReadySet: Sendable {
         guard expiringCount > 0 else { return MessageState.never }
         var next = returned.first?.run.state.expiry ?? MessageState.never
         if defaultLevel.count > 0 { next = min(next, defaultLevel.firstState.expiry) }
-        for level in others { next = min(next, level.fresh.firstState.expiry) }
+        for level in otherLevels { next = min(next, level.fresh.firstState.expiry) }
         return hasGroups ? min(next, groups.nextExpiry) : next
     }
 
@@ -197,32 +202,32 @@ struct ReadySet: Sendable {
         if priority == ReadySet.defaultPriority {
             defaultLevel = fresh
         } else {
-            otherCount += fresh.count
-            others.append(Level(priority: priority, fresh: fresh))
+            otherLevelAndGroupCount += fresh.count
+            otherLevels.append(Level(priority: priority, fresh: fresh))
         }
     }
 
     /// Visits the messages that were never delivered by priority, highest first.
     func forEachLevel(_ visit: (UInt8, FreshRuns) -> Void) {
-        var isDefaultDue = defaultLevel.count > 0
-        for level in others {
-            if isDefaultDue && level.priority < ReadySet.defaultPriority {
+        var isDefaultPending = defaultLevel.count > 0
+        for level in otherLevels {
+            if isDefaultPending && level.priority < ReadySet.defaultPriority {
                 visit(ReadySet.defaultPriority, defaultLevel)
-                isDefaultDue = false
+                isDefaultPending = false
             }
             visit(level.priority, level.fresh)
         }
-        if isDefaultDue { visit(ReadySet.defaultPriority, defaultLevel) }
+        if isDefaultPending { visit(ReadySet.defaultPriority, defaultLevel) }
     }
 
-    /// Removes all messages, but keeps `delayedWait`, the inherited places and the groups' slots.
+    /// Removes all messages, but keeps `dueMessagesKeepLogOrder`, the inherited places and the groups' slots.
     mutating func removeAll() {
-        let (delayedWait, places) = (delayedWait, places)
+        let (dueMessagesKeepLogOrder, places) = (dueMessagesKeepLogOrder, places)
         if hasGroups { groups.purge() }
         let groupStorage = groupStorage
         self = ReadySet()
         self.groupStorage = groupStorage
-        (self.delayedWait, self.places) = (delayedWait, places)
+        (self.dueMessagesKeepLogOrder, self.places) = (dueMessagesKeepLogOrder, places)
     }
 }
 
@@ -253,34 +258,34 @@ extension ReadySet {
     @inline(never)
     private mutating func append(grouped run: MessageRun) {
         adjustTotals(run.state, Int(run.count))
-        otherCount += Int(run.count)
+        otherLevelAndGroupCount += Int(run.count)
         groups.append(run)
     }
 
     /// Removes the next messages to deliver. Unless they are for an operator, `hasDeliverable` must be true.
     @inline(__always)
     mutating func assign(limit: Int, toOperator: Bool = false) -> MessageRun? {
-        hasGroups ? assignBesideGroups(limit: limit, toOperator: toOperator) : popFirst(limit: limit)
+        hasGroups ? assignWithGroups(limit: limit, toOperator: toOperator) : popFirst(limit: limit)
     }
 
     @inline(never)
-    private mutating func assignBesideGroups(limit: Int, toOperator: Bool) -> MessageRun? {
+    private mutating func assignWithGroups(limit: Int, toOperator: Bool) -> MessageRun? {
         if !areGroupsNext {
-            guard groups.competeWithBacklog else { return popFirst(limit: limit) }
-            if groups.takeBacklogTurn() { return popFirst(limit: 1) }
+            guard groups.interleavesUngroupedMessages else { return popFirst(limit: limit) }
+            if groups.selectUngroupedIfNext() { return popFirst(limit: 1) }
         }
-        return removed(groups.assign(toOperator: toOperator))
+        return subtractFromTotals(groups.assign(toOperator: toOperator))
     }
 
     /// Removes the messages that a length limit drops first.
     mutating func dropHead(limit: Int) -> MessageRun? {
-        hasGroups && areGroupsNext ? removed(groups.popOldest(limit: limit)) : popFirst(limit: limit)
+        hasGroups && areGroupsNext ? subtractFromTotals(groups.popOldest(limit: limit)) : popFirst(limit: limit)
     }
 
-    private mutating func removed(_ run: MessageRun?) -> MessageRun? {
+    private mutating func subtractFromTotals(_ run: MessageRun?) -> MessageRun? {
         guard let run else { return nil }
         adjustTotals(run.state, -Int(run.count))
-        otherCount -= Int(run.count)
+        otherLevelAndGroupCount -= Int(run.count)
         return run
     }
 
@@ -306,37 +311,37 @@ extension ReadySet {
     /// Returns up to `count` ready messages after the first `skipped`, in delivery order.
     mutating func peek(skipping skipped: Int, count: Int) -> [MessageRun] {
         // Restore a copy afterwards: reinserting the messages would change the order in which groups are served.
-        let original = hasGroups ? self : nil
+        let savedState = hasGroups ? self : nil
         if hasGroups { keepGroups(ofNext: skipped + count) }
-        var seen: [MessageRun] = []
-        var shown: [MessageRun] = []
-        var passed = 0
-        while passed < skipped, let run = assign(limit: skipped - passed, toOperator: true) {
-            passed += Int(run.count)
-            if original == nil { seen.append(run) }
+        var removedRuns: [MessageRun] = []
+        var peekedRuns: [MessageRun] = []
+        var skippedSoFar = 0
+        while skippedSoFar < skipped, let run = assign(limit: skipped - skippedSoFar, toOperator: true) {
+            skippedSoFar += Int(run.count)
+            if savedState == nil { removedRuns.append(run) }
         }
         var rest = count
         while rest > 0, let run = assign(limit: rest, toOperator: true) {
             rest -= Int(run.count)
-            seen.append(run)
-            shown.append(run)
+            removedRuns.append(run)
+            peekedRuns.append(run)
         }
-        if let original { self = original } else { insert(&seen) }
-        return shown
+        if let savedState { self = savedState } else { insert(&removedRuns) }
+        return peekedRuns
     }
 
     /// Drops all groups except those of the next `count` messages, so that a peek's scratch copy stays small.
     private mutating func keepGroups(ofNext count: Int) {
         let indices = groups.order.lowest(count)
-        otherCount -= groups.totals.waiting
+        otherLevelAndGroupCount -= groups.totals.waiting
         groups.keep(only: indices)
-        otherCount += groups.totals.waiting
+        otherLevelAndGroupCount += groups.totals.waiting
     }
 
-    mutating func restore(_ restored: MessageGroups) {
-        restored.forEach { adjustTotals($0.state, Int($0.count)) }
-        otherCount += restored.totals.waiting
-        groupStorage = [restored]
+    mutating func restore(_ restoredGroups: MessageGroups) {
+        restoredGroups.forEach { adjustTotals($0.state, Int($0.count)) }
+        otherLevelAndGroupCount += restoredGroups.totals.waiting
+        groupStorage = [restoredGroups]
     }
 }
 
@@ -352,7 +357,7 @@ extension ReadySet {
         if !places.isEmpty { runs.sort { $0.precedes($1) } }
         var index: UInt64 = 0
         writer.writeVarint(UInt64(runs.count))
-        for run in runs { run.encode(behind: &index, into: &writer) }
+        for run in runs { run.encode(after: &index, into: &writer) }
         let levels = levels { $0.count > $0.spans.count }
         writer.writeVarint(UInt64(levels.count))
         for level in levels {
@@ -387,8 +392,8 @@ extension ReadySet {
             if priority == ReadySet.defaultPriority {
                 try defaultLevel.restore(spans)
             } else {
-                otherCount += spans.count
-                try others[level(of: priority)].fresh.restore(spans)
+                otherLevelAndGroupCount += spans.count
+                try otherLevels[level(of: priority)].fresh.restore(spans)
             }
         }
     }

@@ -56,7 +56,7 @@ struct Reservations: Sendable {
         var index: UInt64 = 0
         all.forEach { reservation in
             let message = reservation.message
-            message.run.encode(behind: &index, into: &writer)
+            message.run.encode(after: &index, into: &writer)
             let isNumbered = reservation.number != 0
             writer.write(message.status.rawValue << 1 | (message.isBackOff ? 1 : 0) | (isNumbered ? 128 : 0))
             for value in [message.due, reservation.order.destination, reservation.until] { writer.writeVarint(value) }
@@ -70,7 +70,7 @@ struct Reservations: Sendable {
         guard reader.skipMarker(Reservations.marker) else { return }
         var index: UInt64 = 0
         for _ in 0..<(try reader.readCount(ofSize: RunDecoder.runSize + 4)) {
-            let run = try decoder.run(behind: &index, &reader)
+            let run = try decoder.run(after: &index, &reader)
             let flags = try reader.read(UInt8.self)
             guard let status = MessageStatus(rawValue: (flags & 127) >> 1), status != .unacknowledged, run.count == 1,
                 (run.state.death != nil) == (status == .parked), all.last.map({ $0.position < run.first }) ?? true

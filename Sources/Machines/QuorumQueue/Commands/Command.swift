@@ -107,8 +107,7 @@ public enum Command: Hashable, Sendable {
     /// Resends unsettled dead letters to the internal consumer that publishes them to the dead-letter exchange. The
     /// copies arrive like `basic.get` deliveries, and need no acknowledgement.
     case reread(consumer: UInt32, ClosedRange<UInt64>, numberedFrom: UInt64)
-    /// Assigns no messages until the given time; a past time resumes the queue. `pause` and `take` require the feature
-    /// `work_queues`.
+    /// Delivers nothing until the given time; a past time resumes the queue. `pause` and `take` require `work_queues`.
     case pause(until: WallTime)
     /// An operator's `get`, which ignores the queue's pause, its delivery limits and the concurrency limit of groups.
     case take

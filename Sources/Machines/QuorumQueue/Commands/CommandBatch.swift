@@ -25,7 +25,7 @@ public struct CommandBatch: Hashable, Sendable {
     @inlinable public var byteCount: Int { headers.count + bodies.count }
 
     /// Returns a copy with one command replaced by a no-op; nil if that command is an enqueue or is not in the batch.
-    public func withdrawing(_ sequence: UInt64, of session: SessionID) -> CommandBatch? {
+    public func replacingWithNoOp(_ sequence: UInt64, of session: SessionID) -> CommandBatch? {
         headers.withUnsafeBytes { buffer in
             var reader = CommandReader(buffer)
             // The sequence number of the next command to be read; nil if that command does not belong to `session`.

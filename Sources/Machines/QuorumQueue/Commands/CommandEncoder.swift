@@ -16,8 +16,8 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// The last header, if it is an enqueue. A message with the same length and options extends it.
     private var run: OpenRun?
     /// The sizes of the previous batch. The next batch reserves as much, to avoid copying as it grows.
-    private var headersHint = 0
-    private var bodiesHint = 0
+    private var headersSizeHint = 0
+    private var bodiesSizeHint = 0
 
     private struct OpenRun {
         var countOffset: Int
@@ -40,7 +40,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// 1). The client has received the results of all commands up to the sequence number `lowWater`; 0 for none.
     public mutating func session(_ id: SessionID, firstSequence: UInt64, lowWater: UInt64) {
         precondition(firstSequence >= 1 && max(firstSequence, lowWater, id.number) <= CommandLimits.number)
-        begin(.session)
+        beginCommand(.session)
         id.encode(into: &headers)
         headers.writeVarint(firstSequence)
         headers.writeVarint(lowWater)
@@ -48,10 +48,10 @@ public struct CommandEncoder: ~Copyable, Sendable {
     }
 
     /// Opens the session. This must be the session's first command, with sequence number 1.
-    public mutating func open() { sessionCommand(.open) }
+    public mutating func open() { beginSessionCommand(.open) }
 
     /// Closes the session, which removes its consumers and requeues their unsettled messages.
-    public mutating func close() { sessionCommand(.close) }
+    public mutating func close() { beginSessionCommand(.close) }
 
     /// Adds a message of `length` bytes that `fill` writes in place.
     @inline(__always)
@@ -59,7 +59,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         _ options: PublishOptions = PublishOptions(), length: Int, fill: (UnsafeMutableRawBufferPointer) -> Void
     ) {
         precondition(inSession && length >= 0 && length <= Int(UInt32.max))
-        if bodies.isEmpty { bodies.reserve(max(bodiesHint, length)) }
+        if bodies.isEmpty { bodies.reserve(max(bodiesSizeHint, length)) }
         var checksum: UInt32 = 0
         bodies.append(maximum: length) { base in
             let body = UnsafeMutableRawBufferPointer(start: base, count: length)
@@ -76,11 +76,11 @@ public struct CommandEncoder: ~Copyable, Sendable {
         fill: (UnsafeMutableRawBufferPointer) -> Void
     ) {
         if let floor {
-            begin(.floor)
+            beginCommand(.floor)
             floor.encode(into: &headers)
         }
         if let job {
-            begin(.job)
+            beginCommand(.job)
             job.encode(into: &headers)
         }
         enqueue(options, length: length, fill: fill)
@@ -89,11 +89,11 @@ public struct CommandEncoder: ~Copyable, Sendable {
 
     @inline(__always)
     private mutating func append(checksum: UInt32, length: Int, _ options: PublishOptions) {
-        if let open = run, open.length == length, open.options.sharesHeader(with: options),
-            open.count < UInt16(EntryHeader.commandLimit)
+        if let openRun = run, openRun.length == length, openRun.options.sharesHeader(with: options),
+            openRun.count < UInt16(EntryHeader.commandLimit)
         {
-            run?.count = open.count + 1
-            headers.overwrite(at: open.countOffset, with: open.count + 1)
+            run?.count = openRun.count + 1
+            headers.overwrite(at: openRun.countOffset, with: openRun.count + 1)
         } else {
             beginEnqueue(length: length, options)
         }
@@ -104,7 +104,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
 
     @inline(never)
     private mutating func beginEnqueue(length: Int, _ options: PublishOptions) {
-        begin(options.group == 0 ? .enqueue : .enqueueGrouped)
+        beginCommand(options.group == 0 ? .enqueue : .enqueueGrouped)
         headers.write(options.flags)
         run = OpenRun(countOffset: headers.count, count: 1, length: length, options: options)
         headers.write(UInt16(1))
@@ -112,7 +112,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         if let priority = options.priority { headers.write(priority) }
         if let expiration = options.expiration { headers.writeVarint(expiration) }
         if let delay = options.delay { headers.writeVarint(delay) }
-        if options.encodedHead != 0 { headers.writeVarint(UInt64(options.encodedHead)) }
+        if options.encodedHeadLengthAndFlags != 0 { headers.writeVarint(UInt64(options.encodedHeadLengthAndFlags)) }
         if let id = options.publishingID {
             headers.write(id.publisher)
             headers.writeVarint(id.number)
@@ -125,7 +125,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         precondition(consumer != 0)
         var options = options
         while options.tag.utf8.count > CommandLimits.tag { options.tag.removeLast() }
-        sessionCommand(.attach)
+        beginSessionCommand(.attach)
         headers.writeVarint(UInt64(consumer))
         options.encode(into: &headers)
     }
@@ -133,14 +133,14 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Detaches a consumer. Its messages stay assigned to it until they are settled or returned.
     public mutating func detach(consumer: UInt32) {
         precondition(consumer != 0)
-        sessionCommand(.detach)
+        beginSessionCommand(.detach)
         headers.writeVarint(UInt64(consumer))
     }
 
     /// Sets a consumer's maximum number of unsettled messages; 0 selects the queue's default.
     public mutating func setPrefetch(consumer: UInt32, _ prefetch: UInt32) {
         precondition(consumer != 0)
-        sessionCommand(.prefetch)
+        beginSessionCommand(.prefetch)
         headers.writeVarint(UInt64(consumer))
         headers.writeVarint(UInt64(prefetch))
     }
@@ -148,20 +148,20 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Sets how many messages the leader may deliver to a consumer speculatively; see ``Lookahead``.
     public mutating func lookAhead(consumer: UInt32, _ limit: UInt32) {
         precondition(consumer != 0)
-        sessionCommand(.lookAhead)
+        beginSessionCommand(.lookAhead)
         headers.writeVarint(UInt64(consumer))
         headers.writeVarint(UInt64(limit))
     }
 
     /// Acknowledges the messages with these delivery numbers. Those that the consumer no longer holds are ignored.
     public mutating func settle(consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
-        sessionCommand(.settle)
+        beginSessionCommand(.settle)
         write(consumer, numbers)
     }
 
     /// Requeues the messages with these delivery numbers.
     public mutating func `return`(consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
-        sessionCommand(.return)
+        beginSessionCommand(.return)
         headers.write(reason.rawValue)
         write(consumer, numbers)
     }
@@ -169,7 +169,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     public mutating func postpone(
         consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason, until time: WallTime
     ) {
-        sessionCommand(.postpone)
+        beginSessionCommand(.postpone)
         headers.write(reason.rawValue)
         write(consumer, numbers)
         headers.writeVarint(time.milliseconds)
@@ -178,7 +178,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Adds annotations, at least one and within ``Annotation/sizeLimit``, to messages that the consumer holds.
     public mutating func annotate(consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ annotations: [Annotation]) {
         precondition(consumer != 0 && !annotations.isEmpty && annotations.size <= Annotation.sizeLimit)
-        sessionCommand(.annotate)
+        beginSessionCommand(.annotate)
         write(consumer, numbers)
         annotations.encode(into: &headers)
     }
@@ -186,7 +186,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Grants AMQP 1.0 link credit: the consumer may receive deliveries up to the number `limit`.
     public mutating func credit(consumer: UInt32, limit: UInt64, drains: Bool) {
         precondition(consumer != 0 && limit <= CommandLimits.number)
-        sessionCommand(.credit)
+        beginSessionCommand(.credit)
         headers.writeVarint(UInt64(consumer))
         headers.writeVarint(limit)
         headers.write((drains ? 1 : 0) as UInt8)
@@ -194,14 +194,14 @@ public struct CommandEncoder: ~Copyable, Sendable {
 
     /// Rejects the messages with these delivery numbers without requeueing them.
     public mutating func discard(consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
-        sessionCommand(.discard)
+        beginSessionCommand(.discard)
         write(consumer, numbers)
     }
 
     /// Reports dead letters that cannot be forwarded. The queue name and routing key may have 1,024 bytes each.
     public mutating func blocked(consumer: UInt32, _ deadLetters: BlockedDeadLetters) {
         precondition(consumer != 0)
-        sessionCommand(.blocked)
+        beginSessionCommand(.blocked)
         headers.writeVarint(UInt64(consumer))
         deadLetters.encode(into: &headers)
     }
@@ -209,125 +209,125 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Asks the queue to resend unsettled dead letters to the consumer that forwards them.
     public mutating func reread(consumer: UInt32, _ numbers: ClosedRange<UInt64>, numberedFrom first: UInt64) {
         precondition(consumer != 0 && first >= 1 && first <= CommandLimits.number)
-        sessionCommand(.reread)
+        beginSessionCommand(.reread)
         write(consumer, numbers)
         headers.writeVarint(first)
     }
 
-    public mutating func readFloor() { sessionCommand(.readFloor) }
+    public mutating func readFloor() { beginSessionCommand(.readFloor) }
 
     /// Fetches one message, as for `basic.get`. It is delivered under the reserved consumer number 0.
     public mutating func get(autoAck: Bool) {
-        sessionCommand(.get)
+        beginSessionCommand(.get)
         headers.write((autoAck ? 1 : 0) as UInt8)
     }
 
     /// Fetches one message for an operator, ignoring the queue's pause and delivery limits.
-    public mutating func takeMessage() { sessionCommand(.take) }
+    public mutating func takeMessage() { beginSessionCommand(.take) }
 
     public mutating func pause(until time: WallTime) {
-        sessionCommand(.pause)
+        beginSessionCommand(.pause)
         headers.writeVarint(time.milliseconds)
     }
 
-    public mutating func perform(_ action: BulkAction) { sessionCommand(action.tag) }
+    public mutating func perform(_ action: BulkAction) { beginSessionCommand(action.tag) }
 
     public mutating func edit(_ edit: MessageEdit) {
-        sessionCommand(.edit)
+        beginSessionCommand(.edit)
         edit.encode(into: &headers)
     }
 
     public mutating func cancelJob(_ key: JobKey) {
-        sessionCommand(.cancelJob)
+        beginSessionCommand(.cancelJob)
         key.encode(into: &headers)
     }
 
     /// Announces a transaction's messages for this queue, which must follow in the same batch.
     public mutating func transactionPart(_ part: TransactionPart) {
-        sessionCommand(.transactionPart)
+        beginSessionCommand(.transactionPart)
         part.encode(into: &headers)
         countThroughTransactionPart = commandCount
     }
 
     public mutating func peek(skipped: UInt32, count: UInt32) {
-        sessionCommand(.peek)
+        beginSessionCommand(.peek)
         headers.writeVarint(UInt64(skipped))
         headers.writeVarint(UInt64(count))
     }
 
     /// Makes the queue deliver its ready messages before the next command, not only at the end of the log entry.
-    public mutating func serve() { sessionCommand(.serve) }
+    public mutating func serve() { beginSessionCommand(.serve) }
 
     /// Closes the queue to new commands ahead of its deletion, if the conditions (such as if-empty) hold.
     public mutating func seal(_ conditions: SealConditions) {
-        sessionCommand(.seal)
+        beginSessionCommand(.seal)
         headers.write(conditions.rawValue)
     }
 
     public mutating func link(_ round: LinkRound) {
-        sessionCommand(.link)
+        beginSessionCommand(.link)
         round.encode(into: &headers)
     }
 
     /// Leader only: suspends deliveries to the sessions of an unreachable node.
     public mutating func gatewayDown(_ node: NodeID) {
-        leaderCommand(.gatewayDown)
+        beginLeaderCommand(.gatewayDown)
         headers.write(node.rawValue)
     }
 
     /// Leader only: reactivates the sessions of a node that is reachable again, and closes those from before a restart.
     public mutating func gatewayUp(_ node: NodeID, _ incarnation: Incarnation) {
-        leaderCommand(.gatewayUp)
+        beginLeaderCommand(.gatewayUp)
         headers.write(node.rawValue)
         headers.write(incarnation.rawValue)
     }
 
     /// Leader only: closes the suspended sessions of a node that has been unreachable for too long.
     public mutating func gatewayExpired(_ node: NodeID) {
-        leaderCommand(.gatewayExpired)
+        beginLeaderCommand(.gatewayExpired)
         headers.write(node.rawValue)
     }
 
     /// Leader only: detaches a consumer that the queue still has but the client's node no longer knows.
     public mutating func detachUnknown(_ consumer: ConsumerID) {
-        leaderCommand(.detachUnknown)
+        beginLeaderCommand(.detachUnknown)
         consumer.encode(into: &headers)
     }
 
     /// Leader only: advances the state machine's clock to the entry's timestamp.
-    public mutating func tick() { leaderCommand(.tick) }
+    public mutating func tick() { beginLeaderCommand(.tick) }
 
     /// Leader only: applies the queue's arguments and policies as of a metadata log index.
     public mutating func configure(_ rules: QueueRules, asOf index: LogIndex) {
-        leaderCommand(.configure)
+        beginLeaderCommand(.configure)
         rules.encode(into: &headers)
         headers.writeVarint(index.rawValue)
     }
 
     /// Leader only: raises the state machine's version. All nodes must support that version.
     public mutating func upgrade(to version: UInt32) {
-        leaderCommand(.upgrade)
+        beginLeaderCommand(.upgrade)
         headers.writeVarint(UInt64(version))
     }
 
     /// Leader only: closes the queue for deletion unless it has consumers. Requires state machine version 3 everywhere.
-    public mutating func sealUnused() { leaderCommand(.sealUnused) }
+    public mutating func sealUnused() { beginLeaderCommand(.sealUnused) }
 
     public mutating func forgetKeys(keeping count: UInt32) {
-        leaderCommand(.forgetKeys)
+        beginLeaderCommand(.forgetKeys)
         headers.writeVarint(UInt64(count))
     }
 
     /// Adds a stream command, issued by the leader if `isLeaderOnly` and otherwise by the current session.
     package mutating func stream(_ command: StreamCommand, isLeaderOnly: Bool) {
-        if isLeaderOnly { leaderCommand(.leaderStream) } else { sessionCommand(.stream) }
+        if isLeaderOnly { beginLeaderCommand(.leaderStream) } else { beginSessionCommand(.stream) }
         command.encode(into: &headers)
     }
 
     /// Returns the batch and empties the encoder. The next batch needs its own session header.
     public mutating func take() -> CommandBatch {
-        headersHint = min(headers.count, EntryHeader.sizeLimit)
-        bodiesHint = min(bodies.count, EntryHeader.sizeLimit)
+        headersSizeHint = min(headers.count, EntryHeader.sizeLimit)
+        bodiesSizeHint = min(bodies.count, EntryHeader.sizeLimit)
         let batch = CommandBatch(headers: headers.take(), bodies: bodies.take(), commandCount: commandCount)
         (commandCount, countThroughTransactionPart) = (0, 0)
         inSession = false
@@ -335,21 +335,21 @@ public struct CommandEncoder: ~Copyable, Sendable {
         return batch
     }
 
-    private mutating func begin(_ tag: CommandTag) {
-        if headers.isEmpty { headers.reserve(headersHint) }
+    private mutating func beginCommand(_ tag: CommandTag) {
+        if headers.isEmpty { headers.reserve(headersSizeHint) }
         run = nil
         headers.write(tag.rawValue)
     }
 
-    private mutating func sessionCommand(_ tag: CommandTag) {
+    private mutating func beginSessionCommand(_ tag: CommandTag) {
         precondition(inSession)
-        begin(tag)
+        beginCommand(tag)
         commandCount += 1
     }
 
-    private mutating func leaderCommand(_ tag: CommandTag) {
+    private mutating func beginLeaderCommand(_ tag: CommandTag) {
         inSession = false
-        begin(tag)
+        beginCommand(tag)
         commandCount += 1
     }
 

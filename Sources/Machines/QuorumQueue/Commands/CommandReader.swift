@@ -36,7 +36,7 @@ public struct CommandReader {
         case .lookAhead: return .lookAhead(consumer: try readConsumer(), try reader.readVarint32("lookahead"))
         case .settle:
             let consumer = try reader.readVarint32("consumer number")
-            return .settle(consumer: consumer, try readNumbers())
+            return .settle(consumer: consumer, try readDeliveryNumbers())
         case .return, .postpone: return try readReturn(tag)
         case .credit:
             let consumer = try readConsumer()
@@ -44,10 +44,11 @@ public struct CommandReader {
             guard limit <= CommandLimits.number else { throw .invalid("credit") }
             return .credit(consumer: consumer, limit: limit, drains: try readFlag())
         case .annotate:
-            return .annotate(consumer: try readConsumer(), try readNumbers(), try [Annotation](decoding: &reader))
+            return .annotate(
+                consumer: try readConsumer(), try readDeliveryNumbers(), try [Annotation](decoding: &reader))
         case .discard:
             let consumer = try reader.readVarint32("consumer number")
-            return .discard(consumer: consumer, try readNumbers())
+            return .discard(consumer: consumer, try readDeliveryNumbers())
         case .blocked, .reread: return try readDeadLetterCommand(tag)
         case .get: return .get(autoAck: try readFlag())
         case .take: return .take
@@ -81,8 +82,8 @@ public struct CommandReader {
         case .purgeDeadLetters: return .purgeDeadLetters
         case .link: return .link(try LinkRound(decoding: &reader))
         case .stream, .leaderStream:
-            let embedded = EmbeddedStreamCommand(command: try StreamCommand(decoding: &reader))
-            return tag == .stream ? .stream(embedded) : .leaderStream(embedded)
+            let streamCommand = EmbeddedStreamCommand(command: try StreamCommand(decoding: &reader))
+            return tag == .stream ? .stream(streamCommand) : .leaderStream(streamCommand)
         }
     }
 
@@ -97,7 +98,7 @@ public struct CommandReader {
     private mutating func readReturn(_ tag: CommandTag) throws(DecodingFailure) -> Command {
         guard let reason = ReturnReason(rawValue: try reader.read()) else { throw .invalid("reason of a return") }
         let consumer = try reader.readVarint32("consumer number")
-        let numbers = try readNumbers()
+        let numbers = try readDeliveryNumbers()
         guard tag == .postpone else { return .return(consumer: consumer, numbers, reason) }
         return .postpone(consumer: consumer, numbers, reason, until: WallTime(milliseconds: try reader.readVarint()))
     }
@@ -106,7 +107,7 @@ public struct CommandReader {
     private mutating func readDeadLetterCommand(_ tag: CommandTag) throws(DecodingFailure) -> Command {
         let consumer = try readConsumer()
         guard tag == .reread else { return .blocked(consumer: consumer, try BlockedDeadLetters(decoding: &reader)) }
-        let numbers = try readNumbers()
+        let numbers = try readDeliveryNumbers()
         let first = try reader.readVarint()
         guard first >= 1 && first <= CommandLimits.number else { throw .invalid("delivery numbers") }
         return .reread(consumer: consumer, numbers, numberedFrom: first)
@@ -145,7 +146,7 @@ public struct CommandReader {
         if flags & 1 != 0 { options.priority = try reader.read() }
         if flags & 2 != 0 { options.expiration = try reader.readVarint() }
         if flags & 4 != 0 { options.delay = try reader.readVarint() }
-        if flags & 8 != 0 { options.encodedHead = try reader.readVarint32("head's length") }
+        if flags & 8 != 0 { options.encodedHeadLengthAndFlags = try reader.readVarint32("head's length") }
         if flags & 16 != 0 {
             guard count == 1 else { throw .invalid("enqueue count") }
             let id = PublishingID(publisher: try reader.read(), number: try reader.readVarint())
@@ -177,13 +178,13 @@ public struct CommandReader {
         return number
     }
 
-    private mutating func readNumbers() throws(DecodingFailure) -> ClosedRange<UInt64> {
+    private mutating func readDeliveryNumbers() throws(DecodingFailure) -> ClosedRange<UInt64> {
         let first = try reader.readVarint()
-        let more = try reader.readVarint()
-        guard first >= 1 && first <= CommandLimits.number && more <= CommandLimits.number - first else {
+        let additionalCount = try reader.readVarint()
+        guard first >= 1 && first <= CommandLimits.number && additionalCount <= CommandLimits.number - first else {
             throw .invalid("delivery numbers")
         }
-        return first...first + more
+        return first...first + additionalCount
     }
 
     private mutating func readFlag() throws(DecodingFailure) -> Bool {

@@ -18,11 +18,11 @@ extension CommandReader {
         headers: UnsafeRawBufferPointer, bodiesLength: Int, origin: CommandOrigin
     ) throws(DecodingFailure) -> Int {
         var reader = CommandReader(headers)
-        var commands = 0
+        var commandCount = 0
         var bodies = 0
         var sequence: UInt64?
         while let command = try reader.next() {
-            commands += command.count
+            commandCount += command.count
             if case .session(let id, let first, _) = command {
                 if case .gateway(let node) = origin, id.gateway.node != node { throw .invalid("session's node") }
                 sequence = first
@@ -33,19 +33,19 @@ extension CommandReader {
                 sequence = nil
                 continue
             }
-            guard let current = sequence else { throw .invalid("command without a session") }
-            guard (command == .open) == (current == 1) else { throw .invalid("open") }
-            guard current <= CommandLimits.number - UInt64(command.count) else { throw .invalid("sequence") }
-            sequence = current + UInt64(command.count)
+            guard let currentSequence = sequence else { throw .invalid("command without a session") }
+            guard (command == .open) == (currentSequence == 1) else { throw .invalid("open") }
+            guard currentSequence <= CommandLimits.number - UInt64(command.count) else { throw .invalid("sequence") }
+            sequence = currentSequence + UInt64(command.count)
             if case .enqueue(let run) = command {
                 bodies += run.bodiesLength
                 guard bodies <= bodiesLength else { throw .invalid("bodies' length") }
             }
-            guard commands <= EntryHeader.commandLimit else { throw .invalid("number of commands") }
+            guard commandCount <= EntryHeader.commandLimit else { throw .invalid("number of commands") }
         }
-        guard commands <= EntryHeader.commandLimit else { throw .invalid("number of commands") }
+        guard commandCount <= EntryHeader.commandLimit else { throw .invalid("number of commands") }
         guard bodies == bodiesLength else { throw .invalid("bodies' length") }
-        return commands
+        return commandCount
     }
 
     /// Validates a batch's headers, its `commandCount` and, optionally, every body's checksum.

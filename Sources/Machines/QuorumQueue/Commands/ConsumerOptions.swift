@@ -35,8 +35,8 @@ public struct ConsumerOptions: Hashable, Sendable {
 
     /// The flags byte of the command header: 1 autoAck, 2 exclusive, 4 takesDeadLetters, 32 link, 64 usesCredit.
     var flags: UInt8 {
-        let basic: UInt8 = (autoAck ? 1 : 0) | (exclusive ? 2 : 0) | (takesDeadLetters ? 4 : 0)
-        return basic | (link != 0 ? 32 : 0) | (usesCredit ? 64 : 0)
+        let basicFlags: UInt8 = (autoAck ? 1 : 0) | (exclusive ? 2 : 0) | (takesDeadLetters ? 4 : 0)
+        return basicFlags | (link != 0 ? 32 : 0) | (usesCredit ? 64 : 0)
     }
 }
 

@@ -31,8 +31,7 @@ public struct MessageEdit: Hashable, Sendable {
     /// The status that the operator saw. Messages whose status has changed since are skipped.
     public let status: MessageStatus
     public let ids: [MessageID]
-    /// Whether `makeReady` stops at the first message that would make a full queue drop another. Requires the feature
-    /// `fitting_insertions`.
+    /// Whether `makeReady` stops before a full queue would drop another message. Requires `fitting_insertions`.
     public let mustFit: Bool
 
     /// - Parameter ids: from 1 to `idLimit`, strictly ascending.

@@ -37,34 +37,38 @@ public struct PublishOptions: Hashable, Sendable {
     /// Whether the sender keeps the message if a full queue rejects it, so that the queue must not dead-letter it.
     /// Requires state machine version 4 on all nodes.
     @inlinable public var isKept: Bool {
-        get { headAndFlagBits & PublishOptions.kept != 0 }
+        get { headAndFlagBits & PublishOptions.keptBySenderBit != 0 }
         set {
-            headAndFlagBits = newValue ? headAndFlagBits | PublishOptions.kept : headAndFlagBits & ~PublishOptions.kept
+            headAndFlagBits =
+                newValue
+                ? headAndFlagBits | PublishOptions.keptBySenderBit : headAndFlagBits & ~PublishOptions.keptBySenderBit
         }
     }
     /// Whether another queue dead-lettered this message. The target queue then counts only its ready messages, not its
     /// own dead letters, to decide whether it is full. Requires state machine version 5 on all nodes.
     @inlinable public var isDeadLetter: Bool {
-        get { headAndFlagBits & PublishOptions.dead != 0 }
+        get { headAndFlagBits & PublishOptions.deadLetterBit != 0 }
         set {
-            headAndFlagBits = newValue ? headAndFlagBits | PublishOptions.dead : headAndFlagBits & ~PublishOptions.dead
+            headAndFlagBits =
+                newValue
+                ? headAndFlagBits | PublishOptions.deadLetterBit : headAndFlagBits & ~PublishOptions.deadLetterBit
         }
     }
     /// Whether the message comes from a shovel or federation link. `publishingID` then holds the link's ID and a
     /// fingerprint for deduplication. Requires the feature `links` on all nodes.
-    @inlinable public var isLinked: Bool { headAndFlagBits & PublishOptions.linked != 0 }
+    @inlinable public var isLinked: Bool { headAndFlagBits & PublishOptions.fromLinkBit != 0 }
     /// Whether the shovel or federation link may have sent this message before.
-    @inlinable public var mayRepeat: Bool { isLinked && headAndFlagBits & PublishOptions.repeated != 0 }
+    @inlinable public var mayRepeat: Bool { isLinked && headAndFlagBits & PublishOptions.repeatOrAdmitBit != 0 }
     /// Whether the queue must store the message even if it is full. See `admit`.
-    @inlinable public var isAdmitted: Bool { !isLinked && headAndFlagBits & PublishOptions.repeated != 0 }
+    @inlinable public var isAdmitted: Bool { !isLinked && headAndFlagBits & PublishOptions.repeatOrAdmitBit != 0 }
     /// Packs `headLength` and four flags into one word, to speed up the comparison of options for each message.
     @usableFromInline var headAndFlagBits: UInt32
-    @inlinable static var kept: UInt32 { 1 << 31 }
-    @inlinable static var dead: UInt32 { 1 << 30 }
-    @inlinable static var linked: UInt32 { 1 << 29 }
+    @inlinable static var keptBySenderBit: UInt32 { 1 << 31 }
+    @inlinable static var deadLetterBit: UInt32 { 1 << 30 }
+    @inlinable static var fromLinkBit: UInt32 { 1 << 29 }
     /// For a shovel or federation link, this bit marks a possible duplicate. Otherwise it overrides the length limits.
-    @inlinable static var repeated: UInt32 { 1 << 28 }
-    @inlinable static var flagBits: UInt32 { kept | dead | linked | repeated }
+    @inlinable static var repeatOrAdmitBit: UInt32 { 1 << 28 }
+    @inlinable static var flagBits: UInt32 { keptBySenderBit | deadLetterBit | fromLinkBit | repeatOrAdmitBit }
     /// The id for deduplication. The queue confirms and drops a duplicate.
     public var publishingID: PublishingID?
 
@@ -75,30 +79,32 @@ public struct PublishOptions: Hashable, Sendable {
         self.priority = priority
         self.expiration = expiration
         self.delay = delay
-        headAndFlagBits = headLength & ~PublishOptions.flagBits | (isKept ? PublishOptions.kept : 0)
+        headAndFlagBits = headLength & ~PublishOptions.flagBits | (isKept ? PublishOptions.keptBySenderBit : 0)
         self.publishingID = publishingID
     }
 
     /// Marks the message as sent by a shovel or federation link. This also sets `isKept`.
     public mutating func setLink(_ link: UInt64, fingerprint: UInt64, mayRepeat: Bool) {
         publishingID = PublishingID(publisher: link, number: fingerprint)
-        headAndFlagBits |= PublishOptions.linked | PublishOptions.kept | (mayRepeat ? PublishOptions.repeated : 0)
+        headAndFlagBits |=
+            PublishOptions.fromLinkBit | PublishOptions.keptBySenderBit
+            | (mayRepeat ? PublishOptions.repeatOrAdmitBit : 0)
     }
 
     /// Makes even a full queue store the message. A transaction that also acknowledges deliveries needs this: the
     /// acknowledgements always take effect, so its publishes must too. Ignored for shovels and federation links.
     /// Requires state machine version 6.
-    public mutating func admit() { if !isLinked { headAndFlagBits |= PublishOptions.repeated } }
+    public mutating func admit() { if !isLinked { headAndFlagBits |= PublishOptions.repeatOrAdmitBit } }
 
     /// The encoded field that holds `headLength`, `isAdmitted` in bit 28, `mustFit` in 29 and `isInTransaction` in 30.
-    var encodedHead: UInt32 {
+    var encodedHeadLengthAndFlags: UInt32 {
         get {
-            headLength | (isAdmitted ? PublishOptions.repeated : 0) | (mustFit ? 1 << 29 : 0)
+            headLength | (isAdmitted ? PublishOptions.repeatOrAdmitBit : 0) | (mustFit ? 1 << 29 : 0)
                 | (isInTransaction ? 1 << 30 : 0)
         }
         set {
             headLength = newValue
-            if newValue & PublishOptions.repeated != 0 { admit() }
+            if newValue & PublishOptions.repeatOrAdmitBit != 0 { admit() }
             mustFit = newValue & 1 << 29 != 0
             isInTransaction = newValue & 1 << 30 != 0
         }
@@ -116,7 +122,7 @@ public struct PublishOptions: Hashable, Sendable {
         var flags: UInt8 = priority == nil ? 0 : 1
         if expiration != nil { flags |= 2 }
         if delay != nil { flags |= 4 }
-        if encodedHead != 0 { flags |= 8 }
+        if encodedHeadLengthAndFlags != 0 { flags |= 8 }
         if publishingID != nil { flags |= 16 }
         if isKept { flags |= 32 }
         if isDeadLetter { flags |= 64 }

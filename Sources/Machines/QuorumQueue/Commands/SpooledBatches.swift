@@ -12,29 +12,29 @@ package enum SpooledBatches {
     /// Encodes the batches' messages in chunks of at most `limit` bytes. Each large body starts a new chunk.
     package static func encode(_ batches: [CommandBatch], chunkLimit limit: Int) -> [Bytes] {
         var chunks: [Bytes] = []
-        var small = ByteWriter()
+        var packedChunk = ByteWriter()
         func addChunks(_ bytes: Bytes) {
             for start in stride(from: 0, to: bytes.count, by: limit) {
                 chunks.append(bytes[start..<min(start + limit, bytes.count)])
             }
         }
-        for original in batches {
+        for originalBatch in batches {
             var encoder = CommandEncoder()
             encoder.session(session, firstSequence: 2, lowWater: 0)
-            original.headers.withUnsafeBytes { headers in
-                original.bodies.withUnsafeBytes { copyMessages(headers, $0, to: &encoder) }
+            originalBatch.headers.withUnsafeBytes { headers in
+                originalBatch.bodies.withUnsafeBytes { copyMessages(headers, $0, to: &encoder) }
             }
             let batch = encoder.take()
             guard batch.commandCount > 0 else { continue }
-            small.writeLengthPrefixed(batch.headers)
-            small.writeVarint(UInt64(batch.bodies.count))
+            packedChunk.writeLengthPrefixed(batch.headers)
+            packedChunk.writeVarint(UInt64(batch.bodies.count))
             let table = MessageTable(headers: batch.headers, bodiesLength: batch.bodies.count)
             for body in (0..<table.count).compactMap({ table[$0] }).map({ batch.bodies[$0.range] }) {
-                if max(small.count, body.count) >= smallBodyLimit { addChunks(small.take()) }
-                if body.count >= smallBodyLimit { addChunks(body) } else { small.write(body) }
+                if max(packedChunk.count, body.count) >= smallBodyLimit { addChunks(packedChunk.take()) }
+                if body.count >= smallBodyLimit { addChunks(body) } else { packedChunk.write(body) }
             }
         }
-        addChunks(small.take())
+        addChunks(packedChunk.take())
         return chunks
     }
 

@@ -47,9 +47,9 @@ public struct TransactionPart: Hashable, Sendable {
 extension Session {
     /// Whether the last transaction part was rejected. Outcomes discarded at the low-water mark predate this batch.
     fileprivate var hasRefusedTransaction: Bool {
-        for recorded in outcomes.reversed() {
-            if case .rejected = recorded.outcome { return true }
-            if recorded.outcome == TransactionPart.admitted { return false }
+        for recordedOutcome in outcomes.reversed() {
+            if case .rejected = recordedOutcome.outcome { return true }
+            if recordedOutcome.outcome == TransactionPart.admitted { return false }
         }
         return false
     }
@@ -57,24 +57,25 @@ extension Session {
 
 extension QueueMachine {
     @inline(never)
-    mutating func judge(
-        _ announced: TransactionPart, from session: Int, _ entry: Entry, into effects: inout [QueueEffect]
+    mutating func decideAdmission(
+        _ announcedPart: TransactionPart, from session: Int, _ entry: Entry, into effects: inout [QueueEffect]
     ) -> Outcome {
-        guard announced.part == .first || announced.part == .next && !sessions[session].hasRefusedTransaction else {
+        guard announcedPart.part == .first || announcedPart.part == .next && !sessions[session].hasRefusedTransaction
+        else {
             return .rejected(.full)
         }
-        if demand(of: announced, in: entry).fits(in: self, delivering: 0) { return TransactionPart.admitted }
+        if demand(of: announcedPart, in: entry).fits(in: self, delivering: 0) { return TransactionPart.admitted }
         makeRoom(into: &effects)
-        let fits = demand(of: announced, in: entry).fits(in: self, delivering: spareCredit)
+        let fits = demand(of: announcedPart, in: entry).fits(in: self, delivering: spareCredit)
         return fits ? TransactionPart.admitted : .rejected(.full)
     }
 
-    private mutating func demand(of announced: TransactionPart, in entry: Entry) -> TransactionDemand {
+    private mutating func demand(of announcedPart: TransactionPart, in entry: Entry) -> TransactionDemand {
         var demand = TransactionDemand(
-            count: Int(announced.laterMessages), bytes: Int(announced.laterBytes),
-            countsPlain: announced.part == .first)
+            count: Int(announcedPart.laterMessages), bytes: Int(announcedPart.laterBytes),
+            countsPlainMessages: announcedPart.part == .first)
         entry.headers.withUnsafeBytes { headers in
-            var reader = CommandReader(headers, from: announced.next)
+            var reader = CommandReader(headers, from: announcedPart.next)
             while case .enqueue(let run)? = try? reader.next(), run.options.isInTransaction {
                 demand.add(run, headers, &self)
             }
@@ -85,9 +86,12 @@ extension QueueMachine {
     /// How many more messages the consumers could take now.
     private var spareCredit: Int {
         guard !backlog.ready.hasDeliverable else { return 0 }
-        if rules.singleActiveConsumer { return min(allowance, nextActiveSlot.map { consumers[$0].credit } ?? 0) }
+        if rules.singleActiveConsumer {
+            return min(deliveryAllowance, nextActiveSlot.map { consumers[$0].credit } ?? 0)
+        }
         return min(
-            allowance, consumers.reduce(0) { $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0 })
+            deliveryAllowance,
+            consumers.reduce(0) { $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0 })
     }
 
     /// Stores or rejects a transaction's messages, following the decision made for their `TransactionPart`.
@@ -103,12 +107,16 @@ extension QueueMachine {
             return enqueue(run, first, count: count, of: entry, in: context, at: index, into: &effects)
         }
         traffic.published += UInt64(count)
-        var refused = MessageRun(first: first, count: UInt16(count), state: initialState(of: run, in: context))
-        refused.state.priority = rules.rank(of: run.options.priority)
+        var refusedRun = MessageRun(first: first, count: UInt16(count), state: initialState(of: run, in: context))
+        refusedRun.state.priority = rules.rank(of: run.options.priority)
         for message in 0..<count {
-            var one = refused.split(at: 1)
-            one.state.group = entry.headers.withUnsafeBytes { run.group(of: run.count - count + message, in: $0) }
-            refuse(one, run.options, at: index, through: context.sequence - UInt64(count - message), into: &effects)
+            var refusedMessage = refusedRun.split(at: 1)
+            refusedMessage.state.group = entry.headers.withUnsafeBytes {
+                run.group(of: run.count - count + message, in: $0)
+            }
+            refuse(
+                refusedMessage, run.options, at: index, through: context.sequence - UInt64(count - message),
+                into: &effects)
         }
         return false
     }

@@ -42,12 +42,12 @@ struct BacklogPage: Sendable {
             head = run
         } else {
             let hasPriority = run.priority != ReadySet.defaultPriority
-            let step = Int64(bitPattern: run.expiry &- lastExpiry)
+            let expiryDelta = Int64(bitPattern: run.expiry &- lastExpiry)
             write(run.first.rawValue &- end.rawValue)
-            write(UInt64(run.count) << 2 | (hasPriority ? 1 : 0) | (step != 0 ? 2 : 0))
+            write(UInt64(run.count) << 2 | (hasPriority ? 1 : 0) | (expiryDelta != 0 ? 2 : 0))
             write(UInt64(run.length))
             if hasPriority { write(UInt64(run.priority)) }
-            if step != 0 { write(UInt64(bitPattern: step << 1 ^ step >> 63)) }
+            if expiryDelta != 0 { write(UInt64(bitPattern: expiryDelta << 1 ^ expiryDelta >> 63)) }
         }
         end = run.end
         lastExpiry = run.expiry
@@ -85,8 +85,8 @@ struct BacklogPage: Sendable {
         run.length = UInt32(read(at: &offset))
         if flags & 1 != 0 { run.priority = UInt8(read(at: &offset)) }
         if flags & 2 != 0 {
-            let step = read(at: &offset)
-            run.expiry &+= step >> 1 ^ (0 &- (step & 1))
+            let expiryDelta = read(at: &offset)
+            run.expiry &+= expiryDelta >> 1 ^ (0 &- (expiryDelta & 1))
         }
         return run
     }

@@ -38,40 +38,40 @@ struct GroupBacklog: Sendable {
 
     /// Returns the run that contains `position`, which must be present.
     func run(containing position: Position) -> BacklogPage.Run {
-        var found = head
-        (page(of: position).map { pages[$0] } ?? front).forEach { if $0.first <= position { found = $0 } }
-        return found
+        var foundRun = head
+        (page(of: position).map { pages[$0] } ?? front).forEach { if $0.first <= position { foundRun = $0 } }
+        return foundRun
     }
 
     /// Removes a message, which must be present and not the first. Returns by how much the number of runs changed.
     mutating func remove(_ position: Position) -> Int {
         let index = page(of: position)
-        let old = index.map { pages[$0] } ?? front
-        var rewritten = GroupBacklog()
+        let oldPage = index.map { pages[$0] } ?? front
+        var newPages = GroupBacklog()
         // Splitting runs makes a page grow, so spread an overfull page over several pages.
-        func keep(_ run: MessageRun) {
-            if old.isOverfull { rewritten.append(run) } else { rewritten.front.append(run) }
+        func appendToNewPages(_ run: MessageRun) {
+            if oldPage.isOverfull { newPages.append(run) } else { newPages.front.append(run) }
         }
-        var change = -1
-        old.forEach { run in
+        var runCountChange = -1
+        oldPage.forEach { run in
             var rest = run.messages(of: 0)
-            guard run.first <= position && position < run.end else { return keep(rest) }
+            guard run.first <= position && position < run.end else { return appendToNewPages(rest) }
             let before = rest.split(at: Int(position.rawValue - run.first.rawValue))
             _ = rest.split(at: 1)
             for part in [before, rest] where part.count > 0 {
-                keep(part)
-                change += 1
+                appendToNewPages(part)
+                runCountChange += 1
             }
         }
         if let index {
             pages.replaceSubrange(
-                index...index, with: rewritten.head.count > 0 ? [rewritten.front] + rewritten.pages : [])
+                index...index, with: newPages.head.count > 0 ? [newPages.front] + newPages.pages : [])
         } else {
-            front = rewritten.front
-            pages.insert(contentsOf: rewritten.pages, at: next)
+            front = newPages.front
+            pages.insert(contentsOf: newPages.pages, at: next)
         }
         if next == pages.count { (pages, next) = ([], 0) }
-        return change
+        return runCountChange
     }
 
     func forEach(_ visit: (BacklogPage.Run) -> Void) {

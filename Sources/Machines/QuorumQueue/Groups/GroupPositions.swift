@@ -25,10 +25,10 @@ struct GroupPositions: Sendable {
 
     init() {}
 
-    init(sorting all: inout [Run]) throws(DecodingFailure) {
-        all.sort { $0.first < $1.first }
+    init(sorting unsortedRuns: inout [Run]) throws(DecodingFailure) {
+        unsortedRuns.sort { $0.first < $1.first }
         var end = Position(rawValue: 0)
-        for run in all {
+        for run in unsortedRuns {
             guard run.first >= end else { throw .invalid("message in two places") }
             end = run.end
             runs.append(run)
@@ -45,16 +45,20 @@ struct GroupPositions: Sendable {
         runs[runs.search { $0.end > position }].flatMap { $0.first <= position ? $0.group : nil }
     }
 
-    mutating func remove(_ removed: MessageRun) {
-        var next = removed.first
-        while next < removed.end {
+    mutating func remove(_ removedRun: MessageRun) {
+        var next = removedRun.first
+        while next < removedRun.end {
             let at = runs.first?.first == next ? .start : runs.search { $0.end > next }
             guard let run = runs[at] else { return }
             func part(_ first: Position, _ end: Position) -> Run? {
                 first < end ? Run(first, count: Int(end.rawValue - first.rawValue), group: run.group) : nil
             }
-            let (before, after) = (part(run.first, next), part(removed.end, run.end))
-            if let kept = after ?? before { runs.replace(at: at, with: kept) } else { runs.remove(at: at) }
+            let (before, after) = (part(run.first, next), part(removedRun.end, run.end))
+            if let remainingRun = after ?? before {
+                runs.replace(at: at, with: remainingRun)
+            } else {
+                runs.remove(at: at)
+            }
             if let before, after != nil { runs.insert(before, at: at) }
             next = run.end
         }

@@ -5,7 +5,7 @@ struct GroupRecord: Sendable {
     /// The ready messages: those in `backlog`, and those that were requeued or delayed.
     var waiting = 0
     /// The round-robin position. Among groups that are otherwise equal, the lowest turn is served first.
-    var turn: UInt64 = 0
+    var roundRobinPosition: UInt64 = 0
     /// The group's ID, or 0 if this record is unused.
     var id: UInt32 = 0
     /// The next record with the same hash, or -1.
@@ -24,21 +24,20 @@ struct GroupRecord: Sendable {
 
 /// A hash table of group records by ID. An ID is already a hash, so a lookup is far cheaper than in a `Dictionary`.
 struct GroupTable: Sendable {
-    /// A record keeps its index until it is removed. Indices differ between replicas, so no behaviour may depend on
-    /// them.
+    /// A record keeps its index until it is removed. Indices differ between replicas, so must not affect behaviour.
     var records: [GroupRecord] = []
-    private var unused: [Int32] = []
+    private var freeIndices: [Int32] = []
     /// The first record of each hash chain, or -1. Its count is a power of two.
-    private var chains: [Int32] = [-1]
+    private var bucketHeads: [Int32] = [-1]
 
-    var count: Int { records.count - unused.count }
+    var count: Int { records.count - freeIndices.count }
     /// The indices of the records in use.
     var indices: [Int] { records.indices.filter { records[$0].id != 0 } }
 
-    private func chain(of id: UInt32) -> Int { Int(id) & (chains.count - 1) }
+    private func chain(of id: UInt32) -> Int { Int(id) & (bucketHeads.count - 1) }
 
     func index(of id: UInt32) -> Int? {
-        var index = Int(chains[chain(of: id)])
+        var index = Int(bucketHeads[chain(of: id)])
         while index >= 0 && records[index].id != id { index = Int(records[index].next) }
         return index < 0 ? nil : index
     }
@@ -46,13 +45,13 @@ struct GroupTable: Sendable {
     /// Returns the index of a group's record, which is created if needed.
     mutating func open(_ id: UInt32) -> Int {
         if let index = index(of: id) { return index }
-        if count >= chains.count {
-            chains = Array(repeating: -1, count: chains.count * 2)
-            for index in indices { link(index) }
+        if count >= bucketHeads.count {
+            bucketHeads = Array(repeating: -1, count: bucketHeads.count * 2)
+            for index in indices { addToBucket(index) }
         }
-        let index = unused.popLast().map { Int($0) } ?? records.count
+        let index = freeIndices.popLast().map { Int($0) } ?? records.count
         if index == records.count { records.append(GroupRecord(id: id)) } else { records[index].id = id }
-        link(index)
+        addToBucket(index)
         return index
     }
 
@@ -63,22 +62,22 @@ struct GroupTable: Sendable {
         records[index].next = next
     }
 
-    private mutating func link(_ index: Int) {
+    private mutating func addToBucket(_ index: Int) {
         let chain = chain(of: records[index].id)
-        records[index].next = chains[chain]
-        chains[chain] = Int32(index)
+        records[index].next = bucketHeads[chain]
+        bucketHeads[chain] = Int32(index)
     }
 
     mutating func remove(_ index: Int) {
         let chain = chain(of: records[index].id)
-        var previous = Int(chains[chain])
+        var previous = Int(bucketHeads[chain])
         if previous == index {
-            chains[chain] = records[index].next
+            bucketHeads[chain] = records[index].next
         } else {
             while records[previous].next != index { previous = Int(records[previous].next) }
             records[previous].next = records[index].next
         }
         records[index] = GroupRecord(id: 0)
-        unused.append(Int32(index))
+        freeIndices.append(Int32(index))
     }
 }

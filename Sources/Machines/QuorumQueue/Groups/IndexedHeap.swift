@@ -16,63 +16,63 @@ struct IndexedHeap: Sendable {
 
     private var items: [Item] = []
     /// Each member's index in `items`, or -1.
-    private var places: [Int32] = []
+    private var heapPositions: [Int32] = []
 
     var first: Item? { items.first }
     var count: Int { items.count }
 
     /// Returns up to `count` members with the lowest keys, without visiting the others.
     func lowest(_ count: Int) -> [Int] {
-        var found: [Int] = []
+        var members: [Int] = []
         var frontier = Heap(items.prefix(1))
-        while found.count < count, let next = frontier.popMin() {
-            found.append(next.member)
-            for child in items.dropFirst(2 * Int(places[next.member]) + 1).prefix(2) { frontier.insert(child) }
+        while members.count < count, let next = frontier.popMin() {
+            members.append(next.member)
+            for child in items.dropFirst(2 * Int(heapPositions[next.member]) + 1).prefix(2) { frontier.insert(child) }
         }
-        return found
+        return members
     }
 
     mutating func set(_ member: Int, key: UInt64, tieBreak: UInt64) {
-        while places.count <= member { places.append(-1) }
+        while heapPositions.count <= member { heapPositions.append(-1) }
         let item = Item(key: key, tieBreak: tieBreak, member: member)
-        if places[member] >= 0 { return sift(item, from: Int(places[member])) }
+        if heapPositions[member] >= 0 { return sift(item, from: Int(heapPositions[member])) }
         items.append(item)
         sift(item, from: items.count - 1)
     }
 
     @inline(__always)
     mutating func remove(_ member: Int) {
-        guard member < places.count, places[member] >= 0 else { return }
-        let place = Int(places[member])
-        places[member] = -1
+        guard member < heapPositions.count, heapPositions[member] >= 0 else { return }
+        let position = Int(heapPositions[member])
+        heapPositions[member] = -1
         let last = items.removeLast()
-        if place < items.count { sift(last, from: place) }
+        if position < items.count { sift(last, from: position) }
     }
 
     /// Stores `item`, starting at a vacant place and moving up or down as far as its key requires.
     private mutating func sift(_ item: Item, from start: Int) {
         // This loop dominates a grouped queue's work, and array subscripts would check uniqueness at every step.
-        var places: [Int32] = []
-        swap(&places, &self.places)
-        places.withUnsafeMutableBufferPointer { places in
+        var heapPositions: [Int32] = []
+        swap(&heapPositions, &self.heapPositions)
+        heapPositions.withUnsafeMutableBufferPointer { heapPositions in
             items.withUnsafeMutableBufferPointer { items in
-                var place = start
+                var position = start
                 func move(from other: Int) {
-                    items[place] = items[other]
-                    places[items[place].member] = Int32(truncatingIfNeeded: place)
-                    place = other
+                    items[position] = items[other]
+                    heapPositions[items[position].member] = Int32(truncatingIfNeeded: position)
+                    position = other
                 }
-                while place > 0 && item.precedes(items[(place - 1) >> 1]) { move(from: (place - 1) >> 1) }
-                while 2 &* place &+ 1 < items.count {
-                    var child = 2 &* place &+ 1
+                while position > 0 && item.precedes(items[(position - 1) >> 1]) { move(from: (position - 1) >> 1) }
+                while 2 &* position &+ 1 < items.count {
+                    var child = 2 &* position &+ 1
                     if child &+ 1 < items.count && items[child &+ 1].precedes(items[child]) { child &+= 1 }
                     guard items[child].precedes(item) else { break }
                     move(from: child)
                 }
-                items[place] = item
-                places[item.member] = Int32(truncatingIfNeeded: place)
+                items[position] = item
+                heapPositions[item.member] = Int32(truncatingIfNeeded: position)
             }
         }
-        swap(&places, &self.places)
+        swap(&heapPositions, &self.heapPositions)
     }
 }

@@ -20,7 +20,7 @@ struct MessageGroups: Sendable {
     private static let marker: UInt8 = 0x47
     private static let backlogMarker: UInt8 = 0x4F
     /// A table with up to this many records is not worth compacting.
-    private static let retainedRecords = 16_384
+    private static let compactionThreshold = 16_384
 
     private(set) var table = GroupTable()
     /// Requeued and formerly delayed messages, and replacements of jobs. A run's rank is its group's ID.
@@ -29,12 +29,12 @@ struct MessageGroups: Sendable {
     private(set) var totals = Totals()
 
     private var limits = DeliveryLimits()
-    private var pace: TokenBucket.Pace?
+    private var rateLimit: TokenBucket.RateLimit?
     /// The log entry that last changed the source of the group key. Older messages are delivered first.
     private var regroupedAt = LogIndex.zero
-    private var lastTurn: UInt64 = 0
+    private var lastRoundRobinPosition: UInt64 = 0
     /// The round-robin position of the ungrouped messages, which were published before grouping began.
-    private var backlogTurn: UInt64 = 0
+    private var ungroupedPosition: UInt64 = 0
     /// A message requeued up to this many times is redelivered ahead of other groups' turns. 0 before version 7.
     private var priorityRetries: UInt32 = 0
     /// The time of the last entry with commands, in milliseconds.
@@ -43,20 +43,20 @@ struct MessageGroups: Sendable {
     /// The groups with waiting messages, in the order of service. The eligible ones come first.
     private(set) var order = IndexedHeap()
     /// The groups by the expiry of their next message.
-    private var expiring = IndexedHeap()
+    private var groupsByExpiry = IndexedHeap()
     /// The groups that wait only for their rate limit, by the time of their next token.
     private(set) var throttled = IndexedHeap()
     /// The empty groups that are kept only for their token bucket, by the time at which the bucket is full.
-    private var idle = IndexedHeap()
+    private var idleGroups = IndexedHeap()
     /// The groups by the position of their next message. Maintained only after a length limit first drops a message.
-    private var oldest = IndexedHeap()
+    private var groupsByAge = IndexedHeap()
     private var tracksOldest = false
 
     init() {}
 
     /// Whether the queue groups its messages now. If not, the remaining groups have no limits.
     var isGrouping: Bool { limits.grouping != 0 }
-    var nextExpiry: UInt64 { expiring.first?.key ?? MessageState.never }
+    var nextExpiry: UInt64 { groupsByExpiry.first?.key ?? MessageState.never }
 
     func concurrency(of group: UInt32) -> Int {
         isGrouping && group != MessageGroup.keyless && limits.groupConcurrency != 0
@@ -96,23 +96,22 @@ struct MessageGroups: Sendable {
         now = time
         let old = (limits, priorityRetries)
         if rules.limits.grouping != limits.grouping { regroupedAt = index }
-        adopt(rules, version: version)
-        if old != (limits, priorityRetries) { reviewAll() }
+        applyRules(rules, version: version)
+        if old != (limits, priorityRetries) { rescheduleAll() }
     }
 
-    private mutating func adopt(_ rules: QueueRules, version: UInt32) {
+    private mutating func applyRules(_ rules: QueueRules, version: UInt32) {
         limits = rules.limits
-        pace = limits.groupPace
-        // Without a retry delay, only the first retry goes first. Otherwise one failing message could starve all
-        // groups.
+        rateLimit = limits.groupRateLimit
+        // Without a retry delay, only the first retry has priority, or one failing message could starve all groups.
         let isDelayed = rules.delayedRetry == .all && rules.delayedRetryMin > 0
-        priorityRetries = !QueueBehaviour(version).retriesGroupsInTurn || !isGrouping ? 0 : isDelayed ? .max : 1
+        priorityRetries = !QueueBehaviour(version).limitsGroupRetryPriority || !isGrouping ? 0 : isDelayed ? .max : 1
     }
 
     mutating func advance(to time: UInt64) {
         now = time
-        while let first = throttled.first, first.key <= time { review(first.member) }
-        while let first = idle.first, first.key <= time { review(first.member) }
+        while let first = throttled.first, first.key <= time { reschedule(first.member) }
+        while let first = idleGroups.first, first.key <= time { reschedule(first.member) }
     }
 
     // MARK: Waiting messages
@@ -123,7 +122,7 @@ struct MessageGroups: Sendable {
         table.records[index].backlog.append(run)
         positions.append(run)
         totals.runs += 1
-        if add(run, to: index) { review(index) }
+        if add(run, to: index) { reschedule(index) }
     }
 
     /// Adds requeued or formerly delayed messages at their place.
@@ -132,7 +131,7 @@ struct MessageGroups: Sendable {
         returned.insert(IndexedRuns.Item(rank: UInt64(run.state.group), place: place, run: run))
         table.records[index].hasReturned = true
         _ = add(run, to: index)
-        review(index)
+        reschedule(index)
     }
 
     /// Counts new waiting messages, and returns whether they are the group's only ones.
@@ -149,25 +148,25 @@ struct MessageGroups: Sendable {
         invariant(toOperator || table.records[index].isEligible, "a group delivers only within its limits")
         let run = removeHead(of: index, limit: 1)
         table.records[index].held += 1
-        if let pace, !toOperator { table.records[index].bucket.spend(1, at: now, pace) }
+        if let rateLimit, !toOperator { table.records[index].bucket.spend(1, at: now, rateLimit) }
         moveToBack(index)
-        review(index)
+        reschedule(index)
         return run
     }
 
     mutating func popExpired(before time: UInt64) -> MessageRun? {
-        guard let first = expiring.first, first.key < time else { return nil }
-        defer { review(first.member) }
+        guard let first = groupsByExpiry.first, first.key < time else { return nil }
+        defer { reschedule(first.member) }
         return removeHead(of: first.member, limit: .max)
     }
 
     mutating func popOldest(limit: Int) -> MessageRun? {
         if !tracksOldest {
             tracksOldest = true
-            reviewAll()
+            rescheduleAll()
         }
-        guard let index = oldest.first?.member else { return nil }
-        defer { review(index) }
+        guard let index = groupsByAge.first?.member else { return nil }
+        defer { reschedule(index) }
         return removeHead(of: index, limit: limit)
     }
 
@@ -181,14 +180,14 @@ struct MessageGroups: Sendable {
         returned = IndexedRuns()
         positions = GroupPositions()
         totals.runs = 0
-        reviewAll()
+        rescheduleAll()
     }
 
     /// Removes a single waiting message.
     mutating func remove(_ message: MessageRun) {
         guard let index = table.index(of: message.state.group) else { return }
         remove(message, from: index)
-        review(index)
+        reschedule(index)
     }
 
     private mutating func removeHead(of index: Int, limit: Int) -> MessageRun {
@@ -230,16 +229,16 @@ struct MessageGroups: Sendable {
             guard run.messages.state.death == nil, let index = table.index(of: run.messages.state.group) else { return }
             table.records[index].held -= Int32(run.count)
             moveToBack(index)
-            review(index)
+            reschedule(index)
         }
     }
 
     /// Takes or frees slots for messages that no consumer holds.
     mutating func adjustSlots(of group: UInt32, retrying: Int = 0, parked: Int = 0) {
-        review(countSlots(of: group, retrying: retrying, parked: parked))
+        reschedule(countSlots(of: group, retrying: retrying, parked: parked))
     }
 
-    /// Adjusts a group's slot counts and returns its index. The caller must call `review` or `reviewAll` afterwards.
+    /// Adjusts a group's slot counts and returns its index. The caller must call `reschedule` or `rescheduleAll` afterwards.
     @discardableResult
     mutating func countSlots(of group: UInt32, held: Int = 0, retrying: Int = 0, parked: Int = 0) -> Int {
         let index = table.open(group)
@@ -256,45 +255,47 @@ struct MessageGroups: Sendable {
     /// Moves a group to the end of the round-robin order: when it becomes nonempty, is served, or has a slot freed.
     @inline(__always)
     private mutating func moveToBack(_ index: Int) {
-        lastTurn += 1
-        table.records[index].turn = lastTurn
+        lastRoundRobinPosition += 1
+        table.records[index].roundRobinPosition = lastRoundRobinPosition
     }
 
     /// Whether the ungrouped messages take turns with the groups. With a group concurrency of 1 they go first instead,
     /// so that no key's messages are reordered.
-    var competeWithBacklog: Bool { priorityRetries > 0 && limits.groupConcurrency != 1 && totals.eligibleGroups > 0 }
+    var interleavesUngroupedMessages: Bool {
+        priorityRetries > 0 && limits.groupConcurrency != 1 && totals.eligibleGroups > 0
+    }
 
     /// Returns whether it is the ungrouped messages' turn, and if so moves them to the end of the round-robin order.
-    mutating func takeBacklogTurn() -> Bool {
-        guard backlogTurn < order.first?.tieBreak ?? .max else { return false }
-        lastTurn += 1
-        backlogTurn = lastTurn
+    mutating func selectUngroupedIfNext() -> Bool {
+        guard ungroupedPosition < order.first?.tieBreak ?? .max else { return false }
+        lastRoundRobinPosition += 1
+        ungroupedPosition = lastRoundRobinPosition
         return true
     }
 
-    mutating func reviewAll() {
-        for index in table.indices { review(index) }
+    mutating func rescheduleAll() {
+        for index in table.indices { reschedule(index) }
     }
 
     /// Updates a group's eligibility and its place in each heap after a change.
-    private mutating func review(_ index: Int) {
+    private mutating func reschedule(_ index: Int) {
         let id = table.records[index].id
         let waiting = table.records[index].waiting
-        let isReady = waiting > 0 && table.records[index].slots < concurrency(of: id)
-        let due = pace.map { table.records[index].bucket.nextDue($0) } ?? 0
-        let isEligible = isReady && due <= now
+        let hasMessageAndSlot = waiting > 0 && table.records[index].slots < concurrency(of: id)
+        let nextTokenTime = rateLimit.map { table.records[index].bucket.nextDue($0) } ?? 0
+        let isEligible = hasMessageAndSlot && nextTokenTime <= now
         if isEligible != table.records[index].isEligible {
             table.records[index].isEligible = isEligible
             totals.eligibleGroups += isEligible ? 1 : -1
             totals.deliverable += isEligible ? waiting : -waiting
         }
-        if isReady && !isEligible {
-            throttled.set(index, key: due, tieBreak: UInt64(id))
+        if hasMessageAndSlot && !isEligible {
+            throttled.set(index, key: nextTokenTime, tieBreak: UInt64(id))
         } else {
             throttled.remove(index)
         }
-        idle.remove(index)
-        guard waiting > 0 else { return retire(index) }
+        idleGroups.remove(index)
+        guard waiting > 0 else { return unschedule(index) }
         let next = next(of: index)
         let head = next.run
         var rank = UInt64(UInt8.max - head.state.priority) << 32
@@ -305,23 +306,23 @@ struct MessageGroups: Sendable {
         // Only such a link requeues without raising `acquiredCount`.
         if !head.state.redelivered || head.state.acquiredCount > 0 { rank |= 1 << 41 }
         if !isEligible { rank |= 1 << 42 }
-        order.set(index, key: rank, tieBreak: table.records[index].turn)
+        order.set(index, key: rank, tieBreak: table.records[index].roundRobinPosition)
         if head.state.expiry == MessageState.never {
-            expiring.remove(index)
+            groupsByExpiry.remove(index)
         } else {
-            expiring.set(index, key: head.state.expiry, tieBreak: head.first.rawValue)
+            groupsByExpiry.set(index, key: head.state.expiry, tieBreak: head.first.rawValue)
         }
-        if tracksOldest { oldest.set(index, key: next.place.rawValue, tieBreak: 0) }
+        if tracksOldest { groupsByAge.set(index, key: next.place.rawValue, tieBreak: 0) }
     }
 
     /// Unschedules a group without waiting messages. Removes its record once no slot is in use and its bucket is full.
-    private mutating func retire(_ index: Int) {
+    private mutating func unschedule(_ index: Int) {
         order.remove(index)
-        expiring.remove(index)
-        oldest.remove(index)
+        groupsByExpiry.remove(index)
+        groupsByAge.remove(index)
         guard table.records[index].slots == 0 else { return }
-        if let fullAt = pace.map({ table.records[index].bucket.fullAt($0) }), fullAt > now {
-            return idle.set(index, key: fullAt, tieBreak: UInt64(table.records[index].id))
+        if let fullAt = rateLimit.map({ table.records[index].bucket.fullAt($0) }), fullAt > now {
+            return idleGroups.set(index, key: fullAt, tieBreak: UInt64(table.records[index].id))
         }
         table.remove(index)
     }
@@ -330,20 +331,22 @@ struct MessageGroups: Sendable {
 
     /// When a tick should remove the records that are kept only for their token bucket; never if there are few.
     var nextCleanUp: UInt64 {
-        guard idle.count > MessageGroups.retainedRecords, let first = idle.first else { return MessageState.never }
+        guard idleGroups.count > MessageGroups.compactionThreshold, let first = idleGroups.first else {
+            return MessageState.never
+        }
         return max(first.key, now &+ 1_000)
     }
 
     /// Releases the memory of a backlog that has drained.
     mutating func compact() {
-        guard table.records.count > max(MessageGroups.retainedRecords, table.count * 4) else { return }
+        guard table.records.count > max(MessageGroups.compactionThreshold, table.count * 4) else { return }
         keep(only: table.indices)
     }
 
     /// Rebuilds the table and the heaps from the records at `indices`, and drops all other groups.
     mutating func keep(only indices: [Int]) {
         let (records, empty) = (table.records, IndexedHeap())
-        (order, expiring, throttled, idle, oldest) = (empty, empty, empty, empty, empty)
+        (order, groupsByExpiry, throttled, idleGroups, groupsByAge) = (empty, empty, empty, empty, empty)
         (totals.waiting, totals.deliverable, totals.eligibleGroups) = (0, 0, 0)
         table = GroupTable()
         for index in indices {
@@ -352,7 +355,7 @@ struct MessageGroups: Sendable {
             totals.waiting += record.waiting
             table.insert(record)
         }
-        reviewAll()
+        rescheduleAll()
     }
 }
 
@@ -370,35 +373,37 @@ extension MessageGroups {
     /// Writes the groups by ascending ID. Their slots are omitted, because they follow from the queue's other messages.
     func encodeSection(into writer: inout ByteWriter) {
         writer.write(MessageGroups.marker)
-        for value in [regroupedAt.rawValue, lastTurn, now, UInt64(table.count)] { writer.writeVarint(value) }
+        for value in [regroupedAt.rawValue, lastRoundRobinPosition, now, UInt64(table.count)] {
+            writer.writeVarint(value)
+        }
         var entry: UInt64 = 0
         for index in table.indices.sorted(by: { table.records[$0].id < table.records[$1].id }) {
             let record = table.records[index]
             writer.writeVarint(UInt64(record.id))
-            writer.writeVarint(record.turn)
+            writer.writeVarint(record.roundRobinPosition)
             record.bucket.encode(into: &writer)
             var runs: UInt64 = 0
             record.backlog.forEach { _ in runs += 1 }
             writer.writeVarint(runs)
-            record.backlog.forEach { $0.messages(of: 0).encode(behind: &entry, into: &writer) }
-            let others = record.hasReturned ? returned.runs(ranked: UInt64(record.id)) : []
-            writer.writeVarint(UInt64(others.count))
-            for run in others { run.encode(behind: &entry, into: &writer) }
+            record.backlog.forEach { $0.messages(of: 0).encode(after: &entry, into: &writer) }
+            let returnedRuns = record.hasReturned ? returned.runs(ranked: UInt64(record.id)) : []
+            writer.writeVarint(UInt64(returnedRuns.count))
+            for run in returnedRuns { run.encode(after: &entry, into: &writer) }
         }
-        guard backlogTurn != 0 else { return }
+        guard ungroupedPosition != 0 else { return }
         writer.write(MessageGroups.backlogMarker)
-        writer.writeVarint(backlogTurn)
+        writer.writeVarint(ungroupedPosition)
     }
 
-    /// Returns nil if the snapshot has no groups. The caller must then restore the slot counts and call `reviewAll`.
+    /// Returns nil if the snapshot has no groups. The caller must then restore the slot counts and call `rescheduleAll`.
     init?(
         section reader: inout ByteReader, rules: QueueRules, version: UInt32, places: InheritedPlaces,
         _ decoder: RunDecoder
     ) throws(DecodingFailure) {
         guard reader.skipMarker(MessageGroups.marker) else { return nil }
-        adopt(rules, version: version)
+        applyRules(rules, version: version)
         regroupedAt = LogIndex(try reader.readVarint())
-        lastTurn = UInt64(try reader.readTotal())
+        lastRoundRobinPosition = UInt64(try reader.readTotal())
         now = try reader.readVarint()
         var fresh: [GroupPositions.Run] = []
         var entry: UInt64 = 0
@@ -408,10 +413,10 @@ extension MessageGroups {
                 throw .invalid("order of groups")
             }
             let index = table.open(id)
-            table.records[index].turn = try reader.readVarint()
+            table.records[index].roundRobinPosition = try reader.readVarint()
             table.records[index].bucket = try TokenBucket(decoding: &reader)
             for _ in 0..<(try reader.readCount(ofSize: RunDecoder.runSize)) {
-                let run = try decoder.run(behind: &entry, &reader)
+                let run = try decoder.run(after: &entry, &reader)
                 guard run.first >= table.records[index].backlog.end else { throw .invalid("order of messages") }
                 table.records[index].backlog.append(run)
                 fresh.append(GroupPositions.Run(run.first, count: Int(run.count), group: id))
@@ -419,7 +424,7 @@ extension MessageGroups {
                 adjustWaiting(index, by: Int(run.count))
             }
             for _ in 0..<(try reader.readCount(ofSize: RunDecoder.runSize)) {
-                let run = try decoder.run(behind: &entry, &reader)
+                let run = try decoder.run(after: &entry, &reader)
                 guard run.state.death == nil, run.state.group == id else { throw .invalid("returned message") }
                 let place = run.count == 1 ? places.first(in: run)?.place : nil
                 returned.insert(IndexedRuns.Item(rank: UInt64(id), place: place ?? run.first, run: run))
@@ -429,7 +434,9 @@ extension MessageGroups {
         }
         positions = try GroupPositions(sorting: &fresh)
         guard reader.skipMarker(MessageGroups.backlogMarker) else { return }
-        backlogTurn = try reader.readVarint()
-        guard backlogTurn > 0 && backlogTurn <= lastTurn else { throw .invalid("backlog's turn") }
+        ungroupedPosition = try reader.readVarint()
+        guard ungroupedPosition > 0 && ungroupedPosition <= lastRoundRobinPosition else {
+            throw .invalid("backlog's turn")
+        }
     }
 }

@@ -22,7 +22,7 @@ struct InheritedPlaces: Sendable {
     }
 
     /// Gives the newest message, at `position`, the place of the message `old` that it replaces.
-    mutating func pass(from old: MessageRun, to position: Position) {
+    mutating func inheritPlace(from old: MessageRun, to position: Position) {
         append(Replacement(position: position, place: first(in: old)?.place ?? old.first))
     }
 

@@ -58,7 +58,7 @@ public struct JobHeader: Hashable, Sendable {
     public init(key: JobKey, action: Action, cacheTTL: UInt64 = 0, cacheSize: UInt32 = defaultCacheSize) {
         self.key = key
         self.action = action
-        self.cacheTTL = min(cacheTTL, QueueRules.longestTime)
+        self.cacheTTL = min(cacheTTL, QueueRules.maxDuration)
         self.cacheSize = min(max(cacheSize, 1), JobHeader.cacheLimit)
     }
 

@@ -17,18 +17,18 @@ struct JobIndex: Sendable {
         case receipts = 0x4D
     }
 
-    private struct Link: Sendable {
+    private struct KeyEntry: Sendable {
         var key: JobKey
         var position: Position
     }
 
     /// The most keys that one `expire` call handles, to avoid stalling the queue. One entry cannot add as many.
-    private static let stepLimit = 2 * EntryHeader.commandLimit
+    private static let expiryBatchLimit = 2 * EntryHeader.commandLimit
 
     /// The records in log order, oldest first.
     private var records = SortedChunks<Record>()
     /// The records' positions, sorted by key. Unlike a dictionary, this index is never rehashed or copied as a whole.
-    private var links = SortedChunks<Link>()
+    private var keyIndex = SortedChunks<KeyEntry>()
     private var deadlines = Deadlines()
     private(set) var waitingCount = 0
 
@@ -36,8 +36,8 @@ struct JobIndex: Sendable {
     var approximateSnapshotSize: Int { count * 22 }
 
     subscript(key: JobKey) -> Record? {
-        guard let link = links[links.search { $0.key >= key }], link.key == key else { return nil }
-        return records[index(of: link.position)]
+        guard let keyEntry = keyIndex[keyIndex.search { $0.key >= key }], keyEntry.key == key else { return nil }
+        return records[index(of: keyEntry.position)]
     }
 
     private func index(of position: Position) -> SortedChunks<Record>.Index {
@@ -47,31 +47,32 @@ struct JobIndex: Sendable {
     /// Gives a key to the newest message. If the key is new and there are `limit` others, the oldest is forgotten.
     mutating func insert(_ record: Record, limit: Int = .max) {
         invariant(records.last.map { $0.position < record.position } ?? true, "job keys are added in log order")
-        if let earlier = self[record.key] { remove(earlier) }
+        if let existingRecord = self[record.key] { remove(existingRecord) }
         // Evict up to two keys for each new one, so that the index shrinks to a limit that was lowered.
         for _ in 0..<2 where count >= limit {
             if let oldest = records.first { remove(oldest) }
         }
         records.append(record)
         if record.isWaiting { waitingCount += 1 }
-        links.insert(Link(key: record.key, position: record.position), at: links.search { $0.key >= record.key })
+        keyIndex.insert(
+            KeyEntry(key: record.key, position: record.position), at: keyIndex.search { $0.key >= record.key })
         if record.until != 0 { deadlines.insert(record.position, at: record.until) }
     }
 
     private mutating func remove(_ record: Record) {
         if record.isWaiting { waitingCount -= 1 }
         records.remove(at: index(of: record.position))
-        links.remove(at: links.search { $0.key >= record.key })
+        keyIndex.remove(at: keyIndex.search { $0.key >= record.key })
         if record.until != 0 { deadlines.remove(record.position, at: record.until) }
     }
 
     /// Forgets the keys of messages that will never be delivered, so that their jobs can be published again.
     @inline(__always)
-    mutating func free(_ run: MessageRun) { if count > 0 { endWait(of: run, remembering: false) } }
+    mutating func free(_ run: MessageRun) { if count > 0 { endWaiting(of: run, remembering: false) } }
 
     /// Marks messages as no longer waiting. With `remembering`, a key with a cache TTL is kept until that expires.
     @inline(never)
-    mutating func endWait(of run: MessageRun, remembering: Bool) {
+    mutating func endWaiting(of run: MessageRun, remembering: Bool) {
         var next = run.first
         while next < run.end {
             let at = index(of: next)
@@ -85,17 +86,17 @@ struct JobIndex: Sendable {
     }
 
     /// Forgets the keys of all waiting messages, except those that stay in the queue.
-    mutating func freeAll(except stays: (Position) -> Bool) {
-        var waiting: [Record] = []
-        records.forEach { if $0.isWaiting && !stays($0.position) { waiting.append($0) } }
+    mutating func freeAll(except staysInQueue: (Position) -> Bool) {
+        var waitingRecords: [Record] = []
+        records.forEach { if $0.isWaiting && !staysInQueue($0.position) { waitingRecords.append($0) } }
         // Removing and inserting cost about the same, so rebuild the index if most keys are to be removed.
-        guard waiting.count > count / 2 else {
-            for record in waiting { remove(record) }
+        guard waitingRecords.count > count / 2 else {
+            for record in waitingRecords { remove(record) }
             return
         }
-        var kept = JobIndex()
-        records.forEach { if !$0.isWaiting || stays($0.position) { kept.insert($0) } }
-        self = kept
+        var keptIndex = JobIndex()
+        records.forEach { if !$0.isWaiting || staysInQueue($0.position) { keptIndex.insert($0) } }
+        self = keptIndex
     }
 
     mutating func forget(at position: Position) {
@@ -116,7 +117,7 @@ struct JobIndex: Sendable {
 
     /// Stops remembering keys whose time has passed. Some may be left for later, so readers must check `until`.
     mutating func expire(at time: UInt64) {
-        for _ in 0..<JobIndex.stepLimit {
+        for _ in 0..<JobIndex.expiryBatchLimit {
             guard let position = deadlines.first(dueAt: time), var record = records[index(of: position)] else { return }
             if record.isWaiting {
                 deadlines.remove(position, at: record.until)
@@ -128,9 +129,9 @@ struct JobIndex: Sendable {
         }
     }
 
-    /// Evicts the oldest keys of delivered messages down to `kept`, but at most `QueueMachine.forgottenKeyLimit`.
-    mutating func forgetRemembered(keeping kept: Int) {
-        let excess = min(count - waitingCount - kept, QueueMachine.forgottenKeyLimit)
+    /// Evicts the oldest keys of delivered messages down to `keptCount`, but at most `QueueMachine.keyEvictionLimit`.
+    mutating func evictRememberedKeys(keeping keptCount: Int) {
+        let excess = min(count - waitingCount - keptCount, QueueMachine.keyEvictionLimit)
         guard excess > 0 else { return }
         var oldest: [Record] = []
         records.scan(from: .start) { record in
@@ -158,20 +159,21 @@ struct JobIndex: Sendable {
     ) throws(DecodingFailure) {
         guard reader.skipMarker(section.rawValue) else { return }
         var position = Position(rawValue: 0)
-        var unsorted: [Link] = []
+        var unsortedKeys: [KeyEntry] = []
         for _ in 0..<(try reader.readCount(ofSize: 18)) {
             position = try decoder.position(after: position, &reader)
             let key = try JobKey(decoding: &reader)
-            let packed = try reader.readVarint()
-            records.append(Record(position: position, key: key, until: packed >> 1, isWaiting: packed & 1 != 0))
-            waitingCount += Int(packed & 1)
-            unsorted.append(Link(key: key, position: position))
-            if packed > 1 { deadlines.insert(position, at: packed >> 1) }
+            let expiryAndFlag = try reader.readVarint()
+            records.append(
+                Record(position: position, key: key, until: expiryAndFlag >> 1, isWaiting: expiryAndFlag & 1 != 0))
+            waitingCount += Int(expiryAndFlag & 1)
+            unsortedKeys.append(KeyEntry(key: key, position: position))
+            if expiryAndFlag > 1 { deadlines.insert(position, at: expiryAndFlag >> 1) }
         }
-        unsorted.sort { $0.key < $1.key }
-        for link in unsorted {
-            guard link.key != links.last?.key else { throw .invalid("job's key") }
-            links.append(link)
+        unsortedKeys.sort { $0.key < $1.key }
+        for keyEntry in unsortedKeys {
+            guard keyEntry.key != keyIndex.last?.key else { throw .invalid("job's key") }
+            keyIndex.append(keyEntry)
         }
         guard count > 0 else { throw .invalid("number of keys") }
     }

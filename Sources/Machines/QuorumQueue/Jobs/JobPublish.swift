@@ -1,10 +1,11 @@
 import Primitives
 
 /// The publish of one message that has a job key (``JobHeader``).
+/// A *job* is a message with a deduplication key. A *receipt* is a key that records the arrival of a moved message.
 struct JobPublish {
     /// How many receipts a queue keeps to deduplicate moved messages, and for how many milliseconds.
     fileprivate static let receiptLimit = 65_536
-    fileprivate static let receiptTime: UInt64 = 24 * 3_600_000
+    fileprivate static let receiptLifetime: UInt64 = 24 * 3_600_000
 
     let job: JobHeader
     let run: EnqueueRun
@@ -18,21 +19,21 @@ extension QueueMachine {
     @inline(never)
     mutating func apply(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
         switch publish.job.action {
-        case .receipt: return receive(publish, into: &effects)
-        case .move: return receiveMoved(publish, into: &effects)
+        case .receipt: return storeWithReceipt(publish, into: &effects)
+        case .move: return storeMovedMessage(publish, into: &effects)
         case .replace: return replace(publish, into: &effects)
         case .cancel:
-            if let old = waitingMessage(of: publish) {
-                backlog.delete(old)
-                traffic.recordEnd { $0.cancelled += 1 }
+            if let oldMessage = waitingMessage(of: publish) {
+                backlog.delete(oldMessage)
+                traffic.recordRemoval { $0.cancelled += 1 }
             }
-            traffic.recordEnd { $0.cancellations += 1 }
+            traffic.recordRemoval { $0.cancellations += 1 }
         case .drop where isDuplicate(publish), .dropWithoutTaking where isDuplicate(publish):
-            traffic.recordEnd { $0.duplicates += 1 }
+            traffic.recordRemoval { $0.duplicates += 1 }
         case .dropWithoutTaking: return store(publish, into: &effects)
         case .drop, .adopt:
             guard store(publish, into: &effects) else { return false }
-            takeKey(of: publish, limit: publish.job.action == .drop ? publish.job.cacheSize : JobHeader.cacheLimit)
+            assignKey(of: publish, limit: publish.job.action == .drop ? publish.job.cacheSize : JobHeader.cacheLimit)
             return true
         }
         traffic.published += 1
@@ -43,7 +44,7 @@ extension QueueMachine {
         store(publish.run, publish.position, count: 1, in: publish.context, at: publish.sessionIndex, into: &effects)
     }
 
-    private mutating func takeKey(of publish: JobPublish, limit: UInt32) {
+    private mutating func assignKey(of publish: JobPublish, limit: UInt32) {
         let until =
             publish.job.cacheTTL == 0 || publish.job.action == .replace ? 0 : time.milliseconds + publish.job.cacheTTL
         let record = JobIndex.Record(position: publish.position, key: publish.job.key, until: until, isWaiting: true)
@@ -61,31 +62,33 @@ extension QueueMachine {
         // A message that is being moved away will not be delivered here.
         guard backlog.reserved[record.position] == nil else { return false }
         // An expired message stays until it reaches the head, but must not cause a new one to be dropped.
-        guard backlog.ready.expiringCount > 0, let old = waitingMessage(of: publish)
+        guard backlog.ready.expiringCount > 0, let oldMessage = waitingMessage(of: publish)
         else { return true }
-        return old.run.state.expiry > time.milliseconds
+        return oldMessage.run.state.expiry > time.milliseconds
     }
 
     /// Stores a moved message. A rejection is recorded and final: the source then releases the message, and a late copy
     /// from another node would duplicate it.
-    private mutating func receiveMoved(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
-        let refusal = publish.run.options.publishingID?.refusal
-        guard let refusal, !publishers.isDuplicate(refusal) else { return refuse(publish, into: &effects) }
-        let isFree = publish.job.key != .absent && !isDuplicate(publish)
+    private mutating func storeMovedMessage(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
+        let refusalID = publish.run.options.publishingID?.refusal
+        guard let refusalID, !publishers.isDuplicate(refusalID) else { return refuse(publish, into: &effects) }
+        let isKeyFree = publish.job.key != .absent && !isDuplicate(publish)
         guard store(publish, into: &effects) else {
             publishers.recordAccepted(
-                refusal, at: appliedIndex, version: version,
+                refusalID, at: appliedIndex, version: version,
                 isDeadLetter: !behaviour.usesDeadLetterFloors)
             return false
         }
-        if isFree && backlog.jobs.count < publish.job.cacheSize { takeKey(of: publish, limit: publish.job.cacheSize) }
+        if isKeyFree && backlog.jobs.count < publish.job.cacheSize {
+            assignKey(of: publish, limit: publish.job.cacheSize)
+        }
         return true
     }
 
-    private mutating func receive(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
+    private mutating func storeWithReceipt(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
         guard publishers.receipts[publish.job.key] == nil || planted(.ignoresReceipts) else { return true }
         guard store(publish, into: &effects) else { return false }
-        let until = time.milliseconds + JobPublish.receiptTime
+        let until = time.milliseconds + JobPublish.receiptLifetime
         let record = JobIndex.Record(position: publish.position, key: publish.job.key, until: until, isWaiting: false)
         publishers.receipts.insert(record, limit: JobPublish.receiptLimit)
         return true
@@ -99,55 +102,57 @@ extension QueueMachine {
             ofDeadLetters
             ? backlog.deadLetters.count : backlog.ready.count + backlog.delayed.count
         guard count > 0 else { return }
-        let purged = publishers.receipts.positions { position in
+        let purgedPositions = publishers.receipts.positions { position in
             if ofDeadLetters { return backlog.deadLetters.runs.message(at: position) != nil }
             guard backlog.reserved[position] == nil else { return false }
             return backlog.delayed.runs.message(at: position) != nil
                 || messages(.ready, among: [position.messageID]).contains { !$0.isReserved }
         }
-        for position in purged { publishers.receipts.forget(at: position) }
+        for position in purgedPositions { publishers.receipts.forget(at: position) }
     }
 
     private mutating func replace(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
-        guard let old = waitingMessage(of: publish) else {
+        guard let oldMessage = waitingMessage(of: publish) else {
             // Reject at the key limit. Evicting a key instead would make a later cancellation miss its message.
             guard backlog.jobs.waitingCount < publish.job.cacheSize || publish.run.options.isAdmitted
             else { return refuse(publish, into: &effects) }
             guard store(publish, into: &effects) else { return false }
-            takeKey(of: publish, limit: JobHeader.cacheLimit)
+            assignKey(of: publish, limit: JobHeader.cacheLimit)
             return true
         }
-        var new = MessageRun(
+        var newMessage = MessageRun(
             first: publish.position, count: 1, state: initialState(of: publish.run, in: publish.context))
-        new.state.priority = rules.rank(of: publish.run.options.priority)
+        newMessage.state.priority = rules.rank(of: publish.run.options.priority)
         let isDelayed = publish.run.options.delay ?? 0 > 0
-        let freed = old.status == .ready && backlog.reserved[old.run.first] == nil ? old.run.state : nil
+        let replacedState =
+            oldMessage.status == .ready && backlog.reserved[oldMessage.run.first] == nil ? oldMessage.run.state : nil
         let isLimited = !isDelayed && !publish.run.options.isAdmitted
         // Deliver first, because messages that consumers can take now do not count against the limit. The old message
-        // is not ready, so it cannot be delivered. Do not expire messages here: the old one must still be present
-        // below.
-        if isLimited && freed == nil && freeCapacity(for: new.state) == 0 { serve(into: &effects) }
-        guard !isLimited || freeCapacity(for: new.state, replacing: freed) > 0 else {
+        // is not ready, so it cannot be delivered. Expire nothing here: the code below needs the old message.
+        if isLimited && replacedState == nil && freeCapacity(for: newMessage.state) == 0 { serve(into: &effects) }
+        guard !isLimited || freeCapacity(for: newMessage.state, replacing: replacedState) > 0 else {
             traffic.published += 1
             refuse(
-                new, publish.run.options, at: publish.sessionIndex, through: publish.context.sequence - 1,
+                newMessage, publish.run.options, at: publish.sessionIndex, through: publish.context.sequence - 1,
                 into: &effects)
             return false
         }
         // Insert the new message before deleting the old one, so that their group keeps its round-robin position.
         if isDelayed {
-            var admitted = publish.run
-            admitted.options.admit()
+            var forcedRun = publish.run
+            forcedRun.options.admit()
             _ = store(
-                admitted, publish.position, count: 1, in: publish.context, at: publish.sessionIndex, into: &effects)
+                forcedRun, publish.position, count: 1, in: publish.context, at: publish.sessionIndex, into: &effects)
         } else {
             traffic.published += 1
-            if new.state.group == old.run.state.group { backlog.ready.places.pass(from: old.run, to: publish.position) }
-            backlog.ready.insert(new)
+            if newMessage.state.group == oldMessage.run.state.group {
+                backlog.ready.places.inheritPlace(from: oldMessage.run, to: publish.position)
+            }
+            backlog.ready.insert(newMessage)
         }
-        backlog.delete(old)
-        traffic.recordEnd { $0.replaced += 1 }
-        takeKey(of: publish, limit: JobHeader.cacheLimit)
+        backlog.delete(oldMessage)
+        traffic.recordRemoval { $0.replaced += 1 }
+        assignKey(of: publish, limit: JobHeader.cacheLimit)
         return true
     }
 
@@ -165,7 +170,7 @@ extension QueueMachine {
             return .edited(mask: 0)
         }
         backlog.delete(message)
-        traffic.recordEnd { $0.cancelled += 1 }
+        traffic.recordRemoval { $0.cancelled += 1 }
         return .edited(mask: 1)
     }
 
@@ -176,7 +181,7 @@ extension QueueMachine {
     public var rememberedKeyCount: Int { backlog.jobs.count - backlog.jobs.waitingCount }
 
     /// The most keys that one `forgetKeys` command forgets, so that it cannot stall the queue.
-    public static var forgottenKeyLimit: Int { 32_768 }
+    public static var keyEvictionLimit: Int { 32_768 }
 
     /// The message that has the key and waits for its first delivery.
     public func waitingJob(_ key: JobKey) -> MessageID? {

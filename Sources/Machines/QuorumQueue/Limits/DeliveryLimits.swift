@@ -20,9 +20,9 @@ public struct DeliveryLimits: Hashable, Sendable {
 
     public init() {}
 
-    var queuePace: TokenBucket.Pace? { TokenBucket.Pace(rate: rate, interval: interval, burst: burst) }
-    var groupPace: TokenBucket.Pace? {
-        grouping == 0 ? nil : TokenBucket.Pace(rate: groupRate, interval: interval, burst: 1)
+    var queueRateLimit: TokenBucket.RateLimit? { TokenBucket.RateLimit(rate: rate, interval: interval, burst: burst) }
+    var groupRateLimit: TokenBucket.RateLimit? {
+        grouping == 0 ? nil : TokenBucket.RateLimit(rate: groupRate, interval: interval, burst: 1)
     }
 
     /// Writes all fields as varints, in the order of their declaration.

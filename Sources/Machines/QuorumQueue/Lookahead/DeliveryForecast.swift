@@ -14,7 +14,7 @@ package struct DeliveryForecast {
     private let level: ReadySet.Level
     private let prefetch: Int
     /// The delivery numbers that may be sent speculatively.
-    private let allowed: Range<UInt64>
+    private let allowedNumbers: Range<UInt64>
     private var nextNumber: UInt64
     private var unsettled: [UInt64] = []
     /// The sequence number that the session's next command must have in order to be applied.
@@ -23,20 +23,22 @@ package struct DeliveryForecast {
 
     /// Returns nil if no consumer qualifies for speculative delivery. `queue` is `inout` only to avoid a copy.
     package init?(_ queue: inout QueueMachine) {
-        guard let slot = queue.lookaheadSlot(), let applied = queue.lastApplied(queue.consumers[slot].id.session)
+        guard let slot = queue.lookaheadSlot(),
+            let lastAppliedSequence = queue.lastApplied(queue.consumers[slot].id.session)
         else { return nil }
         consumer = queue.consumers[slot].id
         rules = queue.rules
         level = queue.backlog.ready.firstLevel
         prefetch = Int(queue.consumers[slot].prefetch)
         nextNumber = queue.consumers[slot].nextNumber
-        allowed = nextNumber..<nextNumber + UInt64(min(Int(queue.consumers[slot].lookahead.limit), level.fresh.count))
-        nextSequence = applied + 1
+        allowedNumbers =
+            nextNumber..<nextNumber + UInt64(min(Int(queue.consumers[slot].lookahead.limit), level.fresh.count))
+        nextSequence = lastAppliedSequence + 1
         queue.consumers[slot].unsettled.forEach { unsettled += $0.number..<$0.end }
     }
 
     /// Whether less than half of the lookahead is used, so that the consumer can continue without a commit.
-    package var hasSlack: Bool { 2 * Int(nextNumber - allowed.lowerBound) < allowed.count }
+    package var hasSpareLookahead: Bool { 2 * Int(nextNumber - allowedNumbers.lowerBound) < allowedNumbers.count }
 
     /// Extends the forecast with the command headers of the next entry or batch.
     ///
@@ -44,45 +46,45 @@ package struct DeliveryForecast {
     package mutating func add(_ headers: Bytes) -> Bool {
         headers.withUnsafeBytes { buffer in
             var reader = CommandReader(buffer)
-            var isOwn = false
+            var isConsumerSession = false
             while reader.offset < buffer.count {
                 commandCount += 1
                 guard commandCount <= Self.commandLimit, let command = try? reader.next() else { return false }
                 switch command {
                 case .session(let id, let first, _):
-                    isOwn = id == consumer.session
-                    guard !isOwn || first == nextSequence else { return false }
-                case .enqueue(let run) where goesToTheEnd(run): break
-                case .settle(consumer.number, let numbers) where isOwn:
+                    isConsumerSession = id == consumer.session
+                    guard !isConsumerSession || first == nextSequence else { return false }
+                case .enqueue(let run) where appendsAtTail(run): break
+                case .settle(consumer.number, let numbers) where isConsumerSession:
                     unsettled.removeAll(where: numbers.contains)
                     while unsettled.count < prefetch {
-                        guard nextNumber < allowed.upperBound else { return false }
+                        guard nextNumber < allowedNumbers.upperBound else { return false }
                         unsettled.append(nextNumber)
                         nextNumber += 1
                     }
                 default: return false
                 }
-                if isOwn { nextSequence += UInt64(command.count) }
+                if isConsumerSession { nextSequence += UInt64(command.count) }
             }
             return true
         }
     }
 
-    private func goesToTheEnd(_ run: EnqueueRun) -> Bool {
+    private func appendsAtTail(_ run: EnqueueRun) -> Bool {
         let options = run.options
         return options.expiration == nil && options.delay == nil && run.jobOffset == 0 && !run.isGrouped
             && !options.isInTransaction && rules.rank(of: options.priority) <= level.priority
     }
 
-    /// Appends the deliveries with numbers above `sent`.
-    package func appendDeliveries(after sent: UInt64, to deliveries: inout [Delivery]) {
-        guard max(sent + 1, allowed.lowerBound) < nextNumber else { return }
-        var number = allowed.lowerBound
+    /// Appends the deliveries with numbers above `lastSentNumber`.
+    package func appendDeliveries(after lastSentNumber: UInt64, to deliveries: inout [Delivery]) {
+        guard max(lastSentNumber + 1, allowedNumbers.lowerBound) < nextNumber else { return }
+        var number = allowedNumbers.lowerBound
         level.fresh.scan(from: Position(rawValue: 0)) { first, count in
             let delivery = Delivery(
                 consumer: consumer, firstNumber: number, index: first.index, firstOrdinal: first.ordinal,
-                count: UInt16(min(count, Int(nextNumber - number))), history: MessageState.plain.history)
-            if let unsent = delivery.after(sent) { deliveries.append(unsent) }
+                count: UInt16(min(count, Int(nextNumber - number))), deliveryRecord: MessageState.plain.deliveryRecord)
+            if let unsentDelivery = delivery.after(lastSentNumber) { deliveries.append(unsentDelivery) }
             number += UInt64(count)
             return number < nextNumber
         }

@@ -1,7 +1,6 @@
 import Primitives
 
-/// A consumer's state for speculative delivery: the leader may send its next messages before its acknowledgements are
-/// committed.
+/// A consumer's state for speculative delivery: the leader may send its next messages before its acks are committed.
 ///
 /// The leader sends only messages that the queue is certain to assign (``DeliveryForecast``), and they stay ready until
 /// then. A new leader cannot know how many its predecessor sent, so its first entry *reserves* all that may have been
@@ -16,61 +15,61 @@ package struct Lookahead: Sendable, Equatable {
     /// How many of the consumer's last unsettled messages are reserved, and not yet delivered.
     var reserved: UInt16 = 0
     /// Whether another consumer has received later messages. If released, the reserved ones are marked redelivered.
-    var isOvertaken = false
+    var hasLaterDelivery = false
 }
 
 extension Lookahead {
     func encode(into writer: inout ByteWriter) {
         writer.write(limit)
         writer.write(reserved)
-        writer.write((isOvertaken ? 1 : 0) as UInt8)
+        writer.write((hasLaterDelivery ? 1 : 0) as UInt8)
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let (limit, reserved): (UInt16, UInt16) = (try reader.read(), try reader.read())
-        let isOvertaken = try reader.readFlags(below: 2) != 0
+        let hasLaterDelivery = try reader.readFlags(below: 2) != 0
         guard (limit == 0) != (reserved == 0), max(limit, reserved) <= Lookahead.largestLimit,
-            reserved > 0 || !isOvertaken
+            reserved > 0 || !hasLaterDelivery
         else { throw .invalid("lookahead") }
-        self.init(limit: limit, reserved: reserved, isOvertaken: isOvertaken)
+        self.init(limit: limit, reserved: reserved, hasLaterDelivery: hasLaterDelivery)
     }
 }
 
 extension QueueMachine {
     /// The number of messages that a `Lookahead` has reserved. They are reported as ready.
-    package var messagesReservedAhead: Int { service.reservingSlot.map { Int(consumers[$0].lookahead.reserved) } ?? 0 }
-    var runsReservedAhead: [MessageRun] { service.reservingSlot.map { consumers[$0].reservedRuns } ?? [] }
+    package var messagesReservedAhead: Int { rotation.reservingSlot.map { Int(consumers[$0].lookahead.reserved) } ?? 0 }
+    var runsReservedAhead: [MessageRun] { rotation.reservingSlot.map { consumers[$0].reservedRuns } ?? [] }
 
     /// The index of the consumer that qualifies for speculative delivery: it is certain to get the oldest messages of
     /// the highest priority, however much time passes. The commands that a forecast covers do not change this result.
     mutating func lookaheadSlot() -> Int? {
         guard !backlog.ready.isEmpty,
-            let slot = rules.singleActiveConsumer ? activeSlot : soleConsumer,
-            consumers[slot].mayLookAhead, service.reservingSlot == nil, !isSealed, !isLimited,
+            let slot = rules.singleActiveConsumer ? activeSlot : soleConsumerSlot,
+            consumers[slot].mayLookAhead, rotation.reservingSlot == nil, !isSealed, !isLimited,
             backlog.ready.isPredictable, backlog.delayed.count == 0, backlog.reserved.count == 0,
             backlog.jobs.count == 0, rules.messageTTL == nil, rules.maxLength == nil,
             rules.maxLengthBytes == nil
         else { return nil }
         let priority = consumers[slot].options.priority
-        let hasRival =
-            attachedConsumers > 1 && consumers.contains { $0.isAttached && $0.options.priority > priority }
-        return hasRival ? nil : slot
+        let hasHigherPriorityConsumer =
+            attachedConsumerCount > 1 && consumers.contains { $0.isAttached && $0.options.priority > priority }
+        return hasHigherPriorityConsumer ? nil : slot
     }
 
-    private var soleConsumer: Int? {
-        guard attachedConsumers == 1 else { return nil }
+    private var soleConsumerSlot: Int? {
+        guard attachedConsumerCount == 1 else { return nil }
         return consumers.firstIndex { $0.isAttached && !$0.options.takesDeadLetters }
     }
 
     /// Settles messages and immediately delivers the next ones, because the session's next command may settle those.
     @inline(never)
-    mutating func settleAhead(_ numbers: ClosedRange<UInt64>, of slot: Int, into effects: inout [QueueEffect]) {
+    mutating func settleWithLookahead(_ numbers: ClosedRange<UInt64>, of slot: Int, into effects: inout [QueueEffect]) {
         let last = min(numbers.upperBound, consumers[slot].firstReserved - 1)
         guard numbers.lowerBound <= last else { return }
         settle(slot, numbers.lowerBound...last)
         let reserved = Int(consumers[slot].lookahead.reserved)
         guard reserved > 0 else { return lookaheadSlot() == slot ? serve(into: &effects) : () }
-        invariant(service.reservingSlot == slot, "only one consumer has reserved messages")
+        invariant(rotation.reservingSlot == slot, "only one consumer has reserved messages")
         let count = min(reserved, consumers[slot].credit(exempting: reserved))
         guard count > 0 else { return }
         let first = consumers[slot].firstReserved
@@ -79,18 +78,17 @@ extension QueueMachine {
         }
         traffic.delivered += UInt64(count)
         consumers[slot].lookahead.reserved -= UInt16(count)
-        if count == reserved { forgetReservation(of: slot) }
+        if count == reserved { clearReservation(of: slot) }
     }
 
     // MARK: A change of leader
 
-    /// Reserves for the consumer every message that the former leader may have sent it, under the same delivery
-    /// numbers.
-    mutating func reserveAhead() {
+    /// Reserves every message that the former leader may have sent to the consumer, under the same delivery numbers.
+    mutating func reserveLookaheadMessages() {
         guard let slot = lookaheadSlot(), !planted(.forgetsLookahead) else { return }
         var count = min(Int(consumers[slot].lookahead.limit), backlog.ready.firstLevel.fresh.count)
         consumers[slot].lookahead = Lookahead(reserved: UInt16(count))
-        service.reservingSlot = slot
+        rotation.reservingSlot = slot
         unsettledCount += count
         while count > 0, let run = backlog.ready.popFirst(limit: count) {
             consumers[slot].unsettled.append(
@@ -106,7 +104,7 @@ extension QueueMachine {
     /// command, no former leader has sent the remaining reserved messages, or ever will.
     @inline(never)
     mutating func endReservation(before command: Command, from session: SessionID) {
-        guard let slot = service.reservingSlot, session == consumers[slot].id.session else { return }
+        guard let slot = rotation.reservingSlot, session == consumers[slot].id.session else { return }
         switch command {
         case .enqueue, .settle: break
         default:
@@ -117,9 +115,9 @@ extension QueueMachine {
 
     /// Releases a lost consumer's reserved messages. It may have seen them, so they are marked redelivered, but their
     /// delivery counts do not rise.
-    mutating func loseReservation(of slot: Int) {
-        guard service.reservingSlot == slot else { return }
-        consumers[slot].lookahead.isOvertaken = true
+    mutating func releaseLostReservation(of slot: Int) {
+        guard rotation.reservingSlot == slot else { return }
+        consumers[slot].lookahead.hasLaterDelivery = true
         releaseReservation(of: slot)
     }
 
@@ -130,15 +128,15 @@ extension QueueMachine {
         consumers[slot].unsettled.remove(numbers) { runs.append($0.messages) }
         for var run in runs {
             unsettledCount -= Int(run.count)
-            run.state.redelivered = consumers[slot].lookahead.isOvertaken
+            run.state.redelivered = consumers[slot].lookahead.hasLaterDelivery
             backlog.ready.insert(run)
         }
-        forgetReservation(of: slot)
+        clearReservation(of: slot)
     }
 
-    private mutating func forgetReservation(of slot: Int) {
+    private mutating func clearReservation(of slot: Int) {
         consumers[slot].lookahead = Lookahead()
-        service.reservingSlot = nil
+        rotation.reservingSlot = nil
     }
 }
 
@@ -148,7 +146,7 @@ extension Consumer {
 
     var reservedRuns: [MessageRun] { unsettled.runs(in: firstReserved...nextNumber) }
 
-    var holdsItsReservation: Bool {
+    var holdsAllReservedMessages: Bool {
         reservedRuns.reduce(0) { $0 + Int($1.count) } == lookahead.reserved
     }
 
@@ -164,8 +162,10 @@ extension ReadySet {
 
     /// The never-delivered messages of the highest priority.
     var firstLevel: Level {
-        if let highest = others.first, defaultLevel.count == 0 || highest.priority > ReadySet.defaultPriority {
-            return highest
+        if let highestLevel = otherLevels.first,
+            defaultLevel.count == 0 || highestLevel.priority > ReadySet.defaultPriority
+        {
+            return highestLevel
         }
         return Level(priority: ReadySet.defaultPriority, fresh: defaultLevel)
     }

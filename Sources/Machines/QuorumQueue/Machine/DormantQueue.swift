@@ -51,7 +51,7 @@ package final class DormantQueue {
         machine.gateways = gateways
         machine.nodes = nodes
         machine.attachments = attachments
-        if let counted = traffic.first { machine.traffic = counted }
+        if let savedTraffic = traffic.first { machine.traffic = savedTraffic }
         return machine
     }
 

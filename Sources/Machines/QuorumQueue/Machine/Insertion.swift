@@ -20,8 +20,7 @@ struct Insertion {
 }
 
 extension QueueMachine {
-    /// Whether the messages fit. After one rejection, the session's next messages are rejected too, to keep their
-    /// order.
+    /// Whether the messages fit. To keep their order, one rejection also rejects the session's next messages.
     @inline(never)
     mutating func admits(_ insertion: Insertion, from session: Int, into effects: inout [QueueEffect]) -> Bool {
         guard rules.overflow == .dropHead else { return true }

@@ -1,13 +1,14 @@
 import Primitives
 
 // Single active consumer: only one consumer receives messages, and the others are on standby.
+// A *slot* is a consumer's index in `consumers`. A consumer is *suspended* while its node is unreachable.
 extension QueueMachine {
-    mutating func serveActive(into effects: inout [QueueEffect]) {
-        replaceSuspended()
-        while hasMessage(), let slot = activate(), consumers[slot].credit > 0, !isOutranked(slot) {
+    mutating func serveSingleActiveConsumer(into effects: inout [QueueEffect]) {
+        replaceSuspendedConsumer()
+        while hasMessage(), let slot = chooseActiveConsumer(), consumers[slot].credit > 0, !isOutranked(slot) {
             // A single active consumer must get messages in order, so delivery stops while one waits for a retry.
             guard backlog.delayed.backOffCount == 0 else { break }
-            let limit = isLimited ? min(consumers[slot].credit, allowance) : consumers[slot].credit
+            let limit = isLimited ? min(consumers[slot].credit, deliveryAllowance) : consumers[slot].credit
             guard limit > 0 else { break }
             assign(to: slot, limit: limit, into: &effects)
         }
@@ -15,30 +16,30 @@ extension QueueMachine {
         guard activeCreditConsumer != nil || firstEligible.map({ consumers[$0].options.usesCredit }) == true else {
             return
         }
-        _ = activate()
+        _ = chooseActiveConsumer()
     }
 
     /// Deactivates the single active consumer if its node is unreachable and another consumer can take over. Its
     /// unsettled messages are requeued first, to preserve message order.
-    private mutating func replaceSuspended() {
+    private mutating func replaceSuspendedConsumer() {
         guard let slot = activeSlot, consumers[slot].isSuspended,
-            service.levels.contains(where: { hasEligible($0) })
+            rotation.levels.contains(where: { containsEligibleConsumer($0) })
         else { return }
         activeSlot = nil
-        takeLost(from: slot)
-        requeueLost()
+        takeFromLostConsumer(from: slot)
+        requeueFromLostConsumers()
     }
 
     /// Returns the index of the single active consumer, choosing one if needed; nil while its node is unreachable. In a
     /// quorum queue, a higher-priority consumer takes over once the active one has no unsettled messages.
-    private mutating func activate() -> Int? {
+    private mutating func chooseActiveConsumer() -> Int? {
         if let slot = activeSlot {
             if consumers[slot].isSuspended { return nil }
             if consumers[slot].unsettled.count > 0 || !isOutranked(slot) { return slot }
             activeSlot = nil
             addToRotation(slot)
         }
-        while let next = service.popFirst() {
+        while let next = rotation.popFirst() {
             consumers[Int(next.slot)].isQueued = false
             guard consumers[Int(next.slot)].isEligible else { continue }
             activeSlot = Int(next.slot)
@@ -56,9 +57,9 @@ extension QueueMachine {
 
     /// The first consumer in round-robin order that can receive a message.
     var firstEligible: Int? {
-        for level in service.levels {
-            for turn in 0..<level.slots.count where consumers[Int(level.slots[turn])].isEligible {
-                return Int(level.slots[turn])
+        for level in rotation.levels {
+            for position in 0..<level.slots.count where consumers[Int(level.slots[position])].isEligible {
+                return Int(level.slots[position])
             }
         }
         return nil
@@ -66,10 +67,12 @@ extension QueueMachine {
 
     private func isOutranked(_ slot: Int) -> Bool {
         if rules.isClassic { return false }
-        return service.levels.contains { $0.priority > consumers[slot].options.priority && hasEligible($0) }
+        return rotation.levels.contains {
+            $0.priority > consumers[slot].options.priority && containsEligibleConsumer($0)
+        }
     }
 
-    private func hasEligible(_ level: ServiceQueue.Level) -> Bool {
+    private func containsEligibleConsumer(_ level: ConsumerRotation.Level) -> Bool {
         (0..<level.slots.count).contains { consumers[Int(level.slots[$0])].isEligible }
     }
 }

@@ -1,5 +1,6 @@
 import Primitives
 
+// Consumer commands. A *slot* is a consumer's index in `consumers`; `index` is its session's in `sessions`.
 extension QueueMachine {
     /// Applies an open session's command about consumers or messages. The caller has filtered out duplicates.
     mutating func apply(
@@ -14,7 +15,7 @@ extension QueueMachine {
             if let slot = sessions[index].slot(of: number) { detach(slot) }
         case .setPrefetch(let number, let prefetch):
             if let slot = sessions[index].slot(of: number) {
-                consumers[slot].prefetch = effective(prefetch)
+                consumers[slot].prefetch = effectivePrefetch(prefetch)
                 addToRotation(slot)
             }
         case .settle(let number, let numbers):
@@ -22,7 +23,7 @@ extension QueueMachine {
             if consumers[slot].lookahead == Lookahead() {
                 settle(slot, numbers)
             } else {
-                settleAhead(numbers, of: slot, into: &effects)
+                settleWithLookahead(numbers, of: slot, into: &effects)
             }
         case .lookAhead(let number, let limit):
             if let slot = sessions[index].slot(of: number) {
@@ -32,25 +33,25 @@ extension QueueMachine {
             if let slot = sessions[index].slot(of: number) { discard(slot, numbers) }
         case .return(let number, let numbers, .lost):
             if let slot = sessions[index].slot(of: number) {
-                takeLost(numbers, from: slot)
-                requeueLost()
-                rejoinOrFree(slot)
+                takeFromLostConsumer(numbers, from: slot)
+                requeueFromLostConsumers()
+                resumeOrDeleteConsumer(slot)
             }
         case .return(let number, let numbers, let reason):
             if let slot = sessions[index].slot(of: number) {
                 take(numbers, from: slot, reason)
-                requeueReturning(reason, getter: number == 0 ? slot : nil)
-                rejoinOrFree(slot)
+                requeueCollectedMessages(reason, getter: number == 0 ? slot : nil)
+                resumeOrDeleteConsumer(slot)
             }
         case .postpone(let number, let numbers, let reason, let time):
             if let slot = sessions[index].slot(of: number) {
                 take(numbers, from: slot, reason)
-                requeueReturning(reason, until: time)
-                rejoinOrFree(slot)
+                requeueCollectedMessages(reason, until: time)
+                resumeOrDeleteConsumer(slot)
             }
-        case .annotate(let number, let numbers, let new):
+        case .annotate(let number, let numbers, let annotations):
             guard let slot = sessions[index].slot(of: number) else { break }
-            for run in consumers[slot].unsettled.runs(in: numbers) { backlog.annotations.add(new, to: run) }
+            for run in consumers[slot].unsettled.runs(in: numbers) { backlog.annotations.add(annotations, to: run) }
         case .credit(let number, let limit, let drains):
             setCredit(limit, drains: drains, of: number, at: index, sequence: sequence, into: &effects)
         case .blocked(let number, let blockedDeadLetters):
@@ -63,7 +64,7 @@ extension QueueMachine {
         case .get(let autoAck):
             get(autoAck: autoAck, at: index, sequence: sequence, into: &effects)
         case .take: get(autoAck: false, isOperator: true, at: index, sequence: sequence, into: &effects)
-        case .pause(let end): service.throttle.pausedUntil = end > time ? end.milliseconds : 0
+        case .pause(let end): rotation.throttle.pausedUntil = end > time ? end.milliseconds : 0
         case .purge:
             forgetPurgedReceipts(ofDeadLetters: false)
             record(recordPurged(backlog.purge()), at: index, sequence: sequence, into: &effects)
@@ -80,11 +81,11 @@ extension QueueMachine {
             record(apply(edit, into: &effects), at: index, sequence: sequence, into: &effects)
         case .cancelJob(let key): record(cancelJob(key), at: index, sequence: sequence, into: &effects)
         case .peek(let skipped, let count):
-            let shown = backlog.ready.peek(skipping: Int(skipped), count: Int(count))
-            let number = UInt64(shown.reduce(0) { $0 + Int($1.count) })
+            let peekedRuns = backlog.ready.peek(skipping: Int(skipped), count: Int(count))
+            let number = UInt64(peekedRuns.reduce(0) { $0 + Int($1.count) })
             let remaining = UInt64(max(0, backlog.ready.count - Int(skipped))) - number
             record(.shown(count: number, remaining: remaining), at: index, sequence: sequence, into: &effects)
-            deliverPeeked(shown, at: index, into: &effects)
+            deliverPeeked(peekedRuns, at: index, into: &effects)
         case .link(let round): publishers.links.begin(round, by: sessions[index].id, at: time)
         case .seal(let conditions): record(seal(conditions), at: index, sequence: sequence, into: &effects)
         default:
@@ -107,7 +108,7 @@ extension QueueMachine {
         effects.append(.outcome(sessions[index].id, sequence: sequence, outcome))
     }
 
-    private func effective(_ prefetch: UInt32) -> UInt32 { prefetch == 0 ? settings.defaultPrefetch : prefetch }
+    private func effectivePrefetch(_ prefetch: UInt32) -> UInt32 { prefetch == 0 ? settings.defaultPrefetch : prefetch }
 
     // MARK: Attaching and detaching
 
@@ -121,13 +122,13 @@ extension QueueMachine {
         } else if !resolveExclusivity(for: options, into: &effects) {
             return .exclusive
         }
-        if knownConsumers >= settings.consumerLimit { return .limit }
+        if registeredConsumerCount >= settings.consumerLimit { return .limit }
         let id = ConsumerID(session: sessions[index].id, number: number)
         var consumer = Consumer(
-            id: id, options: options, prefetch: effective(options.prefetch), isAttached: true)
+            id: id, options: options, prefetch: effectivePrefetch(options.prefetch), isAttached: true)
         consumer.isSuspended = sessions[index].isSuspended
         let slot = add(consumer, at: index)
-        knownConsumers += 1
+        registeredConsumerCount += 1
         recordAttached(slot)
         addToRotation(slot)
         return nil
@@ -141,7 +142,7 @@ extension QueueMachine {
         if consumers[slot].options.takesDeadLetters {
             deadLetterSlot = slot
         } else {
-            attachedConsumers += 1
+            attachedConsumerCount += 1
             attachments += 1
             if consumers[slot].options.exclusive { exclusiveSlot = slot }
         }
@@ -149,8 +150,8 @@ extension QueueMachine {
 
     private mutating func add(_ consumer: Consumer, at index: Int) -> Int {
         let slot: Int
-        if let free = freeSlots.popLast() {
-            slot = Int(free)
+        if let freeSlot = freeSlots.popLast() {
+            slot = Int(freeSlot)
             invariant(consumers[slot].isGone, "only the slot of a deleted consumer is reused")
             consumers[slot] = consumer
         } else {
@@ -164,21 +165,21 @@ extension QueueMachine {
     /// Stops deliveries to a consumer. The queue keeps the consumer's state as long as it has unsettled messages.
     mutating func detach(_ slot: Int) {
         invariant(!consumers[slot].isGone, "a deleted consumer is not detached")
-        withdraw(slot)
-        if consumers[slot].isQueued { service.remove { $0 == UInt32(slot) } }
+        markDetached(slot)
+        if consumers[slot].isQueued { rotation.remove { $0 == UInt32(slot) } }
         consumers[slot].isQueued = false
-        rejoinOrFree(slot)
+        resumeOrDeleteConsumer(slot)
     }
 
-    private mutating func withdraw(_ slot: Int) {
+    private mutating func markDetached(_ slot: Int) {
         guard consumers[slot].isAttached else { return }
         consumers[slot].isAttached = false
         if deadLetterSlot == slot {
             deadLetterSlot = nil
             backlog.deadLetters.blocked = BlockedDeadLetters()
         } else {
-            attachedConsumers -= 1
-            precondition(attachedConsumers >= 0, "more consumers were detached than attached")
+            attachedConsumerCount -= 1
+            precondition(attachedConsumerCount >= 0, "more consumers were detached than attached")
         }
         if exclusiveSlot == slot { exclusiveSlot = nil }
         if activeSlot == slot { activeSlot = nil }
@@ -188,10 +189,10 @@ extension QueueMachine {
     /// round-robin order and from its session.
     mutating func free(_ slot: Int) {
         precondition(!consumers[slot].isGone, "a consumer is freed twice")
-        invariant(service.reservingSlot != slot, "a consumer's reservation ends before the consumer is deleted")
-        withdraw(slot)
+        invariant(rotation.reservingSlot != slot, "a consumer's reservation ends before the consumer is deleted")
+        markDetached(slot)
         let id = consumers[slot].id
-        if id.number != 0 { knownConsumers -= 1 }
+        if id.number != 0 { registeredConsumerCount -= 1 }
         consumers[slot] = Consumer(id: id, options: ConsumerOptions(), prefetch: 1, isAttached: false)
         consumers[slot].isGone = true
         freeSlots.append(UInt32(slot))
@@ -203,16 +204,16 @@ extension QueueMachine {
             return
         }
         consumers[slot].isQueued = true
-        service.append(UInt32(slot), priority: consumers[slot].options.priority)
+        rotation.append(UInt32(slot), priority: consumers[slot].options.priority)
     }
 
     /// Once a consumer has settled or requeued messages, lets it receive more, or deletes it if detached and empty.
-    private mutating func rejoinOrFree(_ slot: Int) {
-        if consumers[slot].poisonCandidate != 0 { consumers[slot].reviewPoisonCandidate() }
+    private mutating func resumeOrDeleteConsumer(_ slot: Int) {
+        if consumers[slot].poisonCandidate != 0 { consumers[slot].resumeIfPoisonCandidateSettled() }
         addToRotation(slot)
         let id = consumers[slot].id
         guard !consumers[slot].isAttached && id.number != 0 && consumers[slot].unsettled.count == 0 else { return }
-        invariant(known(id.session) != nil, "a consumer does not outlive its session")
+        invariant(openSessionIndex(id.session) != nil, "a consumer does not outlive its session")
         sessions[sessionIndex(of: id.session)].remove(consumer: id.number)
         free(slot)
     }
@@ -220,7 +221,7 @@ extension QueueMachine {
     // MARK: Messages
 
     mutating func settle(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
-        let before = consumers[slot].unsettled.count
+        let unsettledBefore = consumers[slot].unsettled.count
         if backlog.hasAnnotationsOrPlaces {
             for run in consumers[slot].unsettled.runs(in: numbers) { backlog.forget(run) }
         }
@@ -230,59 +231,63 @@ extension QueueMachine {
         } else {
             consumers[slot].unsettled.remove(numbers) { _ in }
         }
-        let settled = before - consumers[slot].unsettled.count
-        unsettledCount -= settled
+        let settledCount = unsettledBefore - consumers[slot].unsettled.count
+        unsettledCount -= settledCount
         if slot != deadLetterSlot {
-            let automatic = min(settled, Int(consumers[slot].autoAckGets))
-            consumers[slot].autoAckGets -= UInt32(automatic)
-            traffic.acknowledged += UInt64(settled)
-            if !consumers[slot].options.autoAck { traffic.manuallyAcknowledged += UInt64(settled - automatic) }
+            let autoAckedCount = min(settledCount, Int(consumers[slot].autoAckGets))
+            consumers[slot].autoAckGets -= UInt32(autoAckedCount)
+            traffic.acknowledged += UInt64(settledCount)
+            if !consumers[slot].options.autoAck {
+                traffic.manuallyAcknowledged += UInt64(settledCount - autoAckedCount)
+            }
         }
-        rejoinOrFree(slot)
+        resumeOrDeleteConsumer(slot)
     }
 
     /// Rejects messages without requeueing: they are dead-lettered, or dropped if they already are dead letters.
     private mutating func discard(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
         if backlog.ready.hasGroups { backlog.ready.groups.release(numbers, of: consumers[slot].unsettled) }
-        var rejected: [MessageRun] = []
-        let before = consumers[slot].unsettled.count
-        consumers[slot].unsettled.remove(numbers) { rejected.append($0.messages) }
-        unsettledCount -= before - consumers[slot].unsettled.count
-        for run in rejected {
+        var rejectedRuns: [MessageRun] = []
+        let unsettledBefore = consumers[slot].unsettled.count
+        consumers[slot].unsettled.remove(numbers) { rejectedRuns.append($0.messages) }
+        unsettledCount -= unsettledBefore - consumers[slot].unsettled.count
+        for run in rejectedRuns {
             if run.state.death == nil { deadLetter(run, .rejected) } else { backlog.forget(run) }
         }
-        rejoinOrFree(slot)
+        resumeOrDeleteConsumer(slot)
     }
 
-    /// Takes unsettled messages from a consumer and collects them in `scratch.returning` for requeueing. Those of a
+    /// Takes unsettled messages from a consumer and collects them in `scratch.runsToRequeue` for requeueing. Those of a
     /// shovel or federation link are requeued directly.
     mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason, isLost: Bool = false) {
-        loseReservation(of: slot)
+        releaseLostReservation(of: slot)
         if backlog.ready.hasGroups { backlog.ready.groups.release(numbers, of: consumers[slot].unsettled) }
         guard consumers[slot].options.link == 0 else { return requeue(numbers, fromLink: slot) }
         // Use a local array: exclusive access forbids the closure to use `self` while a consumer is mutated.
         var runs: [MessageRun] = []
-        swap(&runs, &scratch.returning)
-        var taken = 0
+        swap(&runs, &scratch.runsToRequeue)
+        var takenCount = 0
         let countsDeadLetters = !behaviour.ignoresForwardingAttempts
         let recordsLoss = isLost && behaviour.isolatesPoisonMessages
         let threshold = isLost ? rules.poisonThreshold : nil
         consumers[slot].unsettled.remove(numbers) { run in
             var messages = run.messages
             messages.state.redelivered = true
-            let counts = countsDeadLetters || messages.state.death == nil
-            if counts, messages.state.acquiredCount < .max { messages.state.acquiredCount += 1 }
-            if counts, reason.isFailure, messages.state.deliveryCount < .max { messages.state.deliveryCount += 1 }
+            let countsAsDelivery = countsDeadLetters || messages.state.death == nil
+            if countsAsDelivery, messages.state.acquiredCount < .max { messages.state.acquiredCount += 1 }
+            if countsAsDelivery, reason.isFailure, messages.state.deliveryCount < .max {
+                messages.state.deliveryCount += 1
+            }
             if recordsLoss { messages.state.recordLoss(threshold: threshold) }
             runs.append(messages)
-            taken += Int(run.count)
+            takenCount += Int(run.count)
         }
-        unsettledCount -= taken
-        if consumers[slot].poisonCandidate != 0 { consumers[slot].reviewPoisonCandidate() }
-        swap(&runs, &scratch.returning)
+        unsettledCount -= takenCount
+        if consumers[slot].poisonCandidate != 0 { consumers[slot].resumeIfPoisonCandidateSettled() }
+        swap(&runs, &scratch.runsToRequeue)
     }
 
-    /// Takes all unsettled messages from a consumer and collects them in `scratch.returning` for requeueing.
+    /// Takes all unsettled messages from a consumer and collects them in `scratch.runsToRequeue` for requeueing.
     mutating func takeAll(from slot: Int, _ reason: ReturnReason) {
         if consumers[slot].unsettled.count == 0 { return }
         take(1...CommandLimits.number, from: slot, reason)
@@ -290,7 +295,7 @@ extension QueueMachine {
 
     mutating func requeueAll(from slot: Int, _ reason: ReturnReason) {
         takeAll(from: slot, reason)
-        requeueReturning(reason)
+        requeueCollectedMessages(reason)
     }
 
     private mutating func get(
@@ -300,12 +305,12 @@ extension QueueMachine {
             backlog.delayed.backOffCount > 0
             && sessions[index].slot(of: 0).map { consumers[$0].pausedUntil != 0 } ?? false
         let isAllowed =
-            !isLimited || allowance > 0 || pausedUntil != nil && rateAllowance > 0 && planted(.getIgnoresPause)
+            !isLimited || deliveryAllowance > 0 || pausedUntil != nil && rateAllowance > 0 && planted(.getIgnoresPause)
         guard hasMessage() && !isPaused && isAllowed || isOperator && !backlog.ready.isEmpty else {
             traffic.emptyGets += 1
             return record(.getEmpty, at: index, sequence: sequence, into: &effects)
         }
-        let slot = sessions[index].slot(of: 0) ?? addGetter(at: index)
+        let slot = sessions[index].slot(of: 0) ?? addBasicGetConsumer(at: index)
         if autoAck {
             traffic.autoAckGets += 1
             consumers[slot].autoAckGets &+= 1
@@ -316,7 +321,7 @@ extension QueueMachine {
         if !isOperator {
             assign(to: slot, limit: 1, into: &effects)
         } else if let run = backlog.ready.assign(limit: 1, toOperator: true) {
-            give(run, to: slot, into: &effects)
+            recordDelivery(run, to: slot, into: &effects)
         }
         // Expire the messages that are now at the head, so that the remaining count excludes them.
         if behaviour.expiresBeforeCounting { expire() }
@@ -326,7 +331,7 @@ extension QueueMachine {
         effects.swapAt(start, effects.count - 1)
     }
 
-    mutating func addGetter(at index: Int) -> Int {
+    mutating func addBasicGetConsumer(at index: Int) -> Int {
         let id = ConsumerID(session: sessions[index].id, number: 0)
         return add(Consumer(id: id, options: ConsumerOptions(), prefetch: 1, isAttached: false), at: index)
     }
@@ -335,10 +340,10 @@ extension QueueMachine {
         /// A bug for the simulator to inject: redelivers all unsettled messages, as if a snapshot had omitted them.
         package mutating func forgetDeliveries() {
             for slot in consumers.indices where !consumers[slot].isGone { takeAll(from: slot, .unused) }
-            requeueReturning(.unused)
-            for slot in consumers.indices where !consumers[slot].isGone { rejoinOrFree(slot) }
-            var lost: [QueueEffect] = []
-            serve(into: &lost)
+            requeueCollectedMessages(.unused)
+            for slot in consumers.indices where !consumers[slot].isGone { resumeOrDeleteConsumer(slot) }
+            var discardedEffects: [QueueEffect] = []
+            serve(into: &discardedEffects)
         }
     #endif
 }

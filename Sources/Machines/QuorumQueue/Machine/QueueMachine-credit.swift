@@ -24,11 +24,11 @@ extension QueueMachine {
     }
 
     /// Reports a change of the single active consumer caused by the log entry being applied.
-    func reportActivity(formerly former: ConsumerID?, into effects: inout [QueueEffect]) {
-        let current = activeCreditConsumer
-        guard current != former else { return }
-        if let former { effects.append(.activity(former, isActive: false)) }
-        if let current { effects.append(.activity(current, isActive: true)) }
+    func reportActiveConsumerChange(formerly previousActive: ConsumerID?, into effects: inout [QueueEffect]) {
+        let currentActive = activeCreditConsumer
+        guard currentActive != previousActive else { return }
+        if let previousActive { effects.append(.activity(previousActive, isActive: false)) }
+        if let currentActive { effects.append(.activity(currentActive, isActive: true)) }
     }
 
     /// Returns the state of an AMQP 1.0 consumer for the client's node, which may have missed updates.
@@ -36,7 +36,7 @@ extension QueueMachine {
     /// - Parameter received: the last delivery number that the client's node has received.
     /// - Returns: nil for other consumers. No delivery up to `skippedThrough` will be sent any more.
     package func creditStatus(of consumer: ConsumerID, received: UInt64) -> (skippedThrough: UInt64, isActive: Bool)? {
-        guard let index = known(consumer.session),
+        guard let index = openSessionIndex(consumer.session),
             let slot = sessions[index].slot(of: consumer.number), consumers[slot].options.usesCredit
         else { return nil }
         let next = deliveries(to: consumer, after: received).first?.firstNumber ?? consumers[slot].nextNumber

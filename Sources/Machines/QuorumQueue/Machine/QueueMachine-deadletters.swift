@@ -1,13 +1,14 @@
 import Primitives
 
 // Dead letters, which stay in the queue until they have been published to the dead-letter exchange.
+// A *slot* is a consumer's index in `consumers`. A *run* is consecutive messages of one log entry.
 extension QueueMachine {
     /// Dead-letters messages, or drops them if there is no dead-letter exchange. Messages over the delivery limit are
-    /// kept even then, unless `dropsFailed` is set, so that an operator can inspect them.
+    /// kept even then, unless `dropsAtDeliveryLimit` is set, so that an operator can inspect them.
     mutating func deadLetter(_ run: MessageRun, _ reason: DeathReason) {
         invariant(run.state.death == nil, "a message is dead-lettered only once")
         traffic.ended += UInt64(run.count)
-        guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
+        guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsAtDeliveryLimit else {
             traffic.removals.dropped[reason] += UInt64(run.count)
             return backlog.forget(run)
         }
@@ -59,9 +60,9 @@ extension QueueMachine {
             backlog.ready.unpark(&run)
             if behaviour.numbersDeadLetters && run.state.deadLetterOffset == 0 {
                 deadLetterNumbers.assign(to: &run)
-                deadLetterNumbers.countIfRecovered(run, in: &traffic)
+                deadLetterNumbers.countPossibleDuplicates(run, in: &traffic)
             }
-            give(run, to: slot, into: &effects)
+            recordDelivery(run, to: slot, into: &effects)
         }
         return hasFreedGroup
     }

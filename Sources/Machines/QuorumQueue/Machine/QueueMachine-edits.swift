@@ -1,5 +1,6 @@
 import Primitives
 
+// An operator's edits of single messages. A *parked* message is a dead letter that is still in the queue.
 extension QueueMachine {
     @inline(never)
     mutating func apply(_ edit: MessageEdit, into effects: inout [QueueEffect]) -> Outcome {
@@ -16,7 +17,7 @@ extension QueueMachine {
             {
                 break
             }
-            if change(position, by: edit) { mask |= 1 << bit }
+            if applyToMessage(position, by: edit) { mask |= 1 << bit }
         }
         guard case .beginMove = edit.action else { return .edited(mask: mask) }
         guard let reservation = backlog.reserved[Position(edit.ids[0])] else {
@@ -33,9 +34,9 @@ extension QueueMachine {
         _ message: WaitingMessage, _ order: MoveOrder, wantsNumber: Bool, by edit: MessageEdit
     ) -> Bool {
         let now = time.milliseconds
-        if let earlier = backlog.reserved[message.run.first] {
-            guard earlier.order.destination == order.destination else { return false }
-            guard earlier.number == 0 else { return wantsNumber }
+        if let existingReservation = backlog.reserved[message.run.first] {
+            guard existingReservation.order.destination == order.destination else { return false }
+            guard existingReservation.number == 0 else { return wantsNumber }
         } else if edit.status == .ready && message.run.state.expiry <= now {
             // Do not move a message that has expired but not yet reached the head: a move would restart its TTL.
             return false
@@ -46,7 +47,7 @@ extension QueueMachine {
         return backlog.reserve(.init(message: message, order: order, until: now + MessageEdit.reservationTime))
     }
 
-    private mutating func change(_ position: Position, by edit: MessageEdit) -> Bool {
+    private mutating func applyToMessage(_ position: Position, by edit: MessageEdit) -> Bool {
         let reservation = backlog.reserved[position]
         guard let message = reservation?.message ?? backlog.find(position),
             message.status == edit.status || edit.action == .finishMove
@@ -56,7 +57,7 @@ extension QueueMachine {
             guard reservation == nil else { return false }
             backlog.delete(message)
             publishers.receipts.forget(at: position)
-            traffic.recordEnd { $0.removed += 1 }
+            traffic.recordRemoval { $0.removed += 1 }
         case .makeReady:
             guard reservation == nil, edit.status != .ready else { return false }
             backlog.makeReady(message, version: version)
@@ -64,7 +65,7 @@ extension QueueMachine {
             return reserve(message, MoveOrder(destination: destination), wantsNumber: false, by: edit)
         case .beginMove(let order):
             guard reserve(message, order, wantsNumber: true, by: edit) else { return false }
-            if reservation == nil { deadLetterNumbers.countIfRecovered(message.run, in: &traffic) }
+            if reservation == nil { deadLetterNumbers.countPossibleDuplicates(message.run, in: &traffic) }
         case .release(let destination):
             guard let reservation, reservation.number == 0, reservation.order.destination == destination else {
                 return false
@@ -76,7 +77,7 @@ extension QueueMachine {
             backlog.release(reservation)
         case .finishMove:
             backlog.delete(message)
-            traffic.recordEnd { $0.moved += 1 }
+            traffic.recordRemoval { $0.moved += 1 }
         }
         return true
     }

@@ -1,11 +1,12 @@
 import Primitives
 
+// Leader-only commands. `gatewayDown`, `gatewayUp` and `gatewayExpired` report on a node that has client sessions.
 extension QueueMachine {
-    mutating func apply(leaders command: Command, of entry: Entry, into effects: inout [QueueEffect]) {
+    mutating func apply(leaderCommand command: Command, of entry: Entry, into effects: inout [QueueEffect]) {
         switch command {
-        case .gatewayDown(let node): suspend(node)
+        case .gatewayDown(let node): suspendSessions(node)
         case .gatewayUp(let node, let incarnation):
-            if raiseIncarnation(of: node, to: incarnation, into: &effects) { resume(node) }
+            if raiseIncarnation(of: node, to: incarnation, into: &effects) { resumeSessions(node) }
         case .gatewayExpired(let node):
             closeSessions(of: node, into: &effects) { $0.isSuspended }
         case .detachUnknown(let id): detachUnknown(id)
@@ -13,9 +14,9 @@ extension QueueMachine {
         case .upgrade(let version):
             if QueueMachine.versions.contains(version) { self.version = max(self.version, version) }
             if behaviour.reappliesRulesAtUpgrade { configure(rules, asOf: rulesIndex) }
-        case .sealUnused: if attachedConsumers == 0 { isSealed = true } else { effects.append(.stays) }
-        case .forgetKeys(let count): backlog.jobs.forgetRemembered(keeping: Int(count))
-        case .leaderStream(let embedded): _ = apply(embedded, from: nil, of: entry)
+        case .sealUnused: if attachedConsumerCount == 0 { isSealed = true } else { effects.append(.stays) }
+        case .forgetKeys(let count): backlog.jobs.evictRememberedKeys(keeping: Int(count))
+        case .leaderStream(let streamCommand): _ = apply(streamCommand, from: nil, of: entry)
         default:
             // A `tick` command only advances the clock, which the log entry's timestamp has already done.
             break
@@ -34,14 +35,14 @@ extension QueueMachine {
         return first(node.rawValue, 0)..<first(node.rawValue, .max)
     }
 
-    private mutating func suspend(_ node: NodeID) {
+    private mutating func suspendSessions(_ node: NodeID) {
         for index in sessionIndices(of: node) {
             sessions[index].isSuspended = true
             for consumer in sessions[index].consumers { consumers[Int(consumer.slot)].isSuspended = true }
         }
     }
 
-    private mutating func resume(_ node: NodeID) {
+    private mutating func resumeSessions(_ node: NodeID) {
         for index in sessionIndices(of: node) where sessions[index].isSuspended {
             sessions[index].isSuspended = false
             for consumer in sessions[index].consumers {
@@ -71,28 +72,28 @@ extension QueueMachine {
     }
 
     private mutating func closeSessions(
-        of node: NodeID, into effects: inout [QueueEffect], where isClosed: (Session) -> Bool
+        of node: NodeID, into effects: inout [QueueEffect], where shouldClose: (Session) -> Bool
     ) {
         let indices = sessionIndices(of: node)
-        var kept = indices.lowerBound
+        var keptEnd = indices.lowerBound
         for index in indices {
-            if isClosed(sessions[index]) {
+            if shouldClose(sessions[index]) {
                 effects.append(.sessionClosed(sessions[index].id))
                 release(at: index)
             } else {
-                sessions.swapAt(kept, index)
-                kept += 1
+                sessions.swapAt(keptEnd, index)
+                keptEnd += 1
             }
         }
-        if kept == indices.upperBound { return }
-        sessions.removeSubrange(kept..<indices.upperBound)
-        sweep()
+        if keptEnd == indices.upperBound { return }
+        sessions.removeSubrange(keptEnd..<indices.upperBound)
+        cleanUpClosedSessions()
     }
 
     /// Detaches a consumer that the client's node has no record of. No application saw the consumer's messages, so they
     /// are requeued without counting as failed deliveries.
     private mutating func detachUnknown(_ id: ConsumerID) {
-        guard let index = known(id.session), let slot = sessions[index].slot(of: id.number) else { return }
+        guard let index = openSessionIndex(id.session), let slot = sessions[index].slot(of: id.number) else { return }
         requeueAll(from: slot, .unused)
         if id.number != 0 { detach(slot) }
     }

@@ -1,6 +1,7 @@
 import Primitives
 
 // Publishing to message groups, and restoring them from a snapshot. `MessageGroups` has the rules.
+// A group's *slots* count its messages in progress: unsettled, awaiting a retry, or parked as dead letters.
 extension QueueMachine {
     /// Stores the last `count` messages of an enqueue command, each in its group if the command has groups.
     /// - Returns: whether all messages were accepted.
@@ -18,18 +19,20 @@ extension QueueMachine {
         }
         guard run.isGrouped else { return store(run, first, count: count, in: context, at: index, into: &effects) }
         return entry.headers.withUnsafeBytes { headers in
-            var part = run
+            var groupRun = run
             var partContext = context
             var isAccepted = true
-            let skipped = run.count - count
+            let skippedCount = run.count - count
             var start = 0
             while start < count {
-                part.options.group = run.group(of: skipped + start, in: headers)
+                groupRun.options.group = run.group(of: skippedCount + start, in: headers)
                 var end = start + 1
-                while end < count && run.group(of: skipped + end, in: headers) == part.options.group { end += 1 }
+                while end < count && run.group(of: skippedCount + end, in: headers) == groupRun.options.group {
+                    end += 1
+                }
                 partContext.sequence = context.sequence - UInt64(count - end)
                 if !store(
-                    part, first.advanced(by: start), count: end - start, in: partContext, at: index, into: &effects)
+                    groupRun, first.advanced(by: start), count: end - start, in: partContext, at: index, into: &effects)
                 {
                     isAccepted = false
                 }
@@ -43,7 +46,7 @@ extension QueueMachine {
     mutating func restoreGroups(_ reader: inout ByteReader, _ decoder: RunDecoder) throws(DecodingFailure) {
         var section = try MessageGroups(
             section: &reader, rules: rules, version: version, places: backlog.ready.places, decoder)
-        let isStored = section != nil
+        let hasSection = section != nil
         var groups = section.take() ?? MessageGroups()
         for consumer in consumers where !consumer.options.takesDeadLetters {
             consumer.unsettled.forEach { run in
@@ -66,10 +69,10 @@ extension QueueMachine {
         backlog.deadLetters.forEach {
             if $0.state.holdsGroup { groups.countSlots(of: $0.state.group, parked: Int($0.count)) }
         }
-        guard isStored || groups.table.count == 0 && rules.limits.grouping == 0 else {
+        guard hasSection || groups.table.count == 0 && rules.limits.grouping == 0 else {
             throw .invalid("missing groups")
         }
-        groups.reviewAll()
-        if isStored { backlog.ready.restore(groups) }
+        groups.rescheduleAll()
+        if hasSection { backlog.ready.restore(groups) }
     }
 }

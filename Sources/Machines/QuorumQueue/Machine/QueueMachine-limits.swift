@@ -9,18 +9,22 @@ extension QueueMachine {
 
     /// The end of the pause; nil unless the queue is paused.
     public var pausedUntil: WallTime? {
-        service.throttle.pausedUntil == 0 ? nil : WallTime(milliseconds: service.throttle.pausedUntil)
+        rotation.throttle.pausedUntil == 0 ? nil : WallTime(milliseconds: rotation.throttle.pausedUntil)
     }
 
     /// Whether a pause or a limit may keep a ready message from a consumer that has credit.
     @inline(__always)
-    var isLimited: Bool { service.throttle.pausedUntil != 0 || rules.limits.rate | rules.limits.maxUnacknowledged != 0 }
+    var isLimited: Bool {
+        rotation.throttle.pausedUntil != 0 || rules.limits.rate | rules.limits.maxUnacknowledged != 0
+    }
 
     /// How many messages may be assigned now. Without limits, it is more than any queue can deliver at once.
-    var allowance: Int { service.throttle.pausedUntil != 0 ? 0 : min(rateAllowance, unacknowledgedAllowance, 1 << 48) }
+    var deliveryAllowance: Int {
+        rotation.throttle.pausedUntil != 0 ? 0 : min(rateAllowance, unacknowledgedAllowance, 1 << 48)
+    }
 
     var rateAllowance: Int {
-        rules.limits.queuePace.map { service.throttle.bucket.tokens(at: time.milliseconds, $0) } ?? .max
+        rules.limits.queueRateLimit.map { rotation.throttle.bucket.tokens(at: time.milliseconds, $0) } ?? .max
     }
 
     var unacknowledgedAllowance: Int {
@@ -30,19 +34,19 @@ extension QueueMachine {
 
     /// Decides, after an entry's deliveries, when the queue next needs a tick. An idle queue needs none.
     @inline(never)
-    mutating func scheduleWake() {
-        service.throttle.wakeAt = pausedUntil?.milliseconds ?? MessageState.never
+    mutating func scheduleNextTick() {
+        rotation.throttle.wakeAt = pausedUntil?.milliseconds ?? MessageState.never
         if backlog.ready.hasGroups {
             backlog.ready.groups.compact()
-            service.throttle.wakeAt = min(service.throttle.wakeAt, backlog.ready.groups.nextCleanUp)
+            rotation.throttle.wakeAt = min(rotation.throttle.wakeAt, backlog.ready.groups.nextCleanUp)
         }
         guard pausedUntil == nil, !backlog.ready.isEmpty, unacknowledgedAllowance > 0,
             hasEligibleConsumer,
             let groupDue = backlog.ready.hasDeliverable ? 0 : backlog.ready.groups.throttled.first?.key
         else { return }
-        let due = max(groupDue, rules.limits.queuePace.map { service.throttle.bucket.nextDue($0) } ?? 0)
+        let due = max(groupDue, rules.limits.queueRateLimit.map { rotation.throttle.bucket.nextDue($0) } ?? 0)
         guard due > time.milliseconds else { return }
-        let distance = QueueMachine.minimumTickInterval
-        service.throttle.wakeAt = min(service.throttle.wakeAt, (due + distance - 1) / distance * distance)
+        let tickInterval = QueueMachine.minimumTickInterval
+        rotation.throttle.wakeAt = min(rotation.throttle.wakeAt, (due + tickInterval - 1) / tickInterval * tickInterval)
     }
 }

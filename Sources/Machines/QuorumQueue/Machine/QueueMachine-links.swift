@@ -14,7 +14,9 @@ extension QueueMachine {
             return record(.rejected(.full), at: sessionIndex, sequence: context.sequence - 1, into: &effects)
         }
         let mayRepeat = options.mayRepeat && !planted(.storesRepeatsOfLinks)
-        switch publishers.links.records[index].judge(id.number, mayRepeat: mayRepeat, from: context.id, at: time) {
+        switch publishers.links.records[index].decideAdmission(
+            id.number, mayRepeat: mayRepeat, from: context.id, at: time)
+        {
         case .drop: break
         case .refuse: record(.rejected(.full), at: sessionIndex, sequence: context.sequence - 1, into: &effects)
         case .store:

@@ -4,31 +4,32 @@ extension QueueMachine {
     /// The indices of the log entries with messages that are still in the queue, as ascending, non-adjacent ranges.
     /// Takes time in proportion to the number of runs of consecutive messages.
     public var liveIndices: [ClosedRange<LogIndex>] {
-        var live: [ClosedRange<LogIndex>] = []
+        var mergedRanges: [ClosedRange<LogIndex>] = []
         func add(_ first: LogIndex, _ last: LogIndex) {
-            if let range = live.last, first <= range.upperBound.next {
-                live[live.count - 1] = range.lowerBound...max(last, range.upperBound)
+            if let range = mergedRanges.last, first <= range.upperBound.next {
+                mergedRanges[mergedRanges.count - 1] = range.lowerBound...max(last, range.upperBound)
             } else {
-                live.append(first...last)
+                mergedRanges.append(first...last)
             }
         }
         var entries: [ClosedRange<LogIndex>] = nonFreshRanges.map { span in
             let index = Position(rawValue: span.lowerBound).index
             return index...index
         }
-        let single = entries.count
+        let nonFreshCount = entries.count
         backlog.ready.forEachLevel { _, fresh in
             fresh.forEachRun { first, count, _ in entries.append(first.index...first.index + UInt64(count) - 1) }
         }
         if backlog.ready.hasGroups { entries += backlog.ready.groups.positions.entries }
         // With one priority the ranges are usually sorted already, as delivered messages are older than the backlog.
         let isSorted =
-            single == 0 || entries.count == single || entries[single - 1].lowerBound <= entries[single].lowerBound
-        if !isSorted || !backlog.ready.others.isEmpty || backlog.ready.hasGroups {
+            nonFreshCount == 0 || entries.count == nonFreshCount
+            || entries[nonFreshCount - 1].lowerBound <= entries[nonFreshCount].lowerBound
+        if !isSorted || !backlog.ready.otherLevels.isEmpty || backlog.ready.hasGroups {
             entries.sort { $0.lowerBound < $1.lowerBound }
         }
         for range in entries { add(range.lowerBound, range.upperBound) }
-        return live
+        return mergedRanges
     }
 
     /// The log positions of all requeued, unsettled, delayed, reserved and dead-lettered messages, in ascending order.
@@ -44,7 +45,9 @@ extension QueueMachine {
         backlog.reserved.forEach(add)
         backlog.deadLetters.forEach(add)
         for session in sessions {
-            for known in session.consumers { consumers[Int(known.slot)].unsettled.forEach { add($0.messages) } }
+            for sessionConsumer in session.consumers {
+                consumers[Int(sessionConsumer.slot)].unsettled.forEach { add($0.messages) }
+            }
         }
         ranges.sort { $0.lowerBound < $1.lowerBound }
         return ranges

@@ -8,15 +8,15 @@ extension QueueMachine {
     /// Each waiting message uses up one unit of prefetch, as if it had been redelivered at once. The retry delay
     /// therefore lets no additional messages get ahead of it.
     var creditDuringBackOff: Int {
-        guard !behaviour.backsOffOnlySerialConsumers else { return servesOneAtATime ? 0 : Int(Int32.max) }
+        guard !behaviour.backsOffOnlySerialConsumers else { return hasSingleSerialConsumer ? 0 : Int(Int32.max) }
         return consumers.reduce(-backlog.delayed.backOffCount) {
             $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0
         }
     }
 
     /// Whether the queue has a single consumer that takes one message at a time, and so relies on strict order.
-    var servesOneAtATime: Bool {
-        attachedConsumers == 1
+    var hasSingleSerialConsumer: Bool {
+        attachedConsumerCount == 1
             && consumers.contains {
                 $0.isAttached && !$0.options.takesDeadLetters
                     && ($0.prefetch == 1 || $0.options.usesCredit && $0.creditLimit <= $0.nextNumber)
@@ -33,7 +33,7 @@ extension QueueMachine {
         else { return run }
         consumers[slot].poisonCandidate = consumers[slot].nextNumber
         consumers[slot].pausedUntil = time.milliseconds + QueueRules.isolationTime
-        service.recordPause(until: consumers[slot].pausedUntil)
+        rotation.recordPause(until: consumers[slot].pausedUntil)
         guard run.count > 1 else { return run }
         var rest = [run]
         let first = rest[0].split(at: 1)
@@ -43,10 +43,10 @@ extension QueueMachine {
 
     /// Resumes delivery to consumers whose pause has expired, in session order so that all replicas agree.
     mutating func resumeConsumers() {
-        service.nextResume = MessageState.never
+        rotation.nextResume = MessageState.never
         for slot in sessions.flatMap({ $0.consumers.map { Int($0.slot) } }) where consumers[slot].pausedUntil != 0 {
             if consumers[slot].pausedUntil > time.milliseconds {
-                service.recordPause(until: consumers[slot].pausedUntil)
+                rotation.recordPause(until: consumers[slot].pausedUntil)
             } else {
                 consumers[slot].pausedUntil = 0
                 addToRotation(slot)

@@ -1,7 +1,7 @@
 public import Primitives
 
 /// The state of a message that is still in the queue, for invariant checkers.
-package enum MessageWait: Hashable, Sendable {
+package enum LiveMessageState: Hashable, Sendable {
     case ready
     /// The message waits for a publish delay or retry delay to end.
     case delayed
@@ -32,7 +32,7 @@ extension QueueMachine {
     public var messagesDelayed: Int { backlog.delayed.count }
     public var isEmpty: Bool { backlog.ready.isEmpty && unsettledCount == 0 && backlog.unreadyCount == 0 }
     /// The number of attached consumers, excluding the internal one that forwards dead letters.
-    public var consumerCount: Int { attachedConsumers }
+    public var consumerCount: Int { attachedConsumerCount }
     /// The number of open client sessions, including those of unreachable nodes.
     public var sessionCount: Int { sessions.count }
 
@@ -41,11 +41,11 @@ extension QueueMachine {
 
     /// The nodes whose sessions get no deliveries because the leader reported them unreachable, ascending.
     public var suspendedNodes: [NodeID] {
-        var found: [NodeID] = []
-        for session in sessions where session.isSuspended && session.id.gateway.node != found.last {
-            found.append(session.id.gateway.node)
+        var nodes: [NodeID] = []
+        for session in sessions where session.isSuspended && session.id.gateway.node != nodes.last {
+            nodes.append(session.id.gateway.node)
         }
-        return found
+        return nodes
     }
 
     /// The nodes that have sessions, in ascending order, each with its newest known incarnation (start count). A new
@@ -55,12 +55,14 @@ extension QueueMachine {
     }
 
     /// The number of the session's last applied command; nil when there is no such session.
-    public func lastApplied(_ session: SessionID) -> UInt64? { known(session).map { sessions[$0].lastApplied } }
+    public func lastApplied(_ session: SessionID) -> UInt64? {
+        openSessionIndex(session).map { sessions[$0].lastApplied }
+    }
 
     /// The session's consumers, in ascending order. Detached consumers and the `basic.get` pseudo-consumer (number 0)
     /// are included only if they have unsettled messages.
     public func consumers(of session: SessionID) -> [ConsumerID] {
-        guard let index = known(session) else { return [] }
+        guard let index = openSessionIndex(session) else { return [] }
         return sessions[index].consumers.compactMap {
             $0.number != 0 || consumers[Int($0.slot)].unsettled.count > 0
                 ? ConsumerID(session: session, number: $0.number) : nil
@@ -69,7 +71,7 @@ extension QueueMachine {
 
     /// Returns the given consumers that the queue has removed or not yet attached. Ignores number 0 (`basic.get`).
     public func replacedConsumers(of session: SessionID, among numbers: [UInt32]) -> [UInt32] {
-        guard behaviour.replacesLostConsumers, let index = known(session) else { return [] }
+        guard behaviour.replacesLostConsumers, let index = openSessionIndex(session) else { return [] }
         return numbers.filter { number in
             guard number != 0 else { return false }
             return sessions[index].slot(of: number).map { !consumers[$0].isAttached } ?? true
@@ -78,7 +80,8 @@ extension QueueMachine {
 
     /// Returns the consumer's unsettled deliveries numbered above `number`, as they were first sent.
     public func deliveries(to consumer: ConsumerID, after number: UInt64) -> [Delivery] {
-        guard let index = known(consumer.session), let slot = sessions[index].slot(of: consumer.number) else {
+        guard let index = openSessionIndex(consumer.session), let slot = sessions[index].slot(of: consumer.number)
+        else {
             return []
         }
         let end = consumers[slot].firstReserved
@@ -88,7 +91,7 @@ extension QueueMachine {
 
     /// The recorded results of the session's commands with sequence numbers above `sequence`, ascending.
     public func outcomes(of session: SessionID, after sequence: UInt64) -> [(sequence: UInt64, outcome: Outcome)] {
-        guard let index = known(session) else { return [] }
+        guard let index = openSessionIndex(session) else { return [] }
         let first = sessions[index].firstOutcome(after: sequence)
         return sessions[index].outcomes[first...].map { ($0.sequence, $0.outcome) }
     }
@@ -96,13 +99,13 @@ extension QueueMachine {
     /// The monitoring state of each attached consumer, by ascending ID.
     public var consumerStatus: [ConsumerStatus] {
         sessions.flatMap { session in
-            session.consumers.compactMap { known in
-                let consumer = consumers[Int(known.slot)]
+            session.consumers.compactMap { sessionConsumer in
+                let consumer = consumers[Int(sessionConsumer.slot)]
                 guard consumer.isAttached && !consumer.options.takesDeadLetters else { return nil }
                 return ConsumerStatus(
                     id: consumer.id, options: consumer.options, prefetch: consumer.prefetch,
                     unacknowledged: consumer.unsettled.count - Int(consumer.lookahead.reserved),
-                    isActive: !consumer.isSuspended && (activeSlot.map { $0 == Int(known.slot) } ?? true))
+                    isActive: !consumer.isSuspended && (activeSlot.map { $0 == Int(sessionConsumer.slot) } ?? true))
             }
         }
     }
@@ -129,19 +132,19 @@ extension QueueMachine {
 
     /// The IDs of all messages that are still in the queue, ascending. For invariant checkers.
     public func liveMessages() -> [MessageID] {
-        var found: [MessageID] = []
+        var ids: [MessageID] = []
         forEachLive { index, ordinals in
-            for ordinal in ordinals { found.append(MessageID(index: index, ordinal: UInt16(ordinal))) }
+            for ordinal in ordinals { ids.append(MessageID(index: index, ordinal: UInt16(ordinal))) }
         }
-        return found.sorted()
+        return ids.sorted()
     }
 
     /// Visits each message with its state, in no particular order. For invariant checkers.
-    package func forEachWait(_ visit: (Position, MessageWait) -> Void) {
-        func visitRun(_ first: Position, _ count: Int, _ wait: MessageWait) {
+    package func forEachMessageState(_ visit: (Position, LiveMessageState) -> Void) {
+        func visitRun(_ first: Position, _ count: Int, _ wait: LiveMessageState) {
             for offset in 0..<count { visit(first.advanced(by: offset), wait) }
         }
-        func visitMessages(_ run: MessageRun, _ wait: MessageWait) { visitRun(run.first, Int(run.count), wait) }
+        func visitMessages(_ run: MessageRun, _ wait: LiveMessageState) { visitRun(run.first, Int(run.count), wait) }
         backlog.ready.returned.forEach { visitMessages($0, .ready) }
         backlog.ready.forEachLevel { $1.forEach { visitRun($0, $1, .ready) } }
         if backlog.ready.hasGroups { backlog.ready.groups.forEach { visitMessages($0, .ready) } }
@@ -149,15 +152,15 @@ extension QueueMachine {
         backlog.reserved.forEach { visitMessages($0, .reserved) }
         backlog.deadLetters.forEach { visitMessages($0, .dead($0.state.death ?? .rejected)) }
         for session in sessions {
-            for known in session.consumers {
-                let consumer = consumers[Int(known.slot)]
+            for sessionConsumer in session.consumers {
+                let consumer = consumers[Int(sessionConsumer.slot)]
                 consumer.unsettled.forEach { visitMessages($0.messages, .held(consumer.id)) }
             }
         }
     }
 
     /// The session's index in `sessions`; nil unless it is open.
-    func known(_ session: SessionID) -> Int? {
+    func openSessionIndex(_ session: SessionID) -> Int? {
         let index = sessionIndex(of: session)
         return index < sessions.count && sessions[index].id == session ? index : nil
     }

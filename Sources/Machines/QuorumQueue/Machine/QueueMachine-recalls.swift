@@ -12,7 +12,7 @@ extension QueueMachine {
         else { return }
         scratch.lastRecalled = number
         take(number...number, from: slot, .unused)
-        requeueReturning(.unused)
+        requeueCollectedMessages(.unused)
         effects.append(.recalled(consumers[slot].id.session, number...number))
     }
 

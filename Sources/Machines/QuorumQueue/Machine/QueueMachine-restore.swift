@@ -14,31 +14,31 @@ extension QueueMachine {
     }
 
     private mutating func restore(_ reader: inout ByteReader) throws(DecodingFailure) {
-        let head = try QueueSnapshotSummary(decoding: &reader)
-        version = head.version
-        appliedIndex = head.appliedIndex
-        time = head.time
+        let header = try QueueSnapshotSummary(decoding: &reader)
+        version = header.version
+        appliedIndex = header.appliedIndex
+        time = header.time
         ignoredCount = try reader.readVarint()
         rules = try QueueRules(decoding: &reader)
         rulesIndex = LogIndex(try reader.readVarint())
         try restoreGateways(&reader)
-        for _ in 0..<head.sessionCount { try restoreSession(&reader) }
-        try restoreService(&reader)
+        for _ in 0..<header.sessionCount { try restoreSession(&reader) }
+        try restoreRoundRobin(&reader)
         try backlog.restore(&reader, decoder, version: version)
         try publishers.restore(&reader, version: version, appliedIndex: appliedIndex)
-        if behaviour.storesSeal { isSealed = try reader.readFlags(below: 2) != 0 }
+        if behaviour.snapshotsSealedFlag { isSealed = try reader.readFlags(below: 2) != 0 }
         if behaviour.numbersDeadLetters { deadLetterNumbers.next = try reader.readVarint() }
         try deadLetterNumbers.restoreSection(&reader)
         try publishers.links.restore(&reader)
         try backlog.annotations.restore(&reader)
         try backlog.deadLetters.blocked.restoreSection(&reader)
         guard backlog.deadLetters.blocked.count == 0 || deadLetterSlot != nil else { throw .invalid("blocked letters") }
-        try service.throttle.restoreSection(&reader)
+        try rotation.throttle.restoreSection(&reader)
         try backlog.restoreSections(&reader, decoder)
         try publishers.receipts.restoreSection(.receipts, &reader, decoder)
         try restoreGroups(&reader, decoder)
         guard
-            !backlog.ready.hasDeliverable || isLimited || rules.singleActiveConsumer || service.levels.isEmpty
+            !backlog.ready.hasDeliverable || isLimited || rules.singleActiveConsumer || rotation.levels.isEmpty
                 || backlog.delayed.backOffCount > 0
         else {
             throw .invalid("messages and consumers in wait")
@@ -46,7 +46,7 @@ extension QueueMachine {
         try restoreStream(&reader)
         try checkPositions()
         backlog.ready.restorePlaces()
-        guard summary == head else { throw .invalid("totals") }
+        guard summary == header else { throw .invalid("totals") }
     }
 
     private var decoder: RunDecoder { RunDecoder(appliedIndex: appliedIndex) }
@@ -62,7 +62,8 @@ extension QueueMachine {
         for _ in 0..<(try reader.readCount(ofSize: 9)) {
             let id = try SessionID(decoding: &reader)
             if let last = gateways.last, last.id >= id.gateway { throw .invalid("order of gateways") }
-            guard let known = nodes.first(where: { $0.id == id.gateway.node }), known.incarnation >= id.incarnation
+            guard let nodeRecord = nodes.first(where: { $0.id == id.gateway.node }),
+                nodeRecord.incarnation >= id.incarnation
             else { throw .invalid("gateway's incarnation") }
             gateways.append(GatewayRecord(id: id.gateway, incarnation: id.incarnation, number: id.number))
         }
@@ -71,7 +72,7 @@ extension QueueMachine {
     private mutating func restoreSession(_ reader: inout ByteReader) throws(DecodingFailure) {
         let id = try SessionID(decoding: &reader)
         if let last = sessions.last, last.id >= id { throw .invalid("order of sessions") }
-        try checkOpened(id)
+        try validateSessionID(id)
         var session = Session(id: id, lastApplied: try reader.readVarint())
         // 2⁶³ is twice the largest valid sequence number, and low enough that additions cannot overflow.
         guard session.lastApplied >= 1 && session.lastApplied < 1 << 63 else { throw .invalid("sequence") }
@@ -80,9 +81,11 @@ extension QueueMachine {
         session.isSuspended = try reader.readFlags(below: 2) != 0
         var sequence = session.lowWater
         for _ in 0..<(try reader.readCount(ofSize: 2)) {
-            let step = try reader.readVarint()
-            guard step >= 1 && step <= session.lastApplied - sequence else { throw .invalid("outcome's sequence") }
-            sequence += step
+            let sequenceDelta = try reader.readVarint()
+            guard sequenceDelta >= 1 && sequenceDelta <= session.lastApplied - sequence else {
+                throw .invalid("outcome's sequence")
+            }
+            sequence += sequenceDelta
             session.outcomes.append(
                 Session.RecordedOutcome(sequence: sequence, outcome: try Outcome(decoding: &reader)))
         }
@@ -92,13 +95,13 @@ extension QueueMachine {
                 throw .invalid("order of consumers")
             }
             session.consumers.append(Session.Consumer(number: consumer.id.number, slot: UInt32(consumers.count)))
-            try admit(consumer)
+            try addRestoredConsumer(consumer)
         }
         sessions.append(session)
     }
 
     /// Checks that a restored session dates from its node's latest start, and is not above the highest ID opened.
-    private func checkOpened(_ id: SessionID) throws(DecodingFailure) {
+    private func validateSessionID(_ id: SessionID) throws(DecodingFailure) {
         guard let node = nodes.first(where: { $0.id == id.gateway.node }), node.incarnation == id.incarnation,
             let gateway = gateways.first(where: { $0.id == id.gateway }), gateway.incarnation == id.incarnation,
             gateway.number >= id.number
@@ -141,7 +144,7 @@ extension QueueMachine {
             consumer.poisonCandidate = try reader.readVarint()
             consumer.pausedUntil = try reader.readVarint()
             guard consumer.poisonCandidate <= CommandLimits.number else { throw .invalid("suspect") }
-            service.recordPause(until: consumer.pausedUntil)
+            rotation.recordPause(until: consumer.pausedUntil)
         }
         consumer.nextNumber = try reader.readVarint()
         guard consumer.nextNumber >= 1 && consumer.nextNumber <= 1 << 62 else { throw .invalid("delivery number") }
@@ -153,28 +156,28 @@ extension QueueMachine {
     }
 
     /// Adds a restored consumer to `consumers`, checks exclusivity and updates the counters.
-    private mutating func admit(_ consumer: Consumer) throws(DecodingFailure) {
+    private mutating func addRestoredConsumer(_ consumer: Consumer) throws(DecodingFailure) {
         if consumer.lookahead.reserved > 0 {
-            guard service.reservingSlot == nil, consumer.isAttached, consumer.lookahead.reserved < consumer.nextNumber,
-                consumer.holdsItsReservation
+            guard rotation.reservingSlot == nil, consumer.isAttached, consumer.lookahead.reserved < consumer.nextNumber,
+                consumer.holdsAllReservedMessages
             else { throw .invalid("lookahead") }
-            service.reservingSlot = consumers.count
+            rotation.reservingSlot = consumers.count
         }
         consumers.append(consumer)
         if consumer.isAttached && consumer.options.takesDeadLetters {
             guard deadLetterSlot == nil else { throw .invalid("consumer of dead letters") }
             recordAttached(consumers.count - 1)
         } else if consumer.isAttached {
-            guard exclusiveSlot == nil && (!consumer.options.exclusive || attachedConsumers == 0) else {
+            guard exclusiveSlot == nil && (!consumer.options.exclusive || attachedConsumerCount == 0) else {
                 throw .invalid("exclusive consumer")
             }
             recordAttached(consumers.count - 1)
         }
-        if consumer.id.number != 0 { knownConsumers += 1 }
+        if consumer.id.number != 0 { registeredConsumerCount += 1 }
         unsettledCount += consumer.unsettled.count
     }
 
-    private mutating func restoreService(_ reader: inout ByteReader) throws(DecodingFailure) {
+    private mutating func restoreRoundRobin(_ reader: inout ByteReader) throws(DecodingFailure) {
         var last: Int32?
         for _ in 0..<(try reader.readCount(ofSize: 7)) {
             let priority = try reader.read(Int32.self)
@@ -195,7 +198,7 @@ extension QueueMachine {
                     throw .invalid("consumer in turn")
                 }
                 consumers[slot].isQueued = true
-                service.append(UInt32(slot), priority: priority)
+                rotation.append(UInt32(slot), priority: priority)
             }
         }
         // A consumer that can receive but is missing from the round-robin order would never be served again.
@@ -214,7 +217,7 @@ extension QueueMachine {
             guard span.lowerBound >= end else { throw .invalid("message in two places") }
             end = span.upperBound
         }
-        var isTwice = false
+        var hasOverlap = false
         backlog.ready.forEachLevel { _, fresh in
             var at = 0
             fresh.forEachRun { first, entries, count in
@@ -224,12 +227,12 @@ extension QueueMachine {
                 while at < ranges.count && ranges[at].lowerBound < last {
                     let ordinal = Int(Position(rawValue: ranges[at].lowerBound).ordinal)
                     let ordinals = ordinal..<ordinal + ranges[at].count
-                    if ordinals.overlaps(Int(first.ordinal)..<Int(first.ordinal) + count) { isTwice = true }
+                    if ordinals.overlaps(Int(first.ordinal)..<Int(first.ordinal) + count) { hasOverlap = true }
                     at += 1
                 }
             }
         }
-        guard !isTwice else { throw .invalid("message in two places") }
+        guard !hasOverlap else { throw .invalid("message in two places") }
     }
 }
 

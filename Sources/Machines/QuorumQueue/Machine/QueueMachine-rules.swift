@@ -8,7 +8,7 @@ extension QueueMachine {
         guard index >= rulesIndex else { return }
         rulesIndex = index
         self.rules = rules
-        if rules.limits.rate == 0 { service.throttle.bucket = TokenBucket() }
+        if rules.limits.rate == 0 { rotation.throttle.bucket = TokenBucket() }
         if backlog.ready.hasGroups || rules.limits.grouping != 0 {
             backlog.ready.groups.configure(rules, version: version, at: appliedIndex, time: time.milliseconds)
         }
@@ -39,24 +39,24 @@ extension QueueMachine {
             case let insertion = Insertion(count: count, length: Int(state.length), isDelayed: options.delay ?? 0 > 0),
             !admits(insertion, from: index, into: &effects)
         {
-            let refused = MessageRun(first: first, count: UInt16(count), state: state)
-            refuse(refused, options, at: index, through: context.sequence - 1, into: &effects)
+            let refusedRun = MessageRun(first: first, count: UInt16(count), state: state)
+            refuse(refusedRun, options, at: index, through: context.sequence - 1, into: &effects)
             return false
         }
         if let delay = options.delay, delay > 0 {
             state.priority = priority
-            let delayed = MessageRun(first: first, count: UInt16(count), state: state)
+            let delayedRun = MessageRun(first: first, count: UInt16(count), state: state)
             // Delayed messages do not count against the limits, but a full queue rejects them, unless their sender
             // keeps rejected messages (`isKept`) or they must be stored (`isAdmitted`).
-            let isChecked = behaviour.limitsDelayedMessages && !options.isKept && !options.isAdmitted
-            if isChecked && freeCapacity(for: state, isDeadLetter: options.isDeadLetter) == 0 {
+            let isLimitChecked = behaviour.limitsDelayedMessages && !options.isKept && !options.isAdmitted
+            if isLimitChecked && freeCapacity(for: state, isDeadLetter: options.isDeadLetter) == 0 {
                 makeRoom(into: &effects)
                 guard freeCapacity(for: state, isDeadLetter: options.isDeadLetter) > 0 else {
-                    refuse(delayed, options, at: index, through: context.sequence - 1, into: &effects)
+                    refuse(delayedRun, options, at: index, through: context.sequence - 1, into: &effects)
                     return false
                 }
             }
-            backlog.delayed.insert(delayed, due: after(delay))
+            backlog.delayed.insert(delayedRun, due: timeAfter(delay))
             return true
         }
         guard rules.overflow != .dropHead || state.group != 0 && rules.limits.groupMaxLength != 0, !options.isAdmitted
@@ -76,19 +76,19 @@ extension QueueMachine {
             return false
         }
         while rest.count > 0 {
-            var fitting = freeCapacity(for: state, isDeadLetter: options.isDeadLetter)
-            if fitting == 0 {
+            var freeCount = freeCapacity(for: state, isDeadLetter: options.isDeadLetter)
+            if freeCount == 0 {
                 makeRoom(into: &effects)
-                fitting = freeCapacity(for: state, isDeadLetter: options.isDeadLetter)
-                guard fitting > 0 else {
+                freeCount = freeCapacity(for: state, isDeadLetter: options.isDeadLetter)
+                guard freeCount > 0 else {
                     rest.state.priority = priority
                     refuse(rest, options, at: index, through: context.sequence - 1, into: &effects)
                     return false
                 }
             }
-            let taken = min(fitting, Int(rest.count))
-            backlog.ready.append(rest.first, count: taken, state: state, priority: priority)
-            _ = rest.split(at: taken)
+            let takenCount = min(freeCount, Int(rest.count))
+            backlog.ready.append(rest.first, count: takenCount, state: state, priority: priority)
+            _ = rest.split(at: takenCount)
         }
         return true
     }
@@ -106,11 +106,11 @@ extension QueueMachine {
         var state = MessageState.plain
         state.group = options.group
         var lifetime = rules.messageTTL
-        if let own = options.expiration { lifetime = min(own, lifetime ?? own) }
+        if let messageTTL = options.expiration { lifetime = min(messageTTL, lifetime ?? messageTTL) }
         if let lifetime {
             // The TTL starts when the publish delay ends.
-            state.expiry = after(
-                min(options.delay ?? 0, QueueRules.longestTime) + min(lifetime, QueueRules.longestTime))
+            state.expiry = timeAfter(
+                min(options.delay ?? 0, QueueRules.maxDuration) + min(lifetime, QueueRules.maxDuration))
         }
         if rules.maxLengthBytes != nil {
             state.length = UInt32(clamping: run.countedLength)
@@ -121,15 +121,14 @@ extension QueueMachine {
         return state
     }
 
-    private func after(_ milliseconds: UInt64) -> UInt64 {
-        time.milliseconds + min(milliseconds, QueueRules.longestTime)
+    private func timeAfter(_ milliseconds: UInt64) -> UInt64 {
+        time.milliseconds + min(milliseconds, QueueRules.maxDuration)
     }
 
     /// Returns how many more such messages fit into their group and, if it rejects publishes, into the queue.
     ///
     /// Dead letters that wait to be forwarded to the dead-letter exchange count against the limits. They are ignored if
-    /// the new message is itself a dead letter. Otherwise two full queues that dead-letter to each other would
-    /// deadlock.
+    /// the new message is itself a dead letter, or two full queues that dead-letter to each other would deadlock.
     ///
     /// - Parameter old: The ready message that the new one replaces. Only limits whose usage would grow are checked.
     func freeCapacity(for state: MessageState, isDeadLetter: Bool = false, replacing old: MessageState? = nil) -> Int {
@@ -140,7 +139,7 @@ extension QueueMachine {
         guard rules.overflow != .dropHead else { return capacity }
         let countsDeadLetters =
             (rules.hasDeadLetterExchange || !behaviour.ignoresParkedForLimit)
-            && !(isDeadLetter && behaviour.admitsDeadLettersPastOwn)
+            && !(isDeadLetter && behaviour.ignoresOwnDeadLettersForLimit)
         let blocked = backlog.deadLetters.blocked.excess(over: deadLetterSlot.map { Int(consumers[$0].prefetch) } ?? 0)
         let deadLetterCount = countsDeadLetters ? backlog.deadLetters.count + blocked.count : 0
         let deadLetterBytes = countsDeadLetters ? backlog.deadLetters.bytes + blocked.bytes : 0
@@ -172,9 +171,9 @@ extension QueueMachine {
     // MARK: Time
 
     /// Ends pauses, releases delayed messages and expires messages, as of the new log entry's timestamp.
-    mutating func wake() {
-        if time.milliseconds >= service.nextResume { resumeConsumers() }
-        if time.milliseconds >= service.throttle.pausedUntil { service.throttle.pausedUntil = 0 }
+    mutating func processTimeouts() {
+        if time.milliseconds >= rotation.nextResume { resumeConsumers() }
+        if time.milliseconds >= rotation.throttle.pausedUntil { rotation.throttle.pausedUntil = 0 }
         if backlog.ready.hasGroups { backlog.ready.advanceGroups(to: time.milliseconds) }
         if backlog.reserved.count | backlog.jobs.count | publishers.receipts.count != 0 {
             backlog.expireRecords(at: time.milliseconds, planted)
@@ -182,9 +181,9 @@ extension QueueMachine {
         }
         while let run = backlog.delayed.pop(due: time.milliseconds) {
             if !planted(.retryFreesSlot) { backlog.ready.endDelay(of: run) }
-            scratch.returning.append(run)
+            scratch.runsToRequeue.append(run)
         }
-        if !scratch.returning.isEmpty { backlog.ready.insert(&scratch.returning) }
+        if !scratch.runsToRequeue.isEmpty { backlog.ready.insert(&scratch.runsToRequeue) }
         expire()
     }
 
@@ -198,7 +197,7 @@ extension QueueMachine {
 
     /// When the next TTL, delay, reservation, pause or wait for a rate ends. The leader then proposes a `tick` command.
     public var nextTimeout: WallTime? {
-        var next = min(backlog.nextTimeout, min(service.nextResume, service.throttle.wakeAt))
+        var next = min(backlog.nextTimeout, min(rotation.nextResume, rotation.throttle.wakeAt))
         next = min(next, backlog.jobs.nextCleanUp(after: time.milliseconds))
         next = min(next, publishers.receipts.nextCleanUp(after: time.milliseconds))
         return next == MessageState.never ? nil : WallTime(milliseconds: next)
@@ -207,7 +206,7 @@ extension QueueMachine {
     // MARK: Length
 
     /// Under `dropHead`, drops or dead-letters messages from the head until the queue is within its length limits.
-    mutating func trim() {
+    mutating func enforceLengthLimits() {
         guard rules.overflow == .dropHead else { return }
         if let limit = rules.maxLength {
             while backlog.ready.count > Int(clamping: limit),
@@ -225,24 +224,24 @@ extension QueueMachine {
 
     // MARK: Requeueing
 
-    /// Requeues the messages in `scratch.returning` at their original positions, at once or after a retry delay. Dead
+    /// Requeues the messages in `scratch.runsToRequeue` at their original positions, at once or after a retry delay. Dead
     /// letters and messages over the delivery limit join the queue's dead letters instead.
     ///
     /// - Parameters:
     ///   - due: the time of redelivery, which overrides the queue's retry delay.
     ///   - getter: the session's `basic.get` pseudo-consumer. It has no prefetch limit, so it pauses during a back-off.
-    mutating func requeueReturning(_ reason: ReturnReason, until due: WallTime? = nil, getter: Int? = nil) {
-        let asked = due.map { $0.milliseconds - min($0.milliseconds, time.milliseconds) }
-        var kept: [MessageRun] = []
-        swap(&kept, &scratch.returning)
-        var dead: [MessageRun] = []
+    mutating func requeueCollectedMessages(_ reason: ReturnReason, until due: WallTime? = nil, getter: Int? = nil) {
+        let requestedDelay = due.map { $0.milliseconds - min($0.milliseconds, time.milliseconds) }
+        var requeuedRuns: [MessageRun] = []
+        swap(&requeuedRuns, &scratch.runsToRequeue)
+        var deadLetterRuns: [MessageRun] = []
         // A sole consumer that nacks a message gets no other message until the retry, so its back-off is capped.
         let waitsForRetry =
-            behaviour.backsOffOnlySerialConsumers && !kept.isEmpty
-            && (getter == nil ? servesOneAtATime : attachedConsumers == 0)
-        kept.removeAll { run in
+            behaviour.backsOffOnlySerialConsumers && !requeuedRuns.isEmpty
+            && (getter == nil ? hasSingleSerialConsumer : attachedConsumerCount == 0)
+        requeuedRuns.removeAll { run in
             if run.state.death != nil {
-                dead.append(run)
+                deadLetterRuns.append(run)
             } else if let limit = rules.deliveryLimit, run.state.deliveryCount > limit {
                 guard behaviour.extendsDefaultDeliveryLimit,
                     rules.allowsExtraFailure(run.state, reason, hasShortRetries: waitsForRetry)
@@ -252,37 +251,41 @@ extension QueueMachine {
                 }
                 // Past the default limit, restart the back-off without the cap, and let later messages be delivered.
                 let failures = run.state.deliveryCount - QueueRules.extraFailures
-                guard let delay = asked ?? rules.retryDelay(after: failures, reason), delay > 0 else { return false }
-                backlog.delayed.insert(run, due: after(delay))
-            } else if asked != 0, var delay = asked ?? rules.retryDelay(after: run.state.deliveryCount, reason) {
+                guard let delay = requestedDelay ?? rules.retryDelay(after: failures, reason), delay > 0 else {
+                    return false
+                }
+                backlog.delayed.insert(run, due: timeAfter(delay))
+            } else if requestedDelay != 0,
+                var delay = requestedDelay ?? rules.retryDelay(after: run.state.deliveryCount, reason)
+            {
                 // A message group keeps its own order, so its back-off need not block the whole queue.
                 var isBackOff =
                     behaviour.backsOffInOrder && due == nil && rules.delayedRetry == .refused && run.state.group == 0
                 if isBackOff && behaviour.backsOffOnlySerialConsumers && !rules.singleActiveConsumer {
                     isBackOff = waitsForRetry
-                    if isBackOff { delay = min(delay, DelayedRetryRule.longestHold) }
+                    if isBackOff { delay = min(delay, DelayedRetryRule.maxBlockingBackOff) }
                 }
                 if run.state.isGroupRetry && !planted(.retryFreesSlot) {
                     backlog.ready.groups.adjustSlots(of: run.state.group, retrying: Int(run.count))
                 }
                 if due == nil && rules.delayedRetryJitter != 0 {
                     backlog.delayed.insert(
-                        run, due: after(delay), jitter: delay * UInt64(rules.delayedRetryJitter) / 100)
+                        run, due: timeAfter(delay), jitter: delay * UInt64(rules.delayedRetryJitter) / 100)
                 } else {
-                    backlog.delayed.insert(run, due: after(delay), isBackOff: isBackOff)
+                    backlog.delayed.insert(run, due: timeAfter(delay), isBackOff: isBackOff)
                 }
                 if isBackOff, let getter {
-                    consumers[getter].pausedUntil = max(consumers[getter].pausedUntil, after(delay))
-                    service.recordPause(until: consumers[getter].pausedUntil)
+                    consumers[getter].pausedUntil = max(consumers[getter].pausedUntil, timeAfter(delay))
+                    rotation.recordPause(until: consumers[getter].pausedUntil)
                 }
             } else {
                 return false
             }
             return true
         }
-        backlog.deadLetters.prepend(dead)
-        backlog.ready.insert(&kept)
-        swap(&kept, &scratch.returning)
+        backlog.deadLetters.prepend(deadLetterRuns)
+        backlog.ready.insert(&requeuedRuns)
+        swap(&requeuedRuns, &scratch.runsToRequeue)
     }
 }
 

@@ -3,12 +3,13 @@ extension QueueMachine {
     /// Seals the queue if the conditions hold. It then accepts no new session commands, and awaits deletion.
     mutating func seal(_ conditions: SealConditions) -> Outcome {
         let requiresEmpty = conditions.contains(.ifEmpty)
-        let unforwarded = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedDeadLetters : 0
-        let unready = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
-        let (waiting, others) = requiresEmpty ? (messagesReady, unready) : (0, unforwarded)
-        let users = conditions.contains(.ifUnused) ? attachedConsumers : 0
-        guard waiting + others + users == 0 else {
-            return .inUse(ready: UInt64(waiting), others: UInt64(others), consumers: UInt64(users))
+        let unforwardedCount = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedDeadLetters : 0
+        let unreadyCount = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
+        let (blockingReady, blockingOthers) = requiresEmpty ? (messagesReady, unreadyCount) : (0, unforwardedCount)
+        let blockingConsumers = conditions.contains(.ifUnused) ? attachedConsumerCount : 0
+        guard blockingReady + blockingOthers + blockingConsumers == 0 else {
+            return .inUse(
+                ready: UInt64(blockingReady), others: UInt64(blockingOthers), consumers: UInt64(blockingConsumers))
         }
         isSealed = true
         return .sealed(ready: UInt64(messagesReady))

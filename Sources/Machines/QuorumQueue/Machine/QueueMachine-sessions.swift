@@ -1,5 +1,6 @@
 import Primitives
 
+// Client sessions. `planted` tests for a bug that the simulator injects, and is always false in a server.
 extension QueueMachine.CommandContext {
     /// Applies or refuses a session command. For a duplicate, it repeats the recorded outcome.
     ///
@@ -10,7 +11,7 @@ extension QueueMachine.CommandContext {
     ) {
         if isRefused { return }
         if sessionIndex == nil, command != .open, machine.planted(.opensUnknownSessions) {
-            sessionIndex = machine.revive(id, lastApplied: sequence - 1)
+            sessionIndex = machine.reopenSession(id, lastApplied: sequence - 1)
         }
         guard let sessionIndex else {
             // A queue that awaits deletion does not reply. The sender is notified when the queue is deleted.
@@ -26,12 +27,12 @@ extension QueueMachine.CommandContext {
             }
             return
         }
-        let accepted = admit(command.count, at: sessionIndex, of: &machine, into: &effects)
-        if accepted == 0 { return }
+        let newCommandCount = checkSequence(command.count, at: sessionIndex, of: &machine, into: &effects)
+        if newCommandCount == 0 { return }
         invariant(
-            machine.scratch.returning.isEmpty && machine.scratch.failing.isEmpty,
+            machine.scratch.runsToRequeue.isEmpty && machine.scratch.failedRunsToRequeue.isEmpty,
             "the previous command has requeued all messages that it took")
-        if machine.service.reservingSlot != nil { machine.endReservation(before: command, from: id) }
+        if machine.rotation.reservingSlot != nil { machine.endReservation(before: command, from: id) }
         machine.prepare(for: command, into: &effects)
         switch command {
         case .enqueue(var run) where run.options.isLinked:
@@ -47,14 +48,15 @@ extension QueueMachine.CommandContext {
             }
         case .enqueue(let run)
         where machine.isStream || machine.stream != nil && entry.hasCopiedChunks(run, messages.bodiesEnd):
-            machine.appendToStream(run, last: accepted, endingAt: messages.bodiesEnd, of: entry)
-        case .stream(let embedded):
-            guard !machine.apply(embedded, from: id, of: entry) else { break }
+            machine.appendToStream(run, last: newCommandCount, endingAt: messages.bodiesEnd, of: entry)
+        case .stream(let streamCommand):
+            guard !machine.apply(streamCommand, from: id, of: entry) else { break }
             machine.record(.consumerRefused(.limit), at: sessionIndex, sequence: sequence - 1, into: &effects)
         case .enqueue(let run):
-            let first = Position(index: machine.appliedIndex, ordinal: messages.ordinal + run.count - accepted)
+            let first = Position(index: machine.appliedIndex, ordinal: messages.ordinal + run.count - newCommandCount)
             guard let id = run.options.publishingID else {
-                machine.enqueue(run, first, count: accepted, of: entry, in: self, at: sessionIndex, into: &effects)
+                machine.enqueue(
+                    run, first, count: newCommandCount, of: entry, in: self, at: sessionIndex, into: &effects)
                 break
             }
             let floor = run.floor(in: entry, version: machine.version)
@@ -62,18 +64,19 @@ extension QueueMachine.CommandContext {
             let isDeadLetter = run.options.isDeadLetter
             // Record a dead letter as accepted if this full queue dead-lettered it again: its source resends it only
             // after a failover, and that copy is a duplicate.
-            if machine.enqueue(run, first, count: accepted, of: entry, in: self, at: sessionIndex, into: &effects)
+            if machine.enqueue(
+                run, first, count: newCommandCount, of: entry, in: self, at: sessionIndex, into: &effects)
                 || isDeadLetter && machine.behaviour.numbersDeadLetters
                     && machine.sessions[sessionIndex].outcomes.last?.outcome == .rejected(.deadLettered)
             {
-                if isDeadLetter && machine.publishers.mayHaveForgotten(id) { machine.traffic.recordUnchecked(1) }
+                if isDeadLetter && machine.publishers.mayHaveEvicted(id) { machine.traffic.recordPossibleDuplicates(1) }
                 machine.publishers.recordAccepted(
                     id, at: machine.appliedIndex, version: machine.version, isDeadLetter: isDeadLetter, floor: floor)
             } else {
                 machine.publishers.recordRefused(id, at: machine.appliedIndex, version: machine.version, floor: floor)
             }
         case .transactionPart(let part):
-            let outcome = machine.judge(part, from: sessionIndex, entry, into: &effects)
+            let outcome = machine.decideAdmission(part, from: sessionIndex, entry, into: &effects)
             machine.record(outcome, at: sessionIndex, sequence: sequence - 1, into: &effects)
         case .close:
             machine.close(at: sessionIndex)
@@ -90,50 +93,53 @@ extension QueueMachine.CommandContext {
 
     /// Checks the sequence numbers of `count` commands, and returns how many at the end are new. The earlier ones are
     /// duplicates, whose recorded outcomes are reported again.
-    private mutating func admit(
+    private mutating func checkSequence(
         _ count: Int, at sessionIndex: Int, of machine: inout QueueMachine, into effects: inout [QueueEffect]
     ) -> Int {
         invariant(machine.sessions[sessionIndex].id == id, "the cached session index is still valid")
-        let expected = machine.sessions[sessionIndex].lastApplied + 1
+        let expectedSequence = machine.sessions[sessionIndex].lastApplied + 1
         let first = sequence
         // A queue that awaits deletion ignores new commands. Their senders are notified once it is deleted.
-        if machine.isSealed && first + UInt64(count) > expected {
+        if machine.isSealed && first + UInt64(count) > expectedSequence {
             isRefused = true
             return 0
         }
-        guard first <= expected else {
+        guard first <= expectedSequence else {
             isRefused = true
-            effects.append(.outOfSequence(id, expected: expected))
+            effects.append(.outOfSequence(id, expected: expectedSequence))
             return 0
         }
         sequence += UInt64(count)
-        if first < expected {
-            machine.repeatOutcomes(at: sessionIndex, from: first, before: min(sequence, expected), into: &effects)
+        if first < expectedSequence {
+            machine.repeatOutcomes(
+                at: sessionIndex, from: first, before: min(sequence, expectedSequence), into: &effects)
         }
-        var accepted = 0
-        if sequence > expected {
-            accepted = Int(sequence - expected)
+        var newCommandCount = 0
+        if sequence > expectedSequence {
+            newCommandCount = Int(sequence - expectedSequence)
             machine.sessions[sessionIndex].lastApplied = sequence - 1
-        } else if machine.planted(.repeatsNewest) && sequence == expected {
-            accepted = count
+        } else if machine.planted(.repeatsNewest) && sequence == expectedSequence {
+            newCommandCount = count
         }
-        machine.touch(sessionIndex)
-        return accepted
+        machine.scheduleConfirmation(sessionIndex)
+        return newCommandCount
     }
 }
 
 extension QueueMachine {
     /// Schedules a report of the session's last applied sequence number for the end of the current log entry.
-    mutating func touch(_ sessionIndex: Int) {
-        if sessions[sessionIndex].touchedBy == appliedIndex {
+    mutating func scheduleConfirmation(_ sessionIndex: Int) {
+        if sessions[sessionIndex].lastCommandEntry == appliedIndex {
             invariant(
-                scratch.touched[sessions[sessionIndex].touchedIndex].session == sessions[sessionIndex].id,
+                scratch.pendingConfirmations[sessions[sessionIndex].confirmationIndex].session
+                    == sessions[sessionIndex].id,
                 "a confirmation goes to the session whose commands were applied")
-            scratch.touched[sessions[sessionIndex].touchedIndex].through = sessions[sessionIndex].lastApplied
+            scratch.pendingConfirmations[sessions[sessionIndex].confirmationIndex].through =
+                sessions[sessionIndex].lastApplied
         } else {
-            sessions[sessionIndex].touchedBy = appliedIndex
-            sessions[sessionIndex].touchedIndex = scratch.touched.count
-            scratch.touched.append((sessions[sessionIndex].id, sessions[sessionIndex].lastApplied))
+            sessions[sessionIndex].lastCommandEntry = appliedIndex
+            sessions[sessionIndex].confirmationIndex = scratch.pendingConfirmations.count
+            scratch.pendingConfirmations.append((sessions[sessionIndex].id, sessions[sessionIndex].lastApplied))
         }
     }
 
@@ -153,17 +159,17 @@ extension QueueMachine {
         -> SessionRefusal?
     {
         guard raiseIncarnation(of: id.gateway.node, to: id.incarnation, into: &effects) else { return .stale }
-        guard raiseOpened(id) else { return .stale }
+        guard recordHighestSessionID(id) else { return .stale }
         guard sessions.count < settings.sessionLimit else { return .limit }
         let sessionIndex = sessionIndex(of: id)
         sessions.insert(Session(id: id, lastApplied: 1), at: sessionIndex)
         context.sessionIndex = sessionIndex
-        touch(sessionIndex)
+        scheduleConfirmation(sessionIndex)
         return nil
     }
 
     /// Records `id` as the highest session ID that its sender has opened. Returns false if it is not the highest.
-    private mutating func raiseOpened(_ id: SessionID) -> Bool {
+    private mutating func recordHighestSessionID(_ id: SessionID) -> Bool {
         var at = 0
         while at < gateways.count && gateways[at].id < id.gateway { at += 1 }
         if at < gateways.count && gateways[at].id == id.gateway {
@@ -182,13 +188,13 @@ extension QueueMachine {
         let hadConsumers = !sessions[sessionIndex].consumers.isEmpty
         release(at: sessionIndex)
         sessions.remove(at: sessionIndex)
-        if hadConsumers { sweep() }
+        if hadConsumers { cleanUpClosedSessions() }
     }
 
-    /// Deletes a closing session's consumers and collects their unsettled messages, which `sweep` must then requeue.
+    /// Deletes a closing session's consumers and collects their unsettled messages, which `cleanUpClosedSessions` must then requeue.
     mutating func release(at sessionIndex: Int) {
         for consumer in sessions[sessionIndex].consumers {
-            takeLost(from: Int(consumer.slot))
+            takeFromLostConsumer(from: Int(consumer.slot))
             free(Int(consumer.slot))
         }
         sessions[sessionIndex].consumers = []
@@ -196,10 +202,10 @@ extension QueueMachine {
     }
 
     /// Requeues the messages of closed sessions, and removes their consumers from the round-robin order.
-    mutating func sweep() {
-        requeueLost()
-        let all = consumers
-        service.remove { all[Int($0)].isGone }
+    mutating func cleanUpClosedSessions() {
+        requeueFromLostConsumers()
+        let consumersCopy = consumers
+        rotation.remove { consumersCopy[Int($0)].isGone }
         if freeSlots.count == consumers.count {
             consumers = []
             freeSlots = []
@@ -207,7 +213,7 @@ extension QueueMachine {
     }
 
     /// Reopens a closed session. Only the simulator's injected bug `opensUnknownSessions` calls it.
-    fileprivate mutating func revive(_ id: SessionID, lastApplied: UInt64) -> Int {
+    fileprivate mutating func reopenSession(_ id: SessionID, lastApplied: UInt64) -> Int {
         let sessionIndex = sessionIndex(of: id)
         sessions.insert(Session(id: id, lastApplied: lastApplied), at: sessionIndex)
         return sessionIndex

@@ -37,16 +37,16 @@ extension QueueMachine {
                 .encode(into: &writer)
         }
         for session in sessions { encode(session, into: &writer) }
-        encodeService(into: &writer)
+        encodeRoundRobin(into: &writer)
         backlog.encode(version: version, into: &writer)
         publishers.encode(version: version, into: &writer)
-        if behaviour.storesSeal { writer.write((isSealed ? 1 : 0) as UInt8) }
+        if behaviour.snapshotsSealedFlag { writer.write((isSealed ? 1 : 0) as UInt8) }
         if behaviour.numbersDeadLetters { writer.writeVarint(deadLetterNumbers.next) }
         deadLetterNumbers.encodeSection(into: &writer)
         publishers.links.encode(into: &writer)
         backlog.annotations.encode(into: &writer)
         backlog.deadLetters.blocked.encodeSection(into: &writer)
-        service.throttle.encodeSection(into: &writer)
+        rotation.throttle.encodeSection(into: &writer)
         backlog.encodeSections(into: &writer)
         publishers.receipts.encodeSection(.receipts, into: &writer)
         if backlog.ready.hasGroups { backlog.ready.groups.encodeSection(into: &writer) }
@@ -60,13 +60,13 @@ extension QueueMachine {
         writer.write((session.isSuspended ? 1 : 0) as UInt8)
         writer.writeVarint(UInt64(session.outcomes.count))
         var last = session.lowWater
-        for recorded in session.outcomes {
-            writer.writeVarint(recorded.sequence - last)
-            last = recorded.sequence
-            recorded.outcome.encode(into: &writer)
+        for recordedOutcome in session.outcomes {
+            writer.writeVarint(recordedOutcome.sequence - last)
+            last = recordedOutcome.sequence
+            recordedOutcome.outcome.encode(into: &writer)
         }
         writer.writeVarint(UInt64(session.consumers.count))
-        for known in session.consumers { encode(consumers[Int(known.slot)], into: &writer) }
+        for sessionConsumer in session.consumers { encode(consumers[Int(sessionConsumer.slot)], into: &writer) }
     }
 
     /// Writes a consumer to the snapshot, without the state that can be derived from its session and its options.
@@ -98,21 +98,21 @@ extension QueueMachine {
             writer.writeVarint(run.number - number)
             number = run.end
             // A redelivered message may have a lower log index than the previous delivery, so the difference is signed.
-            run.messages.encode(behind: &index, into: &writer)
+            run.messages.encode(after: &index, into: &writer)
         }
     }
 
     /// Writes the consumers' round-robin order. Indices into `consumers` and empty priority levels differ between
     /// replicas, so consumers are identified by session and number, and empty levels are omitted.
-    private func encodeService(into writer: inout ByteWriter) {
+    private func encodeRoundRobin(into writer: inout ByteWriter) {
         var count: UInt64 = 0
-        for level in service.levels where !level.slots.isEmpty { count += 1 }
+        for level in rotation.levels where !level.slots.isEmpty { count += 1 }
         writer.writeVarint(count)
-        for level in service.levels where !level.slots.isEmpty {
+        for level in rotation.levels where !level.slots.isEmpty {
             writer.write(level.priority)
             writer.writeVarint(UInt64(level.slots.count))
-            for turn in 0..<level.slots.count {
-                let id = consumers[Int(level.slots[turn])].id
+            for position in 0..<level.slots.count {
+                let id = consumers[Int(level.slots[position])].id
                 writer.writeVarint(UInt64(sessionIndex(of: id.session)))
                 writer.writeVarint(UInt64(id.number))
             }
@@ -127,8 +127,8 @@ extension QueueMachine {
         size += backlog.approximateSnapshotSize + publishers.receipts.approximateSnapshotSize
         for session in sessions {
             size += 18 + session.outcomes.count * 4
-            for known in session.consumers {
-                let consumer = consumers[Int(known.slot)]
+            for sessionConsumer in session.consumers {
+                let consumer = consumers[Int(sessionConsumer.slot)]
                 size += 16 + consumer.options.tag.utf8.count + consumer.unsettled.runCount * 7
             }
         }
@@ -138,9 +138,9 @@ extension QueueMachine {
 
 extension MessageRun {
     /// Writes a run of consecutive messages: log index (zigzag delta), first number in the entry, count and state.
-    func encode(behind index: inout UInt64, into writer: inout ByteWriter) {
-        let step = Int64(bitPattern: first.index.rawValue &- index)
-        writer.writeVarint(UInt64(bitPattern: step << 1 ^ step >> 63))
+    func encode(after index: inout UInt64, into writer: inout ByteWriter) {
+        let indexDelta = Int64(bitPattern: first.index.rawValue &- index)
+        writer.writeVarint(UInt64(bitPattern: indexDelta << 1 ^ indexDelta >> 63))
         index = first.index.rawValue
         writer.writeVarint(UInt64(first.ordinal))
         writer.writeVarint(UInt64(count))

@@ -10,41 +10,41 @@ extension QueueMachine {
     var archivesMessages: Bool { stream?.role == .history }
 
     /// The number that clients and operators see as ready messages. For a stream, that is all of its messages.
-    package var listedMessages: Int { isStream ? Int(stream?.messageCount ?? 0) : messagesReady }
+    package var reportedReadyCount: Int { isStream ? Int(stream?.messageCount ?? 0) : messagesReady }
 
     /// Appends the last `count` messages of an enqueue command to the stream. Their bodies end at the offset `end`.
     mutating func appendToStream(_ run: EnqueueRun, last count: Int, endingAt end: Int, of entry: Entry) {
         if let id = run.options.publishingID {
             let floor = run.floor(in: entry, version: version)
             guard !publishers.isDuplicate(id, floor: floor) else { return }
-            if run.options.isDeadLetter && publishers.mayHaveForgotten(id) { traffic.recordUnchecked(1) }
+            if run.options.isDeadLetter && publishers.mayHaveEvicted(id) { traffic.recordPossibleDuplicates(1) }
             publishers.recordAccepted(
                 id, at: appliedIndex, version: version, isDeadLetter: run.options.isDeadLetter, floor: floor)
         }
-        let added = stream?.publish(count: count, length: run.length, at: end - count * run.length, of: entry) ?? 0
-        if isStream { traffic.published += added }
+        let addedCount = stream?.publish(count: count, length: run.length, at: end - count * run.length, of: entry) ?? 0
+        if isStream { traffic.published += addedCount }
     }
 
     mutating func settleIntoArchive(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
-        var settled: [MessageRun] = []
-        consumers[slot].unsettled.remove(numbers) { settled.append($0.messages) }
-        for run in settled {
+        var settledRuns: [MessageRun] = []
+        consumers[slot].unsettled.remove(numbers) { settledRuns.append($0.messages) }
+        for run in settledRuns {
             let first = Int(run.first.ordinal)
             stream?.archive(first..<first + Int(run.count), of: run.first.index)
         }
     }
 
     /// Applies a stream command. Returns false if a stream consumer could not join its consumer group.
-    mutating func apply(_ embedded: EmbeddedStreamCommand, from session: SessionID?, of entry: Entry) -> Bool {
+    mutating func apply(_ streamCommand: EmbeddedStreamCommand, from session: SessionID?, of entry: Entry) -> Bool {
         if stream == nil {
-            switch embedded.command {
+            switch streamCommand.command {
             case .create(let offset) where isEmpty: stream = StreamState(role: .stream, initialOffset: offset)
             case .keepHistory(true): stream = StreamState(role: .history)
             default: return true
             }
             stream?.begin(time: time, term: entry.term, version: version)
         }
-        return stream?.apply(embedded.command, from: session.map { StreamSessionID($0) }) ?? true
+        return stream?.apply(streamCommand.command, from: session.map { StreamSessionID($0) }) ?? true
     }
 
     mutating func endStreamSession(_ session: SessionID) { stream?.endSession(StreamSessionID(session)) }

@@ -12,7 +12,9 @@ package import StreamLog
 public struct QueueMachine: Sendable {
     let settings: QueueSettings
     /// The version of the state machine's behaviour, which the leader raises once all nodes support a newer one.
-    public internal(set) var version: UInt32 { didSet { backlog.ready.delayedWait = behaviour.ordersDueMessagesByAge } }
+    public internal(set) var version: UInt32 {
+        didSet { backlog.ready.dueMessagesKeepLogOrder = behaviour.ordersDueMessagesByAge }
+    }
     package var behaviour: QueueBehaviour { QueueBehaviour(version) }
     public internal(set) var appliedIndex = LogIndex.zero
     /// The highest timestamp of any applied entry. It never decreases.
@@ -29,7 +31,7 @@ public struct QueueMachine: Sendable {
     package internal(set) var backlog = Backlog()
     var publishers = Publishers()
     var deadLetterNumbers = DeadLetterNumbers()
-    var service = ServiceQueue()
+    var rotation = ConsumerRotation()
     /// The open client sessions, by ascending ID.
     var sessions: [Session] = []
     /// All consumers. A consumer's index here, its *slot*, is stable until it is freed, but differs between replicas.
@@ -41,8 +43,8 @@ public struct QueueMachine: Sendable {
     /// The number of messages that consumers hold unsettled.
     var unsettledCount = 0
     /// The number of consumers, including detached ones that hold messages, but no `basic.get` pseudo-consumers.
-    var knownConsumers = 0
-    var attachedConsumers = 0
+    var registeredConsumerCount = 0
+    var attachedConsumerCount = 0
     /// How many consumers have attached since this instance was created. Not replicated.
     public internal(set) var attachments: UInt64 = 0
     /// Message counters since this instance was created. Not replicated.
@@ -61,11 +63,11 @@ public struct QueueMachine: Sendable {
     /// Reusable buffers, which are not part of the replicated state.
     struct Scratch: Sendable {
         /// The sessions with commands in the log entry being applied, in order of appearance; empty between entries.
-        var touched: [(session: SessionID, through: UInt64)] = []
+        var pendingConfirmations: [(session: SessionID, through: UInt64)] = []
         /// The messages that the current command is about to requeue; empty between commands.
-        var returning: [MessageRun] = []
+        var runsToRequeue: [MessageRun] = []
         /// The messages of lost consumers that are about to be requeued as failed deliveries; empty between commands.
-        var failing: [MessageRun] = []
+        var failedRunsToRequeue: [MessageRun] = []
         /// The delivery number of the last recalled dead letter, at which the search for the next one begins.
         var lastRecalled: UInt64 = 0
     }
@@ -99,7 +101,7 @@ public struct QueueMachine: Sendable {
     public init(settings: QueueSettings = QueueSettings()) {
         self.settings = settings
         self.version = settings.version
-        backlog.ready.delayedWait = behaviour.ordersDueMessagesByAge
+        backlog.ready.dueMessagesKeepLogOrder = behaviour.ordersDueMessagesByAge
     }
 
     /// Applies a committed entry and appends the effects for the leader to perform. Entries must arrive in log order.
@@ -113,27 +115,32 @@ public struct QueueMachine: Sendable {
             return
         }
         appliedIndex = entry.index
-        time = max(time, min(entry.header.timestamp, QueueMachine.latestTime))
+        time = max(time, min(entry.header.timestamp, QueueMachine.maxTimestamp))
         stream?.begin(time: time, term: entry.term, version: version)
         guard entry.header.kind == .commands else {
             if behaviour.numbersDeadLetters { deadLetterNumbers.skip(at: entry, time: time) }
-            if entry.header.kind == .noop { reserveAhead() }
+            if entry.header.kind == .noop { reserveLookaheadMessages() }
             return
         }
-        invariant(scratch.touched.isEmpty, "the previous entry has confirmed all of its sessions' commands")
+        invariant(
+            scratch.pendingConfirmations.isEmpty, "the previous entry has confirmed all of its sessions' commands")
         let formerlyActive = activeCreditConsumer
-        wake()
+        processTimeouts()
         entry.headers.withUnsafeBytes { apply($0, of: entry, into: &effects) }
-        for touch in scratch.touched { effects.append(.applied(touch.session, through: touch.through)) }
-        scratch.touched.removeAll(keepingCapacity: scratch.touched.capacity <= 64)
-        processArrivals(into: &effects)
+        for report in scratch.pendingConfirmations { effects.append(.applied(report.session, through: report.through)) }
+        scratch.pendingConfirmations.removeAll(keepingCapacity: scratch.pendingConfirmations.capacity <= 64)
+        deliverAndEnforceLimits(into: &effects)
         if deadLetterNumbers.next == 0 && behaviour.numbersDeadLetters { deadLetterNumbers.skip(at: entry, time: time) }
-        while serveDeadLetters(into: &effects) { processArrivals(into: &effects) }
-        if isLimited || backlog.ready.hasGroups { scheduleWake() } else { service.throttle.wakeAt = MessageState.never }
-        reportActivity(formerly: formerlyActive, into: &effects)
-        precondition(scratch.returning.isEmpty && scratch.failing.isEmpty, "messages were not requeued")
+        while serveDeadLetters(into: &effects) { deliverAndEnforceLimits(into: &effects) }
+        if isLimited || backlog.ready.hasGroups {
+            scheduleNextTick()
+        } else {
+            rotation.throttle.wakeAt = MessageState.never
+        }
+        reportActiveConsumerChange(formerly: formerlyActive, into: &effects)
+        precondition(scratch.runsToRequeue.isEmpty && scratch.failedRunsToRequeue.isEmpty, "messages were not requeued")
         precondition(unsettledCount >= 0, "more messages were settled than delivered")
-        invariant(exclusiveSlot == nil || attachedConsumers == 1, "an exclusive consumer is the only one")
+        invariant(exclusiveSlot == nil || attachedConsumerCount == 1, "an exclusive consumer is the only one")
         invariant(activeSlot == nil || rules.singleActiveConsumer, "only that rule makes a single consumer active")
         invariant(
             deadLetterSlot != nil || backlog.deadLetters.blocked.count == 0,
@@ -141,17 +148,17 @@ public struct QueueMachine: Sendable {
     }
 
     /// Delivers ready messages, then enforces TTLs and length limits.
-    private mutating func processArrivals(into effects: inout [QueueEffect]) {
+    private mutating func deliverAndEnforceLimits(into effects: inout [QueueEffect]) {
         serve(into: &effects)
         expire()
-        trim()
+        enforceLengthLimits()
     }
 
     /// Delivers messages and enforces TTLs and limits early, before a command such as `get` that must see the result.
     mutating func prepare(for command: Command, into effects: inout [QueueEffect]) {
         guard behaviour.servesBeforeQueries else { return }
         switch command {
-        case .get, .take, .peek, .purge, .seal, .serve: processArrivals(into: &effects)
+        case .get, .take, .peek, .purge, .seal, .serve: deliverAndEnforceLimits(into: &effects)
         default: break
         }
     }
@@ -175,11 +182,11 @@ public struct QueueMachine: Sendable {
                 return
             }
             if case .session(let id, let first, let lowWater) = command {
-                context = begin(id, first: first, lowWater: lowWater)
+                context = makeContext(id, first: first, lowWater: lowWater)
                 context?.meanLength = meanLength
             } else if command.isLeaderOnly {
                 context = nil
-                apply(leaders: command, of: entry, into: &effects)
+                apply(leaderCommand: command, of: entry, into: &effects)
             } else {
                 let firstOrdinal = ordinal
                 if case .enqueue(let run) = command {
@@ -221,7 +228,7 @@ public struct QueueMachine: Sendable {
         return count == 0 || longest > 2 * shortest ? nil : UInt32(clamping: (bytes + count / 2) / count)
     }
 
-    private mutating func begin(_ id: SessionID, first: UInt64, lowWater: UInt64) -> CommandContext {
+    private mutating func makeContext(_ id: SessionID, first: UInt64, lowWater: UInt64) -> CommandContext {
         let sessionIndex = sessionIndex(of: id)
         let isKnown = sessionIndex < sessions.count && sessions[sessionIndex].id == id
         if isKnown { sessions[sessionIndex].raiseLowWater(to: lowWater) }
@@ -236,10 +243,10 @@ public struct QueueMachine: Sendable {
     /// Delivers ready messages to eligible consumers. The only consumer at a priority gets many messages at once.
     /// Several consumers at the same priority get one message each, round-robin.
     mutating func serve(into effects: inout [QueueEffect]) {
-        if rules.singleActiveConsumer { return serveActive(into: &effects) }
+        if rules.singleActiveConsumer { return serveSingleActiveConsumer(into: &effects) }
         var maxUnsettled = backlog.delayed.backOffCount == 0 ? Int.max : unsettledCount + creditDuringBackOff
-        if isLimited { maxUnsettled = min(maxUnsettled, unsettledCount + allowance) }
-        while hasMessage(), unsettledCount < maxUnsettled, let next = service.popFirst(planted) {
+        if isLimited { maxUnsettled = min(maxUnsettled, unsettledCount + deliveryAllowance) }
+        while hasMessage(), unsettledCount < maxUnsettled, let next = rotation.popFirst(planted) {
             let slot = Int(next.slot)
             guard consumers[slot].isEligible else {
                 consumers[slot].isQueued = false
@@ -248,7 +255,7 @@ public struct QueueMachine: Sendable {
             let limit = next.isAlone ? min(consumers[slot].credit, maxUnsettled - unsettledCount) : 1
             assign(to: slot, limit: limit, into: &effects)
             if consumers[slot].credit > 0 {
-                service.append(next.slot, priority: consumers[slot].options.priority)
+                rotation.append(next.slot, priority: consumers[slot].options.priority)
             } else {
                 consumers[slot].isQueued = false
             }
@@ -268,15 +275,15 @@ public struct QueueMachine: Sendable {
             "a consumer gets messages only while it is reachable and has credit")
         guard var run = backlog.ready.assign(limit: limit) else { return }
         if run.state.losses > 0 { run = isolateIfPoisonous(run, at: slot) }
-        if rules.limits.rate != 0, let pace = rules.limits.queuePace,
+        if rules.limits.rate != 0, let rateLimit = rules.limits.queueRateLimit,
             !(run.state.redelivered && planted(.redeliveriesAreFree))
         {
-            service.throttle.bucket.spend(Int(run.count), at: time.milliseconds, pace)
+            rotation.throttle.bucket.spend(Int(run.count), at: time.milliseconds, rateLimit)
         }
-        give(run, to: slot, into: &effects)
+        recordDelivery(run, to: slot, into: &effects)
     }
 
-    mutating func give(_ messages: MessageRun, to slot: Int, into effects: inout [QueueEffect]) {
+    mutating func recordDelivery(_ messages: MessageRun, to slot: Int, into effects: inout [QueueEffect]) {
         invariant(!consumers[slot].isGone && messages.count > 0, "a delivery has a consumer and a message")
         invariant(
             (messages.state.death != nil) == (slot == deadLetterSlot),
@@ -287,9 +294,9 @@ public struct QueueMachine: Sendable {
         unsettledCount += Int(run.count)
         if slot != deadLetterSlot {
             if backlog.jobs.count > 0 && !planted(.deliveryKeepsKey) {
-                backlog.jobs.endWait(of: messages, remembering: true)
+                backlog.jobs.endWaiting(of: messages, remembering: true)
             }
-            if let other = service.reservingSlot { consumers[other].lookahead.isOvertaken = true }
+            if let reservingSlot = rotation.reservingSlot { consumers[reservingSlot].lookahead.hasLaterDelivery = true }
             traffic.delivered += UInt64(run.count)
             if consumers[slot].options.autoAck { traffic.toAutoAckConsumers += UInt64(run.count) }
             if messages.state.redelivered { traffic.redelivered += UInt64(run.count) }

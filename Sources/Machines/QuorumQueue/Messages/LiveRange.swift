@@ -23,21 +23,21 @@ extension QueueMachine {
     /// All messages that are still in the queue, including unsettled ones, ordered by `place` or else by ID. Takes time
     /// and memory in proportion to the number of log entries that contain them.
     public var liveRanges: [LiveRange] {
-        var dues: [MessageID: UInt64] = [:]
-        backlog.delayed.runs.forEachItem { dues[$0.run.first.messageID] = $0.rank }
+        var dueTimes: [MessageID: UInt64] = [:]
+        backlog.delayed.runs.forEachItem { dueTimes[$0.run.first.messageID] = $0.rank }
         backlog.reserved.all.forEach {
-            if $0.message.status == .delayed { dues[$0.position.messageID] = $0.message.due }
+            if $0.message.status == .delayed { dueTimes[$0.position.messageID] = $0.message.due }
         }
-        var found: [LiveRange] = []
+        var ranges: [LiveRange] = []
         // Interleaved groups yield one range per message. Merge the ranges of each entry to keep the result small.
         var bitmaps: [LogIndex: [UInt64]] = [:]
         forEachLive { index, ordinals in
             let first = UInt16(truncatingIfNeeded: ordinals.lowerBound)
-            let due = dues.isEmpty ? nil : dues[MessageID(index: index, ordinal: first)]
+            let due = dueTimes.isEmpty ? nil : dueTimes[MessageID(index: index, ordinal: first)]
             guard due != nil || !backlog.ready.hasGroups else {
-                return mark(ordinals, in: &bitmaps[index, default: []])
+                return setBits(ordinals, in: &bitmaps[index, default: []])
             }
-            found.append(
+            ranges.append(
                 LiveRange(
                     index: index, firstOrdinal: first, count: UInt16(truncatingIfNeeded: ordinals.count),
                     due: WallTime(milliseconds: due ?? 0)))
@@ -46,30 +46,30 @@ extension QueueMachine {
             var start = 0
             for end in 0...words.count * 64 where end / 64 == words.count || words[end / 64] >> (end % 64) & 1 == 0 {
                 if end > start {
-                    found.append(
+                    ranges.append(
                         LiveRange(index: index, firstOrdinal: UInt16(start), count: UInt16(end - start), due: .zero))
                 }
                 start = end + 1
             }
         }
         if backlog.hasInheritedPlaces {
-            let whole = found
-            found = []
-            for range in whole {
+            let unsplitRanges = ranges
+            ranges = []
+            for range in unsplitRanges {
                 backlog.ready.places.split(range.ordinals, of: range.index) { ordinals, place in
-                    found.append(
+                    ranges.append(
                         LiveRange(
                             index: range.index, firstOrdinal: UInt16(ordinals.lowerBound),
                             count: UInt16(ordinals.count), due: range.due, place: place?.messageID))
                 }
             }
         }
-        found.sort { $0.place ?? $0.firstID < $1.place ?? $1.firstID }
-        return found
+        ranges.sort { $0.place ?? $0.firstID < $1.place ?? $1.firstID }
+        return ranges
     }
 }
 
-private func mark(_ ordinals: Range<Int>, in words: inout [UInt64]) {
+private func setBits(_ ordinals: Range<Int>, in words: inout [UInt64]) {
     while words.count * 64 < ordinals.upperBound { words.append(0) }
     for ordinal in ordinals { words[ordinal / 64] |= 1 << (ordinal % 64) }
 }

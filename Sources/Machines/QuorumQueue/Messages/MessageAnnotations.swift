@@ -70,7 +70,7 @@ package struct MessageAnnotations: Sendable {
         for offset in 0..<Int(run.count) {
             let position = run.first.advanced(by: offset)
             let old = byMessage[position] ?? []
-            var merged = old.filter { known in !new.contains { $0.key == known.key } } + new
+            var merged = old.filter { existing in !new.contains { $0.key == existing.key } } + new
             while merged.size > Annotation.sizeLimit { merged.removeFirst() }
             guard size + merged.size - old.size <= MessageAnnotations.sizeLimit else { continue }
             size += merged.size - old.size
@@ -107,9 +107,11 @@ package struct MessageAnnotations: Sendable {
         guard reader.skipMarker(MessageAnnotations.marker) else { return }
         var position: UInt64 = 0
         for _ in 0..<(try reader.readVarint()) {
-            let step = try reader.readVarint()
-            guard step >= 1, step <= UInt64.max - position else { throw .invalid("order of annotations") }
-            position += step
+            let positionDelta = try reader.readVarint()
+            guard positionDelta >= 1, positionDelta <= UInt64.max - position else {
+                throw .invalid("order of annotations")
+            }
+            position += positionDelta
             let annotations = try [Annotation](decoding: &reader)
             size += annotations.size
             count += annotations.count

@@ -63,11 +63,11 @@ struct MessageState: Hashable, Sendable {
         if losses < .max { losses += 1 }
     }
 
-    var history: DeliveryRecord {
-        var history = DeliveryRecord(
+    var deliveryRecord: DeliveryRecord {
+        var deliveryRecord = DeliveryRecord(
             deliveryCount: deliveryCount, acquiredCount: acquiredCount, redelivered: redelivered, death: death)
-        history.losses = losses
-        return history
+        deliveryRecord.losses = losses
+        return deliveryRecord
     }
 }
 
@@ -165,10 +165,10 @@ struct StateRuns: Sendable {
     }
 
     /// Above this many stored elements, neighbouring messages share their mean length to save memory. One mean covers
-    /// at most `averagedCount` messages and `averagedBytes` bytes, which bounds the error in the queue's byte count.
-    private static let exactRuns = 4_096
-    private static let averagedCount = 256
-    private static let averagedBytes = 64 << 10
+    /// at most `maxAveragedCount` messages and `maxAveragedBytes` bytes, which bounds the error in the queue's byte count.
+    private static let exactRunLimit = 4_096
+    private static let maxAveragedCount = 256
+    private static let maxAveragedBytes = 64 << 10
 
     private var runs = Ring<Run>()
 
@@ -176,28 +176,29 @@ struct StateRuns: Sendable {
     /// their mean length. Runs merge like carries in a binary counter, so each length is rounded only a few times.
     /// - Returns: by how much the rounding has changed the sum of all lengths.
     mutating func averageLengths() -> Int {
-        var change = 0
-        while runs.count > StateRuns.exactRuns {
-            let (earlier, later) = (runs[runs.count - 2], runs[runs.count - 1])
-            let count = earlier.count + later.count
-            var state = later.state
-            state.length = earlier.state.length
-            guard state == earlier.state, later.count >= earlier.count, count <= StateRuns.averagedCount else { break }
-            let bytes = earlier.count * Int(earlier.state.length) + later.count * Int(later.state.length)
-            guard bytes <= StateRuns.averagedBytes else { break }
+        var roundingError = 0
+        while runs.count > StateRuns.exactRunLimit {
+            let (earlierRun, laterRun) = (runs[runs.count - 2], runs[runs.count - 1])
+            let count = earlierRun.count + laterRun.count
+            var state = laterRun.state
+            state.length = earlierRun.state.length
+            guard state == earlierRun.state, laterRun.count >= earlierRun.count, count <= StateRuns.maxAveragedCount
+            else { break }
+            let bytes = earlierRun.count * Int(earlierRun.state.length) + laterRun.count * Int(laterRun.state.length)
+            guard bytes <= StateRuns.maxAveragedBytes else { break }
             state.length = UInt32((Double(bytes) / Double(count)).rounded(.toNearestOrEven))
-            change += count * Int(state.length) - bytes
+            roundingError += count * Int(state.length) - bytes
             for _ in 0..<2 { runs.popLast() }
-            append(state, count: count, behind: 0)
+            append(state, count: count, after: 0)
         }
-        return change
+        return roundingError
     }
 
-    /// Appends `count` messages to a sequence that already has `before` messages.
-    mutating func append(_ state: MessageState, count: Int, behind before: Int) {
+    /// Appends `count` messages to a sequence that already has `existingCount` messages.
+    mutating func append(_ state: MessageState, count: Int, after existingCount: Int) {
         if runs.isEmpty {
             if state == .plain { return }
-            if before > 0 { runs.append(Run(state: .plain, count: before)) }
+            if existingCount > 0 { runs.append(Run(state: .plain, count: existingCount)) }
         }
         if let last = runs.last, last.state == state {
             runs[runs.count - 1].count = last.count + count

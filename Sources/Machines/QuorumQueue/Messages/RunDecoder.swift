@@ -15,11 +15,11 @@ struct RunDecoder {
     }
 
     /// Reads a run of consecutive messages. Its log index is a zigzag-encoded delta from `index`, which is updated.
-    func run(behind index: inout UInt64, _ reader: inout ByteReader) throws(DecodingFailure)
+    func run(after index: inout UInt64, _ reader: inout ByteReader) throws(DecodingFailure)
         -> MessageRun
     {
-        let step = try reader.readVarint()
-        index &+= step >> 1 ^ (0 &- (step & 1))
+        let indexDelta = try reader.readVarint()
+        index &+= indexDelta >> 1 ^ (0 &- (indexDelta & 1))
         let ordinal = try reader.readVarint()
         let count = try reader.readVarint()
         let first = try position(index, ordinal, count: count)
@@ -38,15 +38,16 @@ struct RunDecoder {
 
     func restore(_ ready: inout ReadySet, _ reader: inout ByteReader) throws(DecodingFailure) {
         var index: UInt64 = 0
-        var returned: [MessageRun] = []
+        var returnedRuns: [MessageRun] = []
         for _ in 0..<(try reader.readCount(ofSize: RunDecoder.runSize)) {
-            let run = try self.run(behind: &index, &reader)
-            guard run.state.death == nil, run.state.group == 0, returned.last.map({ $0.precedes(run) }) ?? true else {
+            let run = try self.run(after: &index, &reader)
+            guard run.state.death == nil, run.state.group == 0, returnedRuns.last.map({ $0.precedes(run) }) ?? true
+            else {
                 throw .invalid("returned message")
             }
-            returned.append(run)
+            returnedRuns.append(run)
         }
-        ready.insert(&returned)
+        ready.insert(&returnedRuns)
         var last = Int(UInt8.max) + 1
         for _ in 0..<(try reader.readCount(ofSize: 7)) {
             let priority = try reader.read(UInt8.self)
@@ -79,16 +80,16 @@ struct RunDecoder {
             fresh.append(first, entries: entries, count: Int(count))
         }
         var states = StateRuns()
-        var known = 0
+        var coveredCount = 0
         for _ in 0..<(try reader.readCount(ofSize: 2)) {
             let count = try reader.readVarint()
-            guard count >= 1 && count <= UInt64(fresh.count - known) else { throw .invalid("message's state") }
+            guard count >= 1 && count <= UInt64(fresh.count - coveredCount) else { throw .invalid("message's state") }
             let state = try MessageState(decoding: &reader)
             guard state.death == nil, state.group == 0 else { throw .invalid("message's state") }
-            states.append(state, count: Int(count), behind: known)
-            known += Int(count)
+            states.append(state, count: Int(count), after: coveredCount)
+            coveredCount += Int(count)
         }
-        guard known == 0 || known == fresh.count else { throw .invalid("message's state") }
+        guard coveredCount == 0 || coveredCount == fresh.count else { throw .invalid("message's state") }
         fresh.restore(states)
         return fresh
     }
@@ -102,7 +103,7 @@ struct RunDecoder {
             let gap = try reader.readVarint()
             guard gap <= consumer.nextNumber - number else { throw .invalid("delivery number") }
             number += gap
-            let messages = try run(behind: &index, &reader)
+            let messages = try run(after: &index, &reader)
             guard messages.count <= consumer.nextNumber - number else { throw .invalid("delivery number") }
             guard (messages.state.death != nil) == consumer.options.takesDeadLetters, !messages.state.holdsGroup else {
                 throw .invalid("dead letter")
@@ -116,8 +117,8 @@ struct RunDecoder {
 extension ByteReader {
     /// Reads a log index that is encoded as its distance from `last`.
     fileprivate mutating func readIndex(from last: UInt64) throws(DecodingFailure) -> UInt64 {
-        let step = try readVarint()
-        guard step < Position.indexLimit else { throw .invalid("message's index") }
-        return last + step
+        let indexDelta = try readVarint()
+        guard indexDelta < Position.indexLimit else { throw .invalid("message's index") }
+        return last + indexDelta
     }
 }

@@ -61,10 +61,10 @@ struct UnsettledRuns: Sendable {
                 at += 1
                 continue
             }
-            let taken = run.part(max(run.number, numbers.lowerBound)..<min(run.end, end))
-            visit(taken)
-            count -= Int(taken.count)
-            at = cut(taken, from: at)
+            let removedRun = run.part(max(run.number, numbers.lowerBound)..<min(run.end, end))
+            visit(removedRun)
+            count -= Int(removedRun.count)
+            at = cut(removedRun, from: at)
         }
         compact()
     }
@@ -102,20 +102,20 @@ struct UnsettledRuns: Sendable {
         return nil
     }
 
-    /// Removes the messages `taken` from `runs[at]`, splitting it if needed, and returns the next index to examine.
-    private mutating func cut(_ taken: UnsettledRun, from at: Int) -> Int {
+    /// Removes the messages `removedRun` from `runs[at]`, splitting it if needed, and returns the next index to examine.
+    private mutating func cut(_ removedRun: UnsettledRun, from at: Int) -> Int {
         let run = runs[at]
-        let before = taken.number > run.number
-        let after = taken.end < run.end
-        if before && after {
-            runs[at] = run.part(run.number..<taken.number)
-            runs.insert(run.part(taken.end..<run.end), at: at + 1)
+        let hasPrefix = removedRun.number > run.number
+        let hasSuffix = removedRun.end < run.end
+        if hasPrefix && hasSuffix {
+            runs[at] = run.part(run.number..<removedRun.number)
+            runs.insert(run.part(removedRun.end..<run.end), at: at + 1)
             return at + 2
         }
-        if before {
-            runs[at] = run.part(run.number..<taken.number)
-        } else if after {
-            runs[at] = run.part(taken.end..<run.end)
+        if hasPrefix {
+            runs[at] = run.part(run.number..<removedRun.number)
+        } else if hasSuffix {
+            runs[at] = run.part(removedRun.end..<run.end)
         } else {
             runs[at].messages.count = 0
             holes += 1
@@ -135,12 +135,12 @@ struct UnsettledRuns: Sendable {
             head = 0
             holes = 0
         } else if head + holes > 32 && head + holes > runs.count / 2 {
-            var kept = 0
+            var keptCount = 0
             for at in head..<runs.count where runs[at].count > 0 {
-                runs[kept] = runs[at]
-                kept += 1
+                runs[keptCount] = runs[at]
+                keptCount += 1
             }
-            runs.removeLast(runs.count - kept)
+            runs.removeLast(runs.count - keptCount)
             head = 0
             holes = 0
         }
@@ -148,8 +148,8 @@ struct UnsettledRuns: Sendable {
 
     /// Where a search for a delivery number begins: the last element that starts at or below `number`, or else `head`.
     private func lastRun(upTo number: UInt64) -> Int {
-        let found = (head..<runs.count).partitioningIndex { runs[$0].number > number }
-        return max(found - 1, head)
+        let indexAfter = (head..<runs.count).partitioningIndex { runs[$0].number > number }
+        return max(indexAfter - 1, head)
     }
 
     func forEach(_ visit: (UnsettledRun) -> Void) {

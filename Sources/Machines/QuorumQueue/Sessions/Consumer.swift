@@ -17,7 +17,7 @@ struct Consumer: Sendable {
     /// False once the consumer is cancelled, and always false for the `basic.get` pseudo-consumer.
     var isAttached: Bool
     var isSuspended = false
-    /// Whether the consumer is in the round-robin delivery order (`ServiceQueue`).
+    /// Whether the consumer is in the round-robin delivery order (`ConsumerRotation`).
     var isQueued = false
     /// Whether the consumer was deleted, so that its array element can be reused.
     var isGone = false
@@ -28,10 +28,10 @@ struct Consumer: Sendable {
     /// How many more messages the consumer may receive.
     var credit: Int { pausedUntil == 0 ? credit(exempting: 0) : 0 }
 
-    /// How many more messages the consumer may receive if `exempt` unsettled ones do not count against its prefetch.
+    /// How many more messages the consumer may receive if `exemptCount` unsettled ones do not count against its prefetch.
     @inline(__always)
-    func credit(exempting exempt: Int) -> Int {
-        let available = max(0, Int(prefetch) &+ exempt - unsettled.count)
+    func credit(exempting exemptCount: Int) -> Int {
+        let available = max(0, Int(prefetch) &+ exemptCount - unsettled.count)
         guard options.usesCredit else { return available }
         return min(available, Int(creditLimit + 1 - min(creditLimit + 1, nextNumber)))
     }
@@ -39,7 +39,7 @@ struct Consumer: Sendable {
     var isEligible: Bool { isAttached && !isSuspended && credit > 0 }
 
     /// Unpauses the consumer once it no longer holds the suspected poison message.
-    mutating func reviewPoisonCandidate() {
+    mutating func resumeIfPoisonCandidateSettled() {
         guard unsettled.parts(in: poisonCandidate...poisonCandidate).isEmpty else { return }
         poisonCandidate = 0
         pausedUntil = 0
@@ -58,7 +58,8 @@ struct Consumer: Sendable {
     func delivery(of run: UnsettledRun) -> Delivery {
         Delivery(
             consumer: id, firstNumber: run.number, index: run.messages.first.index,
-            firstOrdinal: run.messages.first.ordinal, count: run.count, history: run.messages.state.history,
-            isForLink: options.link != 0, deadLetterOffset: run.messages.state.deadLetterOffset)
+            firstOrdinal: run.messages.first.ordinal, count: run.count,
+            deliveryRecord: run.messages.state.deliveryRecord,
+            isForShovelOrFederation: options.link != 0, deadLetterOffset: run.messages.state.deadLetterOffset)
     }
 }

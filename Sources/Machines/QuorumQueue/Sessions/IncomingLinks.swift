@@ -26,12 +26,12 @@ struct IncomingLink: Sendable {
     var capacity: Int { Int(round.window) + max(previous.count, Int(round.window)) }
 
     mutating func begin(_ next: LinkRound, by session: SessionID, at time: WallTime) {
-        let order = (next.epoch, next.number)
-        let known = (round.epoch, round.number)
-        guard order >= known else { return }
+        let nextOrder = (next.epoch, next.number)
+        let currentOrder = (round.epoch, round.number)
+        guard nextOrder >= currentOrder else { return }
         self.session = session
-        if order > known {
-            carryOver(into: next, at: time)
+        if nextOrder > currentOrder {
+            carryFingerprints(into: next, at: time)
             round = next
             began = time
             isBlocked = false
@@ -46,32 +46,34 @@ struct IncomingLink: Sendable {
         }
     }
 
-    private mutating func carryOver(into next: LinkRound, at time: WallTime) {
+    private mutating func carryFingerprints(into next: LinkRound, at time: WallTime) {
         precondition(cursor <= previous.count, "the cursor is beyond the fingerprints")
-        let recent = Array(current)
+        let recentFingerprints = Array(current)
         let window = Int(max(round.window, next.window))
         current.removeAll()
         if next.matchesContent != round.matchesContent {
             previous = []
         } else if !next.matchesContent {
-            previous = Array((previous.filter { $0 != 0 } + recent).suffix(2 * window))
+            previous = Array((previous.filter { $0 != 0 } + recentFingerprints).suffix(2 * window))
         } else if cursor > 0 {
             // The sender was interrupted while resending, so keep the hashes of the messages that it has yet to resend.
-            previous = Array((recent + previous[cursor...]).suffix(window))
-        } else if !recent.isEmpty || isStale(at: time) {
-            previous = recent
+            previous = Array((recentFingerprints + previous[cursor...]).suffix(window))
+        } else if !recentFingerprints.isEmpty || haveHashesExpired(at: time) {
+            previous = recentFingerprints
         }
         // A source queue with other consumers may redeliver out of order. Keep only the newest content hash, because
         // older ones may belong to messages that were acknowledged long ago and would match a new, identical message.
         if next.matchesContent && (round.sharesSource || next.sharesSource) { previous = previous.suffix(1) }
     }
 
-    private func isStale(at time: WallTime) -> Bool {
+    private func haveHashesExpired(at time: WallTime) -> Bool {
         time.milliseconds > began.milliseconds + IncomingLink.contentLifetime
     }
 
     /// Decides whether to store, drop (as a duplicate) or reject a message. Only one with `mayRepeat` can be dropped.
-    mutating func judge(_ fingerprint: UInt64, mayRepeat: Bool, from sender: SessionID, at time: WallTime) -> Verdict {
+    mutating func decideAdmission(_ fingerprint: UInt64, mayRepeat: Bool, from sender: SessionID, at time: WallTime)
+        -> Verdict
+    {
         guard sender == session, !isBlocked else { return .refuse }
         guard mayRepeat, fingerprint != 0, !previous.isEmpty else { return .store }
         let match = round.matchesContent ? matchContent(fingerprint, at: time) : matchIdentity(fingerprint)
@@ -89,7 +91,7 @@ struct IncomingLink: Sendable {
     /// Finds a resent message by content hash. A restarted link resends its last few messages in order, so the first
     /// match shows where it began. If that hash occurs more than once, it may match only the newest stored message.
     private mutating func matchContent(_ fingerprint: UInt64, at time: WallTime) -> Int? {
-        if cursor == 0 && !isStale(at: time) {
+        if cursor == 0 && !haveHashesExpired(at: time) {
             guard let last = previous.lastIndex(of: fingerprint) else { return nil }
             return last == previous.count - 1 || previous.firstIndex(of: fingerprint) == last ? last : nil
         }
@@ -124,8 +126,8 @@ struct IncomingLinks: Sendable {
     }
 
     mutating func begin(_ round: LinkRound, by session: SessionID, at time: WallTime) {
-        if let known = index(of: round.link) {
-            records[known].begin(round, by: session, at: time)
+        if let existingIndex = index(of: round.link) {
+            records[existingIndex].begin(round, by: session, at: time)
         } else {
             var first = IncomingLink(round: round, session: session, began: time)
             first.round.forgets = false
@@ -133,8 +135,8 @@ struct IncomingLinks: Sendable {
         }
         var capacity = records.reduce(0) { $0 + $1.capacity }
         while records.count > IncomingLinks.linkLimit || capacity > IncomingLinks.fingerprintLimit {
-            let others = records.indices.filter { records[$0].round.link != round.link }
-            guard let oldest = others.min(by: { records[$0].began < records[$1].began }) else { return }
+            let otherLinks = records.indices.filter { records[$0].round.link != round.link }
+            guard let oldest = otherLinks.min(by: { records[$0].began < records[$1].began }) else { return }
             capacity -= records.remove(at: oldest).capacity
         }
     }
@@ -172,7 +174,7 @@ struct IncomingLinks: Sendable {
             for _ in 0..<(try reader.readCount(ofSize: 8)) { record.current.append(try reader.read()) }
             for _ in 0..<(try reader.readCount(ofSize: 8)) { record.previous.append(try reader.read()) }
             record.cursor = Int(clamping: try reader.readVarint())
-            guard isBlocked < 2, !record.round.forgets, record.began <= QueueMachine.latestTime,
+            guard isBlocked < 2, !record.round.forgets, record.began <= QueueMachine.maxTimestamp,
                 record.current.count <= Int(record.round.window), record.cursor <= record.previous.count,
                 records.last.map({ $0.round.link < record.round.link }) ?? true
             else { throw .invalid("link") }

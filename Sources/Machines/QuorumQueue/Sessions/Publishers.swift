@@ -1,6 +1,7 @@
 import Primitives
 
 /// The deduplication state of publishers that number their messages, so that a resent message is stored only once.
+/// A *floor* is a source queue's lowest unsettled dead letter number; see `DeadLetterFloor`.
 struct Publishers: Sendable {
     struct Record: Sendable {
         let publisher: UInt64
@@ -13,7 +14,7 @@ struct Publishers: Sendable {
         /// ranges. Either the queue was full, or the message was returned or rejected before it reached the queue.
         var missing: [ClosedRange<UInt64>] = []
         /// The log index of the publisher's last message that was not a duplicate.
-        var used: LogIndex
+        var lastUsedIndex: LogIndex
         /// The newest `DeadLetterFloor`, if the publisher is a queue that sends one. `first` then stays above all gaps
         /// that were discarded.
         var floor: DeadLetterFloor?
@@ -96,26 +97,26 @@ struct Publishers: Sendable {
 
         /// Stops tracking dead letter numbers far behind the newest, for a source queue that sends no floor. A source
         /// has only a few hundred dead letters in flight, but leaves gaps in each of several targets.
-        mutating func forgetDistant() {
+        mutating func forgetDistantGaps() {
             var distance: UInt64 = 0
             // Cap each gap's size: the gap at a source's change of leader is huge, but contains no dead letters.
-            let distant = missing.lastIndex {
+            let distantGapIndex = missing.lastIndex {
                 distance += 8 + min($0.upperBound - $0.lowerBound, 1_024)
                 return distance > 16_384
             }
-            if let distant, distant < missing.count - 1 { forget(gaps: distant + 1) }
+            if let distantGapIndex, distantGapIndex < missing.count - 1 { forget(gaps: distantGapIndex + 1) }
         }
 
         /// Stops tracking the publisher's lowest sequence numbers while there are too many gaps among them. In state
         /// machine version 1, the limit counts missing numbers instead of gaps.
-        mutating func forgetLowest(version: UInt32) {
+        mutating func forgetLowestGaps(version: UInt32) {
             let areRanges = QueueBehaviour(version).storesGapsAsRanges
-            func excess() -> Bool {
+            func hasTooManyGaps() -> Bool {
                 let count = areRanges ? missing.count : missing.reduce(0) { $0 + $1.count }
                 return count
                     > (QueueBehaviour(version).tracksSkippedNumbers ? Publishers.missingLimit : Publishers.refusedLimit)
             }
-            while let lowest = missing.first, excess() {
+            while let lowest = missing.first, hasTooManyGaps() {
                 first = (areRanges ? lowest.upperBound : lowest.lowerBound) + 1
                 missing.removeFirst()
                 if first <= lowest.upperBound { missing.insert(first...lowest.upperBound, at: 0) }
@@ -132,7 +133,7 @@ struct Publishers: Sendable {
     /// while a blocked dead letter keeps the floor from rising.
     static let gapLimit = 262_144
     /// The total is checked against `gapLimit` each time one record has grown by this many gaps.
-    private static let gapStep = 1_024
+    private static let gapCheckInterval = 1_024
     /// The maximum number of rejected sequence numbers (state machine version 1) or ranges (version 2) per publisher.
     static let refusedLimit = 256
 
@@ -162,17 +163,18 @@ struct Publishers: Sendable {
     mutating func isDuplicate(_ message: PublishingID, floor: DeadLetterFloor?) -> Bool {
         guard let floor, let position = find(message.publisher) else { return isDuplicate(message) }
         records[position].follow(floor)
-        guard let newest = records[position].floor, newest.epoch == floor.epoch, message.number < newest.number
+        guard let newestFloor = records[position].floor, newestFloor.epoch == floor.epoch,
+            message.number < newestFloor.number
         else { return isDuplicate(message) }
         // A move that was rejected must be rejected again, not confirmed as a duplicate.
         return !isDuplicate(message.refusal)
     }
 
     /// Whether a size limit may have evicted the deduplication state for this dead letter or moved message.
-    func mayHaveForgotten(_ message: PublishingID) -> Bool {
+    func mayHaveEvicted(_ message: PublishingID) -> Bool {
         guard let position = find(message.publisher) else { return records.count == Publishers.limit }
         guard records[position].floor == nil else { return message.number < records[position].first }
-        // `forgetDistant` leaves at least 15 gaps, and a resent number that it evicted opens a new first gap.
+        // `forgetDistantGaps` leaves at least 15 gaps, and a resent number that it evicted opens a new first gap.
         return records[position].missing.count >= 15 && message.number <= records[position].missing[0].upperBound
     }
 
@@ -180,13 +182,13 @@ struct Publishers: Sendable {
     mutating func recordAccepted(
         _ message: PublishingID, at index: LogIndex, version: UInt32, isDeadLetter: Bool, floor: DeadLetterFloor? = nil
     ) {
-        let (position, gaps) = track(message, at: index, version: version, floor: floor)
+        let (position, gaps) = extendRecord(message, at: index, version: version, floor: floor)
         records[position].removeMissing(message.number)
         records[position].last = max(records[position].last, message.number)
         if isDeadLetter, QueueBehaviour(version).numbersDeadLetters, records[position].floor == nil,
             records[position].missing.count / 64 > gaps / 64
         {
-            records[position].forgetDistant()
+            records[position].forgetDistantGaps()
         }
         limitGaps(at: position, grownFrom: gaps, version: version)
     }
@@ -195,7 +197,7 @@ struct Publishers: Sendable {
     mutating func recordRefused(
         _ message: PublishingID, at index: LogIndex, version: UInt32, floor: DeadLetterFloor? = nil
     ) {
-        let (position, gaps) = track(message, at: index, version: version, floor: floor)
+        let (position, gaps) = extendRecord(message, at: index, version: version, floor: floor)
         guard !records[position].isMissing(message.number) else { return }
         records[position].last = max(records[position].last, message.number)
         guard message.number >= records[position].first else { return }
@@ -204,7 +206,9 @@ struct Publishers: Sendable {
     }
 
     /// Extends the publisher's record to a message. Returns its index in `records`, and its former number of gaps.
-    private mutating func track(_ message: PublishingID, at index: LogIndex, version: UInt32, floor: DeadLetterFloor?)
+    private mutating func extendRecord(
+        _ message: PublishingID, at index: LogIndex, version: UInt32, floor: DeadLetterFloor?
+    )
         -> (position: Int, gaps: Int)
     {
         let position = findOrInsert(for: message)
@@ -214,17 +218,20 @@ struct Publishers: Sendable {
         if QueueBehaviour(version).acceptsLowerNumbers && floor == nil {
             records[position].lowerFirst(to: message.number)
         }
-        records[position].used = index
+        records[position].lastUsedIndex = index
         return (position, gaps)
     }
 
-    private mutating func limitGaps(at position: Int, grownFrom former: Int, version: UInt32) {
-        guard records[position].floor != nil else { return records[position].forgetLowest(version: version) }
-        guard records[position].missing.count / Publishers.gapStep > former / Publishers.gapStep else { return }
+    private mutating func limitGaps(at position: Int, grownFrom previousGapCount: Int, version: UInt32) {
+        guard records[position].floor != nil else { return records[position].forgetLowestGaps(version: version) }
+        guard
+            records[position].missing.count / Publishers.gapCheckInterval > previousGapCount
+                / Publishers.gapCheckInterval
+        else { return }
         while gapCount > Publishers.gapLimit,
             let largest = records.indices.filter({ records[$0].floor != nil })
                 .max(by: { records[$0].missing.count < records[$1].missing.count }),
-            records[largest].missing.count >= Publishers.gapStep
+            records[largest].missing.count >= Publishers.gapCheckInterval
         {
             records[largest].forget(gaps: records[largest].missing.count / 8)
         }
@@ -235,14 +242,15 @@ struct Publishers: Sendable {
     var approximateSnapshotSize: Int { records.count * 16 + gapCount * 4 }
 
     private mutating func findOrInsert(for message: PublishingID) -> Int {
-        if let known = find(message.publisher) { return known }
+        if let existingIndex = find(message.publisher) { return existingIndex }
         if records.count == Publishers.limit,
-            let silent = records.indices.min(by: { records[$0].used < records[$1].used })
+            let leastRecent = records.indices.min(by: { records[$0].lastUsedIndex < records[$1].lastUsedIndex })
         {
-            records.remove(at: silent)
+            records.remove(at: leastRecent)
         }
         let position = insertionIndex(of: message.publisher)
-        let record = Record(publisher: message.publisher, first: message.number, last: message.number, used: .zero)
+        let record = Record(
+            publisher: message.publisher, first: message.number, last: message.number, lastUsedIndex: .zero)
         records.insert(record, at: position)
         return position
     }
@@ -258,7 +266,7 @@ extension Publishers {
             writer.write(record.publisher)
             writer.writeVarint(record.first)
             writer.writeVarint(record.last - record.first)
-            writer.writeVarint(record.used.rawValue)
+            writer.writeVarint(record.lastUsedIndex.rawValue)
             if QueueBehaviour(version).usesDeadLetterFloors { writer.write((record.floor == nil ? 0 : 1) as UInt8) }
             record.floor?.encode(into: &writer)
             guard QueueBehaviour(version).storesGapsAsRanges else {
@@ -282,26 +290,28 @@ extension Publishers {
         for _ in 0..<count {
             let publisher = try reader.read(UInt64.self)
             let first = try reader.readVarint()
-            let (last, isHuge) = first.addingReportingOverflow(try reader.readVarint())
-            guard !isHuge else { throw .invalid("publishing number") }
+            let (last, didOverflow) = first.addingReportingOverflow(try reader.readVarint())
+            guard !didOverflow else { throw .invalid("publishing number") }
             var record = Record(
-                publisher: publisher, first: first, last: last, used: LogIndex(try reader.readVarint()))
+                publisher: publisher, first: first, last: last, lastUsedIndex: LogIndex(try reader.readVarint()))
             if let last = records.last, last.publisher >= record.publisher {
                 throw .invalid("order of publishers")
             }
-            guard record.used <= appliedIndex else { throw .invalid("publisher's last use") }
+            guard record.lastUsedIndex <= appliedIndex else { throw .invalid("publisher's last use") }
             if QueueBehaviour(version).usesDeadLetterFloors, try reader.readFlags(below: 2) != 0 {
                 record.floor = try DeadLetterFloor(decoding: &reader)
             }
-            let refused = try reader.readCount(ofSize: QueueBehaviour(version).storesGapsAsRanges ? 2 : 1)
-            guard refused <= Publishers.missingLimit || record.floor != nil else { throw .invalid("refused messages") }
-            for _ in 0..<refused {
+            let gapCountInRecord = try reader.readCount(ofSize: QueueBehaviour(version).storesGapsAsRanges ? 2 : 1)
+            guard gapCountInRecord <= Publishers.missingLimit || record.floor != nil else {
+                throw .invalid("refused messages")
+            }
+            for _ in 0..<gapCountInRecord {
                 let lowest = try reader.readVarint()
-                let more = QueueBehaviour(version).storesGapsAsRanges ? try reader.readVarint() : 0
-                guard (first...last).contains(lowest), more <= last - lowest, !record.isMissing(lowest),
+                let additionalCount = QueueBehaviour(version).storesGapsAsRanges ? try reader.readVarint() : 0
+                guard (first...last).contains(lowest), additionalCount <= last - lowest, !record.isMissing(lowest),
                     record.missing.last.map({ $0.upperBound < lowest }) ?? true
                 else { throw .invalid("refused message") }
-                record.restore(missing: lowest...lowest + more)
+                record.restore(missing: lowest...lowest + additionalCount)
             }
             restore(record)
         }

@@ -24,10 +24,10 @@ struct Session: Sendable {
     var consumers: [Consumer] = []
     /// Whether the node that opened the session is unreachable, so that its consumers get no deliveries.
     var isSuspended = false
-    /// The last log entry with a command of this session. With `touchedIndex`, it ensures that the client gets one
+    /// The last log entry with a command of this session. With `confirmationIndex`, it ensures that the client gets one
     /// confirmation per log entry, not one per command.
-    var touchedBy = LogIndex.zero
-    var touchedIndex = 0
+    var lastCommandEntry = LogIndex.zero
+    var confirmationIndex = 0
 
     /// Returns the consumer's index in `consumers`, or its insertion point.
     private func consumerIndex(of number: UInt32) -> Int {

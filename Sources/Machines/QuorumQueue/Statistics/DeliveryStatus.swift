@@ -64,13 +64,13 @@ extension QueueMachine {
 
     /// Returns up to `limit` groups of each kind, in time proportional to the groups and the dead letters.
     public func notableGroups(limit: Int) -> NotableGroups {
-        var notable = NotableGroups()
-        guard backlog.ready.hasGroups else { return notable }
+        var result = NotableGroups()
+        guard backlog.ready.hasGroups else { return result }
         let groups = backlog.ready.groups
         var parked: [UInt32: Position] = [:]
-        func note(_ run: MessageRun) { if run.state.holdsGroup { parked[run.state.group] = run.first } }
-        backlog.reserved.forEach(note)
-        backlog.deadLetters.forEach(note)
+        func recordParked(_ run: MessageRun) { if run.state.holdsGroup { parked[run.state.group] = run.first } }
+        backlog.reserved.forEach(recordParked)
+        backlog.deadLetters.forEach(recordParked)
         for (index, record) in groups.table.records.enumerated() where record.waiting > 0 || record.parked > 0 {
             let hasSlot = record.slots < groups.concurrency(of: record.id)
             let summary = GroupSummary(
@@ -78,15 +78,19 @@ extension QueueMachine {
                 retrying: Int(record.retrying),
                 parked: Int(record.parked), isRateLimited: record.waiting > 0 && hasSlot && !record.isEligible,
                 sample: (parked[record.id] ?? groups.next(of: index).run.first).messageID)
-            func rank(in list: inout [GroupSummary]) {
-                let place = list.partitioningIndex { ($0.waiting, summary.id) < (summary.waiting, $0.id) }
-                guard place < limit else { return }
-                list.insert(summary, at: place)
+            func insertRanked(in list: inout [GroupSummary]) {
+                let position = list.partitioningIndex { ($0.waiting, summary.id) < (summary.waiting, $0.id) }
+                guard position < limit else { return }
+                list.insert(summary, at: position)
                 if list.count > limit { list.removeLast() }
             }
-            if record.waiting > 0 { rank(in: &notable.longest) }
-            if record.parked > 0 { rank(in: &notable.parked) } else if !record.isEligible { rank(in: &notable.blocked) }
+            if record.waiting > 0 { insertRanked(in: &result.longest) }
+            if record.parked > 0 {
+                insertRanked(in: &result.parked)
+            } else if !record.isEligible {
+                insertRanked(in: &result.blocked)
+            }
         }
-        return notable
+        return result
     }
 }

@@ -37,7 +37,7 @@ extension QueueSnapshotSummary {
         appliedIndex = LogIndex(try reader.readVarint())
         guard appliedIndex.rawValue < Position.indexLimit else { throw .invalid("applied index") }
         time = WallTime(milliseconds: try reader.readVarint())
-        guard time <= QueueMachine.latestTime else { throw .invalid("time") }
+        guard time <= QueueMachine.maxTimestamp else { throw .invalid("time") }
         messagesReady = try reader.readTotal()
         messagesUnacknowledged = try reader.readTotal()
         sessionCount = try reader.readTotal()
@@ -59,9 +59,9 @@ extension QueueSnapshotSummary {
 extension ByteReader {
     /// Consumes the byte that starts an optional section of a snapshot. Returns false if that byte is not next.
     mutating func skipMarker(_ marker: UInt8) -> Bool {
-        var ahead = self
-        guard (try? ahead.read(UInt8.self)) == marker else { return false }
-        self = ahead
+        var peekReader = self
+        guard (try? peekReader.read(UInt8.self)) == marker else { return false }
+        self = peekReader
         return true
     }
 

@@ -34,10 +34,10 @@ public struct QueueTraffic: Hashable, Sendable {
 
     public init() {}
 
-    mutating func recordUnchecked(_ count: Int) { removals.unchecked += UInt64(count) }
+    mutating func recordPossibleDuplicates(_ count: Int) { removals.unchecked += UInt64(count) }
 
     /// Counts one message that has left without an acknowledgement.
-    mutating func recordEnd(_ cause: (inout RemovalCounts) -> Void) {
+    mutating func recordRemoval(_ cause: (inout RemovalCounts) -> Void) {
         ended += 1
         cause(&removals)
     }

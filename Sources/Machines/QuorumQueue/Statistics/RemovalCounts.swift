@@ -44,8 +44,7 @@ public struct RemovalCounts: Hashable, Sendable {
     public var removed: UInt64 = 0
     /// Messages that an operator moved to another queue.
     public var moved: UInt64 = 0
-    /// Dead letters and moved messages that may be duplicates, after deduplication hit a size limit or a forced
-    /// recovery.
+    /// Dead letters and moved messages that may be duplicates, due to a deduplication limit or a forced recovery.
     public var unchecked: UInt64 = 0
 
     public init() {}
@@ -53,19 +52,19 @@ public struct RemovalCounts: Hashable, Sendable {
     /// Adds each counter's increase from `earlier` to `later`.
     public mutating func add(_ later: RemovalCounts, since earlier: RemovalCounts) {
         // Counters restart at 0 when a queue is restored from a snapshot.
-        func more(_ later: UInt64, _ earlier: UInt64) -> UInt64 { later - min(later, earlier) }
+        func increase(_ later: UInt64, _ earlier: UInt64) -> UInt64 { later - min(later, earlier) }
         for reason in DeathReason.allCases {
-            dropped[reason] += more(later.dropped[reason], earlier.dropped[reason])
-            deadLettered[reason] += more(later.deadLettered[reason], earlier.deadLettered[reason])
+            dropped[reason] += increase(later.dropped[reason], earlier.dropped[reason])
+            deadLettered[reason] += increase(later.deadLettered[reason], earlier.deadLettered[reason])
         }
-        purged += more(later.purged, earlier.purged)
-        deleted += more(later.deleted, earlier.deleted)
-        duplicates += more(later.duplicates, earlier.duplicates)
-        replaced += more(later.replaced, earlier.replaced)
-        cancelled += more(later.cancelled, earlier.cancelled)
-        cancellations += more(later.cancellations, earlier.cancellations)
-        removed += more(later.removed, earlier.removed)
-        moved += more(later.moved, earlier.moved)
-        unchecked += more(later.unchecked, earlier.unchecked)
+        purged += increase(later.purged, earlier.purged)
+        deleted += increase(later.deleted, earlier.deleted)
+        duplicates += increase(later.duplicates, earlier.duplicates)
+        replaced += increase(later.replaced, earlier.replaced)
+        cancelled += increase(later.cancelled, earlier.cancelled)
+        cancellations += increase(later.cancellations, earlier.cancellations)
+        removed += increase(later.removed, earlier.removed)
+        moved += increase(later.moved, earlier.moved)
+        unchecked += increase(later.unchecked, earlier.unchecked)
     }
 }

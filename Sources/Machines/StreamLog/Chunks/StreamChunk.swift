@@ -84,8 +84,8 @@ package struct StreamChunk: Hashable, Sendable {
             rest.recordCount = Int(endOffset - offset)
             return rest
         }
-        let unwanted = Int(offset - firstOffset)
-        return dropping { _, records in records <= unwanted }
+        let dropCount = Int(offset - firstOffset)
+        return dropping { _, records in records <= dropCount }
     }
 
     /// Returns the chunk without its first entries. The last entry always stays.

@@ -73,8 +73,7 @@ package struct StreamFilter: Sendable {
         return values.contains { $0.count == value.count && $0.withUnsafeBytes { $0.elementsEqual(value) } }
     }
 
-    /// Hashes a filter value. The final mixing is needed because a CRC is linear: similar values would set related
-    /// bits.
+    /// Hashes a filter value. A CRC is linear, so without the final mixing similar values would set related bits.
     private static func hash(_ value: UnsafeRawBufferPointer) -> UInt64 {
         var hash = UInt64(CRC32C.checksum(value)) &* 0x9E37_79B9_7F4A_7C15
         hash = (hash ^ hash >> 32) &* 0xBF58_476D_1CE4_E5B9

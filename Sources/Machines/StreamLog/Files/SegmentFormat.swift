@@ -29,7 +29,7 @@ struct BlockHeader {
     /// The maximum payload size, which exceeds the largest message.
     static let payloadLimit = 1 << 30
     /// The `expandedSize` that marks a `SharedBlock`.
-    static let sharedMark = Int(UInt32.max)
+    static let sharedBlockMarker = Int(UInt32.max)
 
     let storedSize: Int
     /// The size after LZ4 decompression; 0 if the payload is not compressed.
@@ -54,7 +54,7 @@ struct BlockHeader {
         let (first, end): (UInt64, UInt64) = (bytes.integer(at: 8), bytes.integer(at: 16))
         // One byte of LZ4 expands to at most 255 bytes.
         guard first < end, end <= StreamChunk.offsetLimit, storedSize <= Self.payloadLimit,
-            expandedSize <= min(Self.payloadLimit, storedSize * 255) || expandedSize == Self.sharedMark
+            expandedSize <= min(Self.payloadLimit, storedSize * 255) || expandedSize == Self.sharedBlockMarker
         else { return nil }
         offsets = first..<end
         checksum = bytes.integer(at: 24)
@@ -75,12 +75,12 @@ struct BlockHeader {
     ///
     /// - Parameter resolve: reads the data of a shared block.
     func chunks(
-        in stored: Bytes, resolve: (SharedPayload) throws(DiskFailure) -> Bytes?
+        in storedPayload: Bytes, resolve: (SharedPayload) throws(DiskFailure) -> Bytes?
     ) throws(DiskFailure) -> [StreamChunk]? {
-        guard stored.count == storedSize, CRC32C.checksum(stored) == checksum else { return nil }
-        guard expandedSize == Self.sharedMark else { return expand(stored).flatMap(decode) }
-        guard let shared = try? SharedPayload(stored) else { return nil }
-        return try resolve(shared).flatMap(decode)
+        guard storedPayload.count == storedSize, CRC32C.checksum(storedPayload) == checksum else { return nil }
+        guard expandedSize == Self.sharedBlockMarker else { return expand(storedPayload).flatMap(decode) }
+        guard let sharedPayload = try? SharedPayload(storedPayload) else { return nil }
+        return try resolve(sharedPayload).flatMap(decode)
     }
 
     private func decode(_ payload: Bytes) -> [StreamChunk]? {
@@ -99,28 +99,28 @@ struct BlockHeader {
         }
     }
 
-    private func expand(_ stored: Bytes) -> Bytes? {
-        expandedSize > 0 ? BlockCompressor.expand(stored, to: expandedSize) : stored
+    private func expand(_ storedPayload: Bytes) -> Bytes? {
+        expandedSize > 0 ? BlockCompressor.expand(storedPayload, to: expandedSize) : storedPayload
     }
 }
 
 /// Encodes the blocks of one stream.
 struct BlockEncoder {
     static let targetSize = 256 << 10
-    private static let smallestCompressed = 256
+    private static let minCompressionSize = 256
 
     private var compressor = BlockCompressor()
 
     mutating func encode(_ chunks: ArraySlice<StreamChunk>, offsets: Range<UInt64>) -> (BlockHeader, payload: Bytes) {
         var writer = ByteWriter(capacity: chunks.reduce(0) { $0 + $1.footprint })
         for chunk in chunks { chunk.encode(into: &writer) }
-        let plain = writer.take()
-        guard plain.count >= Self.smallestCompressed,
-            let compressed = plain.withUnsafeBytes({ compressor.compress($0) })
+        let uncompressed = writer.take()
+        guard uncompressed.count >= Self.minCompressionSize,
+            let compressed = uncompressed.withUnsafeBytes({ compressor.compress($0) })
         else {
-            return (BlockHeader(payload: plain, expandedSize: 0, offsets: offsets), plain)
+            return (BlockHeader(payload: uncompressed, expandedSize: 0, offsets: offsets), uncompressed)
         }
-        return (BlockHeader(payload: compressed, expandedSize: plain.count, offsets: offsets), compressed)
+        return (BlockHeader(payload: compressed, expandedSize: uncompressed.count, offsets: offsets), compressed)
     }
 }
 

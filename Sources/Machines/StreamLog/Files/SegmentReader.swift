@@ -8,7 +8,7 @@ final class SegmentReader<D: ReadableDisk> {
 
     let files: OpenFiles<D>
     /// The segments whose index is cached in memory and could be read again from its file, oldest first.
-    private var cached: [(segment: StoredSegment, cost: Int)] = []
+    private var cachedIndexes: [(segment: StoredSegment, cost: Int)] = []
     private var cachedCost = 0
 
     init(disk: D) { files = OpenFiles(disk: disk) }
@@ -77,8 +77,8 @@ final class SegmentReader<D: ReadableDisk> {
         var (window, windowStart) = (Bytes(), 0)
         func bytes(at position: Int, count: Int) throws(DiskFailure) -> Bytes {
             if position + count > windowStart + window.count {
-                let wanted = min(max(count, Self.scanWindow), max(0, segment.fileSize - position))
-                (window, windowStart) = (try files.read(file, at: position, count: wanted), position)
+                let readSize = min(max(count, Self.scanWindow), max(0, segment.fileSize - position))
+                (window, windowStart) = (try files.read(file, at: position, count: readSize), position)
             }
             return window[position - windowStart..<min(position - windowStart + count, window.count)]
         }
@@ -87,11 +87,11 @@ final class SegmentReader<D: ReadableDisk> {
         }
         var position = max(index.length, SegmentFileHeader.size)
         // Do not merge new spans into the indexed ones, because only the unindexed spans are rewritten before a sync.
-        var found: [BlockSpan] = []
-        defer { index.spans += found }
+        var newSpans: [BlockSpan] = []
+        defer { index.spans += newSpans }
         while position + BlockHeader.size <= segment.fileSize {
-            let head = try bytes(at: position, count: BlockHeader.size)
-            guard let header = BlockHeader(head, seed: segment.name.seed(at: position)),
+            let headerBytes = try bytes(at: position, count: BlockHeader.size)
+            guard let header = BlockHeader(headerBytes, seed: segment.name.seed(at: position)),
                 header.offsets.lowerBound >= index.endOffset,
                 position + BlockHeader.size + header.storedSize <= segment.fileSize
             else { return }
@@ -99,7 +99,7 @@ final class SegmentReader<D: ReadableDisk> {
             let payload = try bytes(at: position + BlockHeader.size, count: header.storedSize)
             let chunks = try decode(payload, after: header, of: segment, fromDevice: false) ?? []
             if let span = BlockSpan(chunks[...], position: position, size: size) {
-                found.add(span, of: segment.name, mergingUpTo: BlockSpan.mergeLimit)
+                newSpans.add(span, of: segment.name, mergingUpTo: BlockSpan.mergeLimit)
             }
             position += size
             index.length = position
@@ -139,14 +139,14 @@ final class SegmentReader<D: ReadableDisk> {
     func cache(_ segment: StoredSegment) {
         guard !segment.isCached, let count = segment.spans?.count else { return }
         while cachedCost > Self.cacheLimit {
-            let oldest = cached.removeFirst()
+            let oldest = cachedIndexes.removeFirst()
             cachedCost -= oldest.cost
             oldest.segment.isCached = false
             if oldest.segment.isIndexed { oldest.segment.spans = nil }
         }
         let cost = 64 + count
         segment.isCached = true
-        cached.append((segment, cost))
+        cachedIndexes.append((segment, cost))
         cachedCost += cost
     }
 
@@ -209,9 +209,9 @@ final class SegmentReader<D: ReadableDisk> {
             start = start + BlockHeader.size + header.storedSize
             next = header.offsets.upperBound
             guard next > offset else { continue }
-            let decoded = try decode(payload, after: header, of: segment, fromDevice: fromDevice)
-            guard let decoded else { return nil }
-            for chunk in decoded where chunk.endOffset > offset && chunk.endOffset <= span.endOffset {
+            let blockChunks = try decode(payload, after: header, of: segment, fromDevice: fromDevice)
+            guard let blockChunks else { return nil }
+            for chunk in blockChunks where chunk.endOffset > offset && chunk.endOffset <= span.endOffset {
                 chunks.append(chunk)
             }
         }

@@ -1,6 +1,7 @@
 import Primitives
 
 /// Creates, extends, truncates, syncs and deletes segments.
+/// A *shared* block refers to its data in a hard-linked segment of the node log, instead of holding a copy.
 final class SegmentWriter<D: Disk> {
     /// A sync updates the index file of an open segment after this many bytes, which bounds the scan after a restart.
     private static var checkpointInterval: Int { 1 << 20 }
@@ -31,34 +32,39 @@ final class SegmentWriter<D: Disk> {
     ///   - places: see `StreamStorage.append`.
     /// - tail: the open segment to extend if the chunks follow it and fit.
     func write(
-        _ chunks: [StreamChunk], at places: [LogPlace?] = [], to stream: StoredStream,
+        _ chunks: [StreamChunk], at places: [LogDataPosition?] = [], to stream: StoredStream,
         tail: ReferenceWritableKeyPath<StoredStream, StoredSegment?>, limits: SegmentLimits
     ) throws(DiskFailure) {
-        let smallest = sharing.policy.smallestChunk
-        let places = chunks.indices.map { $0 < places.count && chunks[$0].data.count >= smallest ? places[$0] : nil }
-        if let open = stream[keyPath: tail] { try reader.checkPresence(of: open) }
+        let minSharedSize = sharing.policy.smallestChunk
+        let places = chunks.indices.map {
+            $0 < places.count && chunks[$0].data.count >= minSharedSize ? places[$0] : nil
+        }
+        if let openSegment = stream[keyPath: tail] { try reader.checkPresence(of: openSegment) }
         var start = 0
         while start < chunks.count {
             let end = Self.endOfBlock(from: start, in: chunks, at: places, limits: limits)
             defer { start = end }
             let block = chunks[start..<end]
             let offsets = chunks[start].firstOffset..<chunks[end - 1].endOffset
-            if let shared = SharedBlock(block, at: places[start..<end]),
-                sharing.admits(shared, of: stream, limits: limits),
-                let segment = try linkedTail(of: stream, for: shared, at: offsets.lowerBound, limits: limits)
+            if let sharedBlock = SharedBlock(block, at: places[start..<end]),
+                sharing.admits(sharedBlock, of: stream, limits: limits),
+                let segment = try linkedTail(of: stream, for: sharedBlock, at: offsets.lowerBound, limits: limits)
             {
-                let payload = shared.payload()
-                let header = BlockHeader(payload: payload, expandedSize: BlockHeader.sharedMark, offsets: offsets)
+                let payload = sharedBlock.payload()
+                let header = BlockHeader(
+                    payload: payload, expandedSize: BlockHeader.sharedBlockMarker, offsets: offsets)
                 try write(header, payload, holding: block, to: segment)
                 sharedBlocks += 1
                 continue
             }
             let (header, payload) = stream.encoder.encode(block, offsets: offsets)
-            if let open = stream[keyPath: tail], !Self.fits(block, size: payload.count, in: open, limits: limits) {
-                try seal(open)
+            if let openSegment = stream[keyPath: tail],
+                !Self.fits(block, size: payload.count, in: openSegment, limits: limits)
+            {
+                try closeAndSync(openSegment)
             }
             let segment =
-                if let open = stream[keyPath: tail] { open } else {
+                if let openSegment = stream[keyPath: tail] { openSegment } else {
                     try create(nextName(in: stream, at: offsets.lowerBound), in: stream)
                 }
             stream[keyPath: tail] = segment
@@ -67,7 +73,7 @@ final class SegmentWriter<D: Disk> {
     }
 
     private static func endOfBlock(
-        from start: Int, in chunks: [StreamChunk], at places: [LogPlace?], limits: SegmentLimits
+        from start: Int, in chunks: [StreamChunk], at places: [LogDataPosition?], limits: SegmentLimits
     ) -> Int {
         let target = min(BlockEncoder.targetSize, limits.bytes - SegmentFileHeader.size - BlockHeader.size)
         var end = start + 1
@@ -114,17 +120,19 @@ final class SegmentWriter<D: Disk> {
         of stream: StoredStream, for block: SharedBlock, at offset: UInt64, limits: SegmentLimits
     ) throws(DiskFailure) -> StoredSegment? {
         let place = block.first.place
-        if let open = stream.tail {
-            let isLinked = open.name.logSegment == place.segment && open.logStart <= place.position
-            if isLinked && Self.fits(block.chunks, size: block.dataBytes, in: open, limits: limits) { return open }
-            try seal(open)
+        if let openSegment = stream.tail {
+            let isLinked = openSegment.name.logSegment == place.segment && openSegment.logStart <= place.position
+            if isLinked && Self.fits(block.chunks, size: block.dataBytes, in: openSegment, limits: limits) {
+                return openSegment
+            }
+            try closeAndSync(openSegment)
         }
         var name = nextName(in: stream, at: offset)
         name.logSegment = place.segment
         guard let size = try? link(name, expecting: block.first.data, at: place),
             let segment = try? create(name, in: stream)
         else {
-            stream.sharing.refusedSegment = place.segment
+            stream.sharing.unlinkableSegment = place.segment
             try delete(name)
             return nil
         }
@@ -139,7 +147,9 @@ final class SegmentWriter<D: Disk> {
     ///
     /// To recycle a file, the log renames it, checks its link count and then overwrites it from the start. It restores
     /// the name if the disk is full, so the data is compared too.
-    private func link(_ name: StreamFileName, expecting data: Bytes, at place: LogPlace) throws(DiskFailure) -> Int? {
+    private func link(_ name: StreamFileName, expecting data: Bytes, at place: LogDataPosition) throws(DiskFailure)
+        -> Int?
+    {
         guard let link = name.link else { return nil }
         let logName = LogSegmentName.name(of: place.segment)
         try disk.link(logName, as: link)
@@ -159,7 +169,7 @@ final class SegmentWriter<D: Disk> {
         invariant(stream.isOpen(segment) && segment.name.limit == nil, "closed and truncated segments do not grow")
         invariant(span.firstOffset == segment.endOffset, "a segment's blocks have consecutive offsets")
         invariant(
-            header.expandedSize != BlockHeader.sharedMark || segment.name.logSegment != nil,
+            header.expandedSize != BlockHeader.sharedBlockMarker || segment.name.logSegment != nil,
             "a block refers to the log only in a segment that links to it")
         var parts = [header.encoded(seed: segment.name.seed(at: position)), payload]
         if segment.length == 0 { parts.insert(SegmentFileHeader.encoded(version: segment.name.version), at: 0) }
@@ -185,7 +195,7 @@ final class SegmentWriter<D: Disk> {
     // MARK: Syncing
 
     /// Closes a segment, and syncs it so that its index can be written. Only open segments then lack an index.
-    private func seal(_ segment: StoredSegment) throws(DiskFailure) {
+    private func closeAndSync(_ segment: StoredSegment) throws(DiskFailure) {
         segment.stream.close(segment)
         try sync(segment)
     }
@@ -225,8 +235,7 @@ final class SegmentWriter<D: Disk> {
             do {
                 try writeIndex(of: segment)
             } catch {
-                // Ignore the failure if a scan can rebuild the index. A scan would stop at damage and lose later
-                // blocks.
+                // Ignore the failure if a scan can rebuild the index. At damage, a scan would lose the later blocks.
                 guard segment.damaged.isEmpty else { throw error }
             }
         }
@@ -330,11 +339,13 @@ final class SegmentWriter<D: Disk> {
     }
 
     func delete(from stream: StoredStream, where isUnwanted: (StoredSegment) -> Bool) throws(DiskFailure) {
-        var deleted: Set<ObjectIdentifier> = []
-        defer { if !deleted.isEmpty { stream.segments.removeAll { deleted.contains(ObjectIdentifier($0)) } } }
+        var deletedSegments: Set<ObjectIdentifier> = []
+        defer {
+            if !deletedSegments.isEmpty { stream.segments.removeAll { deletedSegments.contains(ObjectIdentifier($0)) } }
+        }
         for segment in stream.segments where isUnwanted(segment) {
             try delete(segment.name)
-            deleted.insert(ObjectIdentifier(segment))
+            deletedSegments.insert(ObjectIdentifier(segment))
             stream.close(segment)
             stream.isStale = true
         }

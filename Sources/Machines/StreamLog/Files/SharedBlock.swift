@@ -4,17 +4,17 @@ import Primitives
 struct SharedBlock {
     let chunks: ArraySlice<StreamChunk>
     /// The log position of each chunk's data, all in one log segment; nil if the block holds the data itself.
-    private let places: ArraySlice<LogPlace?>
+    private let places: ArraySlice<LogDataPosition?>
     /// The data that comes first in the log segment.
-    let first: (place: LogPlace, data: Bytes)
+    let first: (place: LogDataPosition, data: Bytes)
     let dataBytes: Int
     /// The part of `dataBytes` that is in the log segment.
     let sharedBytes: Int
 
     /// Returns nil if none of the chunks is in the node log.
-    init?(_ chunks: ArraySlice<StreamChunk>, at places: ArraySlice<LogPlace?>) {
+    init?(_ chunks: ArraySlice<StreamChunk>, at places: ArraySlice<LogDataPosition?>) {
         invariant(chunks.count == places.count, "each chunk has a log position or nil")
-        var first: (place: LogPlace, data: Bytes)?
+        var first: (place: LogDataPosition, data: Bytes)?
         var sharedBytes = 0
         for case (let chunk, let place?) in zip(chunks, places) {
             if place.position < first?.place.position ?? .max { first = (place, chunk.data) }
@@ -56,13 +56,13 @@ struct SharedPayload {
     private let parts: [Part]
     private let expandedSize: Int
 
-    init(_ stored: Bytes) throws(DecodingFailure) {
-        (parts, expandedSize) = try stored.withUnsafeBytes { buffer throws(DecodingFailure) in
+    init(_ storedPayload: Bytes) throws(DecodingFailure) {
+        (parts, expandedSize) = try storedPayload.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             var parts: [Part] = []
             var size = 0
             while !reader.isAtEnd {
-                var part = Part(literal: try reader.readSlice(of: stored))
+                var part = Part(literal: try reader.readSlice(of: storedPayload))
                 guard let count = UInt32(exactly: try reader.readVarint()) else { throw .invalid("shared length") }
                 if count > 0 {
                     let position = Int(try reader.read(UInt32.self))

@@ -12,7 +12,7 @@ package enum SpaceRecovery: Sendable {
 /// copies the data in use to ordinary stream segments.
 final class SharedLogCompactor<D: Disk> {
     /// The number of sparse files that may wait for their grace period. Any more are freed at once.
-    private static var toleratedCount: Int { 4 }
+    private static var maxWaitingFiles: Int { 4 }
 
     private struct FileID: Hashable {
         let number: UInt32
@@ -33,7 +33,7 @@ final class SharedLogCompactor<D: Disk> {
     private let writer: SegmentWriter<D>
     private let policy: SharingPolicy
     /// The number of steps for which each sparse file has waited.
-    private var ages: [FileID: Int] = [:]
+    private var stepsWaited: [FileID: Int] = [:]
     /// The streams in which copying has found damage that has not been reported yet.
     var damaged: Set<GroupID> = []
     private(set) var copiedSegments: UInt64 = 0
@@ -57,30 +57,31 @@ final class SharedLogCompactor<D: Disk> {
         _ streams: [GroupID: StoredStream], unopened: [GroupID: [StreamFileName]], isStep: Bool, isUrgent: Bool = false
     ) -> SpaceRecovery {
         if isUrgent { measureLogFiles(of: streams) }
-        let sparse = sparseFiles(
+        let sparseLogFiles = sparseFiles(
             of: streams, except: Set(unopened.values.joined().compactMap(\.logSegment)),
-            percent: isUrgent ? policy.percentToKeepInAlarm : policy.percentToKeep)
+            percent: isUrgent ? policy.minPercentInUseDuringAlarm : policy.minPercentInUse)
         let step = isStep ? 1 : 0
-        ages = Dictionary(uniqueKeysWithValues: sparse.map { ($0.id, ages[$0.id, default: 0] + step) })
-        let copied = copiedSegments
+        stepsWaited = Dictionary(
+            uniqueKeysWithValues: sparseLogFiles.map { ($0.id, stepsWaited[$0.id, default: 0] + step) })
+        let copiedBefore = copiedSegments
         lacksRoom = false
         var attempts = 0
-        for file in sparse where attempts < 2 && !lacksRoom {
-            let isDue = isUrgent || ages[file.id, default: 0] > policy.graceSteps
-            guard isDue || sparse.count - attempts > Self.toleratedCount else { continue }
+        for file in sparseLogFiles where attempts < 2 && !lacksRoom {
+            let isDue = isUrgent || stepsWaited[file.id, default: 0] > policy.graceSteps
+            guard isDue || sparseLogFiles.count - attempts > Self.maxWaitingFiles else { continue }
             for segment in file.users { try? segment.stream.refresh(using: reader) }
-            let before = file.users.map { ($0.stream, $0.stream.inventory.ranges) }
+            let rangesBefore = file.users.map { ($0.stream, $0.stream.inventory.ranges) }
             if file.users.allSatisfy(isReplaceable) {
                 attempts += 1
-                ages[file.id] = nil
+                stepsWaited[file.id] = nil
                 for segment in file.users { guard replace(segment) else { break } }
             }
-            for (stream, ranges) in before {
+            for (stream, ranges) in rangesBefore {
                 try? stream.refresh(using: reader)
                 if stream.inventory.ranges != ranges { damaged.insert(stream.group) }
             }
         }
-        return lacksRoom ? .lacksRoom : copiedSegments > copied ? .unfinished : .finished
+        return lacksRoom ? .lacksRoom : copiedSegments > copiedBefore ? .unfinished : .finished
     }
 
     /// Refreshes the sizes of linked log segments, which can grow after linking if the log has no prepared segment.
@@ -92,12 +93,12 @@ final class SharedLogCompactor<D: Disk> {
     }
 
     /// Returns the files that are worth freeing, the cheapest first.
-    private func sparseFiles(of streams: [GroupID: StoredStream], except unknown: Set<UInt32>, percent: Int)
+    private func sparseFiles(of streams: [GroupID: StoredStream], except excludedSegments: Set<UInt32>, percent: Int)
         -> [SharedFile]
     {
         var users: [UInt32: [StoredSegment]] = [:]
         for segment in streams.values.flatMap(\.segments) {
-            guard let number = segment.name.logSegment, !unknown.contains(number) else { continue }
+            guard let number = segment.name.logSegment, !excludedSegments.contains(number) else { continue }
             users[number, default: []].append(segment)
         }
         var files: [FileID: SharedFile] = [:]
@@ -114,19 +115,18 @@ final class SharedLogCompactor<D: Disk> {
                 files[id] = file
             }
         }
-        var sparse = files.values.filter { 100 * $0.usedBytes <= percent * $0.size }
-        sparse.removeAll { disk.hasLogSegment($0.id.number) }
-        for index in sparse.indices {
-            sparse[index].users.sort { ($0.name.group, $0.name.sequence) < ($1.name.group, $1.name.sequence) }
+        var sparseLogFiles = files.values.filter { 100 * $0.usedBytes <= percent * $0.size }
+        sparseLogFiles.removeAll { disk.hasLogSegment($0.id.number) }
+        for index in sparseLogFiles.indices {
+            sparseLogFiles[index].users.sort { ($0.name.group, $0.name.sequence) < ($1.name.group, $1.name.sequence) }
         }
-        return sparse.sorted {
+        return sparseLogFiles.sorted {
             ($0.usedBytes, $0.id.number, $0.id.name ?? "") < ($1.usedBytes, $1.id.number, $1.id.name ?? "")
         }
     }
 
     /// Whether all of a segment's records are readable. A damaged segment is kept until it is repaired, because the
-    /// read error may be transient and this may be the last copy. `upperBound` also covers any part that could not be
-    /// read.
+    /// read error may be transient and this may be the last copy. `upperBound` also covers any unreadable part.
     private func isReplaceable(_ segment: StoredSegment) -> Bool {
         let stream = segment.stream
         guard (try? stream.refresh(using: reader)) != nil else { return false }

@@ -25,8 +25,7 @@ final class StoredSegment {
     var logFileSize = 0
     /// The position from which the linked log segment was verified. New blocks must not refer to earlier data.
     var logStart = 0
-    /// Whether the bytes after `syncedLength` must be written again: after a failed sync, the kernel treats them as
-    /// clean.
+    /// Whether the bytes after `syncedLength` must be rewritten: after a failed sync, the kernel treats them as clean.
     var needsRewrite = false
     /// Whether a read error ended the recovery early, so that the file may hold more than `spans` lists.
     var isIncomplete = false

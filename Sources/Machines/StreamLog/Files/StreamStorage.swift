@@ -58,7 +58,7 @@ package protocol StreamStorage: AnyObject {
     ///
     /// - Parameter places: where the node log has synced the data of each chunk, as far as that is known. The files may
     ///   refer to that data instead of copying it.
-    func append(_ chunks: [StreamChunk], at places: [LogPlace?], to group: GroupID, limits: SegmentLimits)
+    func append(_ chunks: [StreamChunk], at places: [LogDataPosition?], to group: GroupID, limits: SegmentLimits)
         throws(DiskFailure)
     /// Writes consecutive chunks from another replica, and discards nothing. They may overlap what the files hold.
     func insert(_ chunks: [StreamChunk], into group: GroupID, limits: SegmentLimits) throws(DiskFailure)

@@ -13,7 +13,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
     private var hasFoundLinks = false
     /// The streams that remain in this round of scrubbing, the current one last, and how far that one has been read.
     private var scrubQueue: [GroupID] = []
-    private var scrubbed = ScrubProgress()
+    private var scrubProgress = ScrubProgress()
 
     private struct ScrubProgress {
         var sequence: UInt64 = 0
@@ -42,7 +42,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
     /// Returns a stream with a current inventory.
     private func open(_ group: GroupID) throws(DiskFailure) -> StoredStream {
         try listFiles()
-        let stream = if let known = streams[group] { known } else { try recover(group) }
+        let stream = if let openStream = streams[group] { openStream } else { try recover(group) }
         try stream.refresh(using: reader)
         return stream
     }
@@ -56,8 +56,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
 
     package func groups() throws(DiskFailure) -> [GroupID] {
         try listFiles()
-        let opened = streams.values.filter { !$0.segments.isEmpty || $0.trimMark != nil }
-        return (Array(unopened.keys) + opened.map(\.group)).sorted()
+        let openStreams = streams.values.filter { !$0.segments.isEmpty || $0.trimMark != nil }
+        return (Array(unopened.keys) + openStreams.map(\.group)).sorted()
     }
 
     package func inventory(of group: GroupID) throws(DiskFailure) -> StreamInventory { try open(group).inventory }
@@ -65,7 +65,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
     // MARK: Writing
 
     package func append(
-        _ chunks: [StreamChunk], at places: [LogPlace?] = [], to group: GroupID, limits: SegmentLimits
+        _ chunks: [StreamChunk], at places: [LogDataPosition?] = [], to group: GroupID, limits: SegmentLimits
     ) throws(DiskFailure) {
         guard let first = chunks.first else { return }
         let stream = try open(group)
@@ -73,10 +73,10 @@ package final class StreamStore<D: Disk>: StreamStorage {
         let start = max(first.firstOffset, stream.trimOffset)
         if start < stream.storedTrimOffset { try writer.markTrim(of: stream, before: start) }
         try writer.truncate(stream, at: first.firstOffset)
-        let linked = writer.newestLinkedSegment
+        let newestLinkBefore = writer.newestLinkedSegment
         try writer.write(chunks, at: places, to: stream, tail: \.tail, limits: limits)
         // Compact after each new link, so that mostly unused log segments are freed as fast as they can arise.
-        if writer.newestLinkedSegment > linked { compactor.run(streams, unopened: unopened, isStep: false) }
+        if writer.newestLinkedSegment > newestLinkBefore { compactor.run(streams, unopened: unopened, isStep: false) }
     }
 
     package func insert(_ chunks: [StreamChunk], into group: GroupID, limits: SegmentLimits) throws(DiskFailure) {
@@ -86,8 +86,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
     package func sync(_ group: GroupID) throws(DiskFailure) {
         let stream = try open(group)
         // Write the trim mark for a replica that fetched an already trimmed stream, and so never deleted a file.
-        let marked = stream.storedTrimOffset
-        if stream.trimOffset > marked, stream.segments.allSatisfy({ $0.name.firstOffset > marked }) {
+        let markOffset = stream.storedTrimOffset
+        if stream.trimOffset > markOffset, stream.segments.allSatisfy({ $0.name.firstOffset > markOffset }) {
             try writer.markTrim(of: stream, before: stream.trimOffset)
         }
         try writer.sync(stream)
@@ -101,11 +101,11 @@ package final class StreamStore<D: Disk>: StreamStorage {
         }
         guard stream.isStale || stream.segments.first?.upperBound ?? .max <= offset else { return }
         guard stream.segments.contains(where: { $0.upperBound <= offset }) else { return }
-        let marked = max(offset, stream.storedTrimOffset)
-        try writer.markTrim(of: stream, before: marked)
+        let markOffset = max(offset, stream.storedTrimOffset)
+        try writer.markTrim(of: stream, before: markOffset)
         try writer.delete(from: stream) { $0.upperBound <= offset }
         // Try again: a full disk may have room for the mark now that files were deleted.
-        try writer.markTrim(of: stream, before: marked)
+        try writer.markTrim(of: stream, before: markOffset)
     }
 
     package func remove(_ group: GroupID) throws(DiskFailure) {
@@ -165,24 +165,25 @@ package final class StreamStore<D: Disk>: StreamStorage {
     package func offset(in group: GroupID, keepingBytes limit: UInt64) throws(DiskFailure) -> UInt64? {
         try search(group) { stream throws(DiskFailure) in
             var budget = limit
-            var lowest: UInt64?
-            func keep(_ bytes: UInt64, from offset: UInt64) -> Bool {
+            var lowestOffset: UInt64?
+            func fitsBudget(_ bytes: UInt64, from offset: UInt64) -> Bool {
                 guard bytes <= budget else { return false }
                 budget -= bytes
-                lowest = offset
+                lowestOffset = offset
                 return true
             }
-            for extent in stream.extents.reversed() where !keep(extent.span.dataBytes, from: extent.span.firstOffset) {
+            for extent in stream.extents.reversed()
+            where !fitsBudget(extent.span.dataBytes, from: extent.span.firstOffset) {
                 let start = extent.span.firstOffset
                 for span in try reader.spans(of: extent, from: start).reversed() {
-                    if span.firstOffset >= start, keep(span.dataBytes, from: span.firstOffset) { continue }
+                    if span.firstOffset >= start, fitsBudget(span.dataBytes, from: span.firstOffset) { continue }
                     for chunk in try reader.chunks(in: span, of: extent.segment, from: start)?.reversed() ?? [] {
                         let first = max(start, chunk.firstOffset)
-                        guard keep(UInt64(chunk.data.count), from: first) else { return lowest ?? first }
+                        guard fitsBudget(UInt64(chunk.data.count), from: first) else { return lowestOffset ?? first }
                     }
                 }
             }
-            return lowest
+            return lowestOffset
         }
     }
 
@@ -239,17 +240,17 @@ package final class StreamStore<D: Disk>: StreamStorage {
         compactor.damaged = []
         while budget > 0, let group = scrubQueue.popLast() {
             // A stream whose scrub fails is not requeued in this round, so that it cannot block the other streams.
-            var progress = scrubbed
-            scrubbed = ScrubProgress()
+            var progress = scrubProgress
+            scrubProgress = ScrubProgress()
             guard streams[group] != nil || unopened[group] != nil else { continue }
             do {
-                let before = try inventory(of: group).ranges
+                let rangesBefore = try inventory(of: group).ranges
                 if try !scrub(try open(group), from: &progress, budget: &budget) {
                     scrubQueue.append(group)
-                    scrubbed = progress
+                    scrubProgress = progress
                 }
-                let after = try inventory(of: group)
-                if before.contains(where: { after.firstGap(in: $0) != nil }) { damaged.insert(group) }
+                let inventoryAfter = try inventory(of: group)
+                if rangesBefore.contains(where: { inventoryAfter.firstGap(in: $0) != nil }) { damaged.insert(group) }
             } catch {
                 guard !damaged.isEmpty else { throw error }
                 break
@@ -270,8 +271,10 @@ package final class StreamStore<D: Disk>: StreamStorage {
             try reader.checkPresence(of: segment)
             // Drop the cached index, so that a damaged index file is detected now instead of at the next start.
             if progress.position == 0 && segment.isIndexed && !stream.isOpen(segment) { segment.spans = nil }
-            for whole in try reader.spans(of: segment) where whole.position >= progress.position {
-                guard let span = segment.readablePart(of: whole), span.endOffset > stream.trimOffset else { continue }
+            for indexedSpan in try reader.spans(of: segment) where indexedSpan.position >= progress.position {
+                guard let span = segment.readablePart(of: indexedSpan), span.endOffset > stream.trimOffset else {
+                    continue
+                }
                 guard budget > 0 else { return false }
                 try verify(span, of: segment)
                 progress.position = span.endPosition

@@ -79,7 +79,7 @@ package struct ConsumerGroups: Sendable {
         var partition: UInt32?
         var status: StreamGroupStatus
 
-        var preferred: StreamMember { members[Int(partition ?? 0) % members.count] }
+        var preferredMember: StreamMember { members[Int(partition ?? 0) % members.count] }
     }
 
     private var groups: [Bytes: Group] = [:]
@@ -107,24 +107,24 @@ package struct ConsumerGroups: Sendable {
 
     mutating func leave(_ name: Bytes, where isLeaving: (StreamMember) -> Bool) {
         guard let members = groups[name]?.members else { return }
-        let staying = members.filter { !isLeaving($0) }
-        memberCount -= members.count - staying.count
-        guard !staying.isEmpty else {
+        let remainingMembers = members.filter { !isLeaving($0) }
+        memberCount -= members.count - remainingMembers.count
+        guard !remainingMembers.isEmpty else {
             groups[name] = nil
             return
         }
-        groups[name]?.members = staying
+        groups[name]?.members = remainingMembers
         rebalance(name)
     }
 
     mutating func endSession(_ session: StreamSessionID) {
-        let joined = groups.filter { $0.value.members.contains { $0.session == session } }
-        for name in joined.keys.sorted(by: { $0.precedes($1) }) { leave(name) { $0.session == session } }
+        let joinedGroups = groups.filter { $0.value.members.contains { $0.session == session } }
+        for name in joinedGroups.keys.sorted(by: { $0.precedes($1) }) { leave(name) { $0.session == session } }
     }
 
     mutating func release(_ name: Bytes, by member: StreamMember) {
         guard let group = groups[name], group.status.isHandingOver, group.status.active == member else { return }
-        publish(group.preferred, isHandingOver: false, in: name)
+        setStatus(group.preferredMember, isHandingOver: false, in: name)
     }
 
     /// Activates the preferred member or starts a handover. A handover is never cancelled, because the active member
@@ -132,13 +132,13 @@ package struct ConsumerGroups: Sendable {
     private mutating func rebalance(_ name: Bytes) {
         guard let group = groups[name] else { return }
         if !group.members.contains(group.status.active) {
-            publish(group.preferred, isHandingOver: false, in: name)
-        } else if group.preferred != group.status.active && !group.status.isHandingOver {
-            publish(group.status.active, isHandingOver: true, in: name)
+            setStatus(group.preferredMember, isHandingOver: false, in: name)
+        } else if group.preferredMember != group.status.active && !group.status.isHandingOver {
+            setStatus(group.status.active, isHandingOver: true, in: name)
         }
     }
 
-    private mutating func publish(_ active: StreamMember, isHandingOver: Bool, in name: Bytes) {
+    private mutating func setStatus(_ active: StreamMember, isHandingOver: Bool, in name: Bytes) {
         invariant(groups[name]?.members.contains(active) ?? false, "the active consumer is a member of its group")
         version += 1
         groups[name]?.status = StreamGroupStatus(version: version, active: active, isHandingOver: isHandingOver)

@@ -16,7 +16,7 @@ package struct NamedNumber: Hashable, Sendable {
 package struct NamedNumbers: Sendable {
     private let limit: Int
     /// Keyed by bytes, because `String` equates different Unicode normalizations.
-    private var items: [Bytes: (value: UInt64, written: UInt64)] = [:]
+    private var items: [Bytes: (value: UInt64, writeOrder: UInt64)] = [:]
     private var writeCount: UInt64 = 0
     /// How many numbers this process has evicted although they were not obsolete. Not replicated.
     package private(set) var evictedCount = 0
@@ -47,15 +47,15 @@ package struct NamedNumbers: Sendable {
     }
 
     private mutating func evict(obsoleteBelow floor: UInt64) {
-        func rank(_ item: (value: UInt64, written: UInt64)) -> (Int, UInt64) {
-            (item.value < floor ? 0 : 1, item.written)
+        func rank(_ item: (value: UInt64, writeOrder: UInt64)) -> (Int, UInt64) {
+            (item.value < floor ? 0 : 1, item.writeOrder)
         }
-        let obsolete = items.values.count { $0.value < floor }
+        let obsoleteCount = items.values.count { $0.value < floor }
         // Evict many names at once, so that the table is not sorted again after every few insertions.
-        let count = obsolete > limit / 64 ? min(obsolete, limit / 4) : limit / 4
-        let firstKept = items.values.map(rank).sorted { $0 < $1 }[count]
-        items = items.filter { rank($0.value) >= firstKept }
-        evictedCount += max(0, count - obsolete)
+        let count = obsoleteCount > limit / 64 ? min(obsoleteCount, limit / 4) : limit / 4
+        let lowestKeptRank = items.values.map(rank).sorted { $0 < $1 }[count]
+        items = items.filter { rank($0.value) >= lowestKeptRank }
+        evictedCount += max(0, count - obsoleteCount)
     }
 
     mutating func remove(_ name: Bytes) { items[name] = nil }
@@ -64,7 +64,7 @@ package struct NamedNumbers: Sendable {
     func encode(into writer: inout ByteWriter) {
         precondition(items.count <= limit, "too many names for a snapshot")
         writer.writeVarint(UInt64(items.count))
-        for (name, item) in items.sorted(by: { $0.value.written < $1.value.written }) {
+        for (name, item) in items.sorted(by: { $0.value.writeOrder < $1.value.writeOrder }) {
             writer.writeLengthPrefixed(name)
             writer.writeVarint(item.value)
         }

@@ -12,10 +12,10 @@ package struct StreamCopy: Sendable {
     /// The source's offset of the next record to copy.
     package internal(set) var nextOffset: UInt64 = 0
     /// Whether the stream has records that are not copies.
-    var isMixed = false
+    var hasClientRecords = false
     /// Whether the source may still receive new records.
     var isOpen = false
-    var hasReserved = false
+    var hasSkippedReserve = false
     /// Whether the copy may still raise publishers' sequences. False once a publisher may have read its sequence,
     /// because the messages that it numbers from there would then be dropped as duplicates.
     package internal(set) var takesSequences = true
@@ -35,16 +35,18 @@ package struct StreamCopy: Sendable {
     func encode(into writer: inout ByteWriter) {
         writer.writeVarint(nextOffset)
         writer.writeVarint(time.milliseconds)
-        for flag in [isMixed, isOpen, hasReserved, takesSequences] { writer.write(flag ? 1 : 0 as UInt8) }
+        for flag in [hasClientRecords, isOpen, hasSkippedReserve, takesSequences] {
+            writer.write(flag ? 1 : 0 as UInt8)
+        }
         storedOffsets.encode(into: &writer)
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         nextOffset = try reader.readOffset()
         time = WallTime(milliseconds: try reader.readVarint())
-        isMixed = try reader.readBool()
+        hasClientRecords = try reader.readBool()
         isOpen = try reader.readBool()
-        hasReserved = try reader.readBool()
+        hasSkippedReserve = try reader.readBool()
         takesSequences = try reader.readBool()
         try storedOffsets.restore(from: &reader)
     }

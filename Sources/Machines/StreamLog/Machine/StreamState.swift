@@ -21,8 +21,8 @@ package struct StreamAppend: Sendable {
     package func data(in bodies: Bytes) -> Bytes? {
         switch source {
         case .bodies(let range): bodies[range]
-        case .compressed(let range, let size, let kept):
-            BlockCompressor.expand(bodies[range], to: size).map { $0[size - kept..<size] }
+        case .compressed(let range, let size, let keptBytes):
+            BlockCompressor.expand(bodies[range], to: size).map { $0[size - keptBytes..<size] }
         case .messages: nil
         }
     }
@@ -63,7 +63,7 @@ package struct StreamState: Sendable {
 
     /// From this state machine version on, a full table of stored offsets evicts those of trimmed records first.
     private static let obsoleteOffsetEvictionVersion: UInt32 = 6
-    private static let givenUpLimit = 65_536
+    private static let givenUpRangeLimit = 65_536
     /// A bit in a snapshot's role byte, which says that `givenUp` follows.
     private static let givenUpFlag: UInt8 = 0x80
     static let storedOffsetLimit = 65_536
@@ -110,8 +110,7 @@ package struct StreamState: Sendable {
             firstOffset: firstOffset, nextOffset: nextOffset, lastChunkOffset: max(firstOffset, lastChunkOffset))
     }
 
-    /// The number of messages. Gaps other than the widest count too, so the result is capped to prevent overflow in
-    /// sums.
+    /// The number of messages. Gaps other than the widest count too, so the result is capped to prevent overflow.
     package var messageCount: UInt64 {
         min(nextOffset - firstOffset - UInt64(widestGap.clamped(to: firstOffset..<nextOffset).count), 1 << 40)
     }
@@ -137,7 +136,7 @@ package struct StreamState: Sendable {
     ///
     /// - Returns: the number of new records.
     package mutating func publish(count: Int, length: Int, at start: Int, of entry: Entry) -> UInt64 {
-        let before = nextOffset
+        let startOffset = nextOffset
         let bodies = entry.bodies
         skippedCount = 0
         bodies.withUnsafeBytes { buffer in
@@ -161,16 +160,17 @@ package struct StreamState: Sendable {
                 }
             }
         }
-        return nextOffset - before - skippedCount
+        return nextOffset - startOffset - skippedCount
     }
 
     private mutating func appendEnvelope(at range: Range<Int>, of index: LogIndex) {
         let last = appended.count - 1
-        guard last >= 0, appended[last].chunk.format == .envelopes, case .bodies(let open) = appended[last].source,
-            open.upperBound == range.lowerBound, nextOffset < StreamChunk.offsetLimit, restoredOffset != nextOffset,
-            copying?.isMixed != false, appended[last].chunk.entryCount < Int(UInt16.max)
+        guard last >= 0, appended[last].chunk.format == .envelopes, case .bodies(let lastRange) = appended[last].source,
+            lastRange.upperBound == range.lowerBound, nextOffset < StreamChunk.offsetLimit,
+            restoredOffset != nextOffset,
+            copying?.hasClientRecords != false, appended[last].chunk.entryCount < Int(UInt16.max)
         else { return append(StreamChunk(envelopes: Bytes(), lengths: [UInt32(range.count)]), index, .bodies(range)) }
-        appended[last].source = .bodies(open.lowerBound..<range.upperBound)
+        appended[last].source = .bodies(lastRange.lowerBound..<range.upperBound)
         appended[last].chunk.lengths.append(UInt32(range.count))
         appended[last].chunk.entryCount += 1
         appended[last].chunk.recordCount += 1
@@ -181,11 +181,11 @@ package struct StreamState: Sendable {
     private mutating func appendBatch(_ body: Bytes, endingAt end: Int, of index: LogIndex) {
         guard let batch = try? DecodedBatch(body) else { return }
         var chunk = batch.chunk
-        var kept = batch.expandedSize ?? chunk.data.count
+        var keptBytes = batch.expandedSize ?? chunk.data.count
         if !batch.reference.isEmpty {
             let lastID = batch.id(of: chunk.entryCount - 1)
-            if let highest = sequences[batch.reference], batch.id(of: 0) <= highest {
-                guard lastID > highest else {
+            if let highestID = sequences[batch.reference], batch.id(of: 0) <= highestID {
+                guard lastID > highestID else {
                     duplicateCount += UInt64(chunk.recordCount)
                     return
                 }
@@ -193,15 +193,15 @@ package struct StreamState: Sendable {
                     guard let data = BlockCompressor.expand(chunk.data, to: size) else { return }
                     chunk.data = data
                 }
-                chunk = chunk.dropping { entry, _ in batch.id(of: entry) <= highest }
-                kept = chunk.data.count
+                chunk = chunk.dropping { entry, _ in batch.id(of: entry) <= highestID }
+                keptBytes = chunk.data.count
                 duplicateCount += UInt64(batch.chunk.recordCount - chunk.recordCount)
             }
             sequences.set(batch.reference, to: lastID)
         }
         chunk.data = Bytes()
-        guard let size = batch.expandedSize else { return append(chunk, index, .bodies(end - kept..<end)) }
-        append(chunk, index, .compressed(end - batch.chunk.data.count..<end, size: size, kept: kept))
+        guard let size = batch.expandedSize else { return append(chunk, index, .bodies(end - keptBytes..<end)) }
+        append(chunk, index, .compressed(end - batch.chunk.data.count..<end, size: size, kept: keptBytes))
     }
 
     /// Ignores a chunk that does not continue the restore, so that a repeated request stores nothing twice.
@@ -219,9 +219,9 @@ package struct StreamState: Sendable {
     }
 
     private mutating func append(_ chunk: StreamChunk, _ index: LogIndex, _ source: StreamAppend.Source) {
-        if copying?.isMixed == false {
+        if copying?.hasClientRecords == false {
             reserveOffsets(at: time, index)
-            copying?.isMixed = true
+            copying?.hasClientRecords = true
         }
         appendChunk(chunk, at: time, index, source)
     }
@@ -257,7 +257,7 @@ package struct StreamState: Sendable {
             firstOffset = max(firstOffset, min(offset, nextOffset))
             if !givenUp.isEmpty { givenUp = givenUp.subtracting(OffsetRanges([0..<firstOffset])) }
         case (.giveUp(let offsets), _):
-            guard givenUp.ranges.count < StreamState.givenUpLimit else { return false }
+            guard givenUp.ranges.count < StreamState.givenUpRangeLimit else { return false }
             givenUp.insert(offsets.clamped(to: firstOffset..<nextOffset))
         case (.storeOffset(let name, let offset), _):
             // A stored offset names the last message processed, so `firstOffset - 1` is not obsolete yet.
@@ -293,16 +293,17 @@ package struct StreamState: Sendable {
 
     /// Ignores a chunk that does not continue the copy, so that a repeated request stores nothing twice.
     private mutating func appendCopied(_ chunk: StreamChunk, _ index: LogIndex, _ source: StreamAppend.Source) {
-        guard let expected = copying?.nextOffset, let isMixed = copying?.isMixed, expected < chunk.endOffset,
-            chunk.format == .gap ? chunk.firstOffset <= expected : chunk.firstOffset == expected
+        guard let expectedOffset = copying?.nextOffset, let hasClientRecords = copying?.hasClientRecords,
+            expectedOffset < chunk.endOffset,
+            chunk.format == .gap ? chunk.firstOffset <= expectedOffset : chunk.firstOffset == expectedOffset
         else { return }
         // Never let the time decrease, because the files are searched by time.
         let sourceTime = max(chunk.time, copying?.time ?? .zero)
-        let chunkTime = isMixed ? time : sourceTime
+        let chunkTime = hasClientRecords ? time : sourceTime
         copying?.nextOffset = chunk.endOffset
         copying?.time = sourceTime
         if chunk.format == .gap {
-            if !isMixed { skip(to: chunk.endOffset, at: chunkTime, index) }
+            if !hasClientRecords { skip(to: chunk.endOffset, at: chunkTime, index) }
             return
         }
         if chunk.firstOffset != nextOffset { reserveOffsets(at: chunkTime, index) }
@@ -311,8 +312,8 @@ package struct StreamState: Sendable {
 
     /// Skips the offsets that the source of an open copy may still assign to its own records.
     private mutating func reserveOffsets(at time: WallTime, _ index: LogIndex) {
-        guard copying?.isOpen == true, copying?.hasReserved == false else { return }
-        copying?.hasReserved = true
+        guard copying?.isOpen == true, copying?.hasSkippedReserve == false else { return }
+        copying?.hasSkippedReserve = true
         if StreamCopy.reserve < StreamChunk.offsetLimit - nextOffset {
             skip(to: nextOffset + StreamCopy.reserve, at: time, index)
         }
@@ -320,8 +321,7 @@ package struct StreamState: Sendable {
 
     private mutating func skip(to offset: UInt64, at time: WallTime, _ index: LogIndex) {
         guard offset > nextOffset else { return }
-        // Append a gap chunk, unless the stream is empty and this entry has added nothing: only then can its start
-        // move.
+        // Append a gap chunk. The start can move instead only if the stream is empty and this entry has added nothing.
         guard firstOffset == nextOffset, appended.isEmpty else {
             return appendChunk(StreamChunk(gap: nextOffset..<offset, time: time), at: time, index, .bodies(0..<0))
         }
@@ -338,20 +338,23 @@ package struct StreamState: Sendable {
                 copying = StreamCopy()
                 restoredOffset = nil
             }
-            if !isOpen { copying?.close() } else if copying?.isMixed == false { copying?.isOpen = true }
+            if !isOpen { copying?.close() } else if copying?.hasClientRecords == false { copying?.isOpen = true }
         case .check(let offset): return copying.map { $0.nextOffset >= offset } ?? false
         case .storeOffset(let text, let offset):
             let name = Bytes(text)
-            // Ignore the offset if a client has changed it here, or if it could skip messages that only this stream
-            // has.
+            // Ignore the offset if a client has changed it here, or if it could skip messages that the source lacks.
             guard
-                copying.map({ ($0.hasReserved || !$0.isMixed) && $0.storedOffsets[name] == storedOffsets[name] })
+                copying.map({
+                    ($0.hasSkippedReserve || !$0.hasClientRecords) && $0.storedOffsets[name] == storedOffsets[name]
+                })
                     == true
             else { break }
             storedOffsets.set(name, to: offset)
             copying?.storedOffsets.set(name, to: offset)
         case .raiseSequence(let reference, let id, let offset):
-            guard copying.map({ $0.takesSequences && !$0.isMixed && $0.nextOffset >= offset }) == true else { break }
+            guard copying.map({ $0.takesSequences && !$0.hasClientRecords && $0.nextOffset >= offset }) == true else {
+                break
+            }
             sequences.set(Bytes(reference), to: max(id, sequences[Bytes(reference)] ?? 0))
         case .freezeSequences: copying?.takesSequences = false
         }
@@ -369,7 +372,7 @@ package struct StreamState: Sendable {
         precondition(lastChunkOffset <= nextOffset, "the newest chunk starts after the stream's end")
         writer.write(role.rawValue | (givenUp.isEmpty ? 0 : StreamState.givenUpFlag))
         if !givenUp.isEmpty {
-            precondition(givenUp.ranges.count <= StreamState.givenUpLimit, "too many ranges for a snapshot")
+            precondition(givenUp.ranges.count <= StreamState.givenUpRangeLimit, "too many ranges for a snapshot")
             writer.writeVarint(UInt64(givenUp.ranges.count))
             for offsets in givenUp.ranges { writer.write(offsets) }
         }
@@ -386,12 +389,12 @@ package struct StreamState: Sendable {
     }
 
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        let head = try reader.read(UInt8.self)
-        guard let role = Role(rawValue: head & ~StreamState.givenUpFlag) else { throw .invalid("stream role") }
+        let roleByte = try reader.read(UInt8.self)
+        guard let role = Role(rawValue: roleByte & ~StreamState.givenUpFlag) else { throw .invalid("stream role") }
         self.role = role
-        if head & StreamState.givenUpFlag != 0 {
+        if roleByte & StreamState.givenUpFlag != 0 {
             let count = try reader.readVarint()
-            guard count <= UInt64(StreamState.givenUpLimit) else { throw .invalid("number of ranges") }
+            guard count <= UInt64(StreamState.givenUpRangeLimit) else { throw .invalid("number of ranges") }
             for _ in 0..<count { givenUp.insert(try reader.readOffsets()) }
         }
         (firstOffset, nextOffset) = (try reader.readOffset(), try reader.readOffset())

@@ -24,9 +24,10 @@ package struct OffsetRanges: Hashable, Sendable {
         guard !offsets.isEmpty else { return }
         let start = ranges.partitioningIndex { $0.upperBound >= offsets.lowerBound }
         let end = ranges.partitioningIndex { $0.lowerBound > offsets.upperBound }
-        let touched = ranges[start..<end]
-        let lower = min(offsets.lowerBound, touched.first?.lowerBound ?? .max)
-        ranges.replaceSubrange(start..<end, with: [lower..<max(offsets.upperBound, touched.last?.upperBound ?? 0)])
+        let overlappingRanges = ranges[start..<end]
+        let lower = min(offsets.lowerBound, overlappingRanges.first?.lowerBound ?? .max)
+        ranges.replaceSubrange(
+            start..<end, with: [lower..<max(offsets.upperBound, overlappingRanges.last?.upperBound ?? 0)])
     }
 
     package func subtracting(_ other: OffsetRanges) -> OffsetRanges {
@@ -34,9 +35,9 @@ package struct OffsetRanges: Hashable, Sendable {
         for range in ranges {
             var start = range.lowerBound
             while start < range.upperBound {
-                let cut = other.range(from: start) ?? range.upperBound..<range.upperBound
-                rest.insert(start..<max(start, min(cut.lowerBound, range.upperBound)))
-                start = cut.upperBound
+                let excludedRange = other.range(from: start) ?? range.upperBound..<range.upperBound
+                rest.insert(start..<max(start, min(excludedRange.lowerBound, range.upperBound)))
+                start = excludedRange.upperBound
             }
         }
         return rest
@@ -46,8 +47,8 @@ package struct OffsetRanges: Hashable, Sendable {
 extension OffsetRanges: CustomStringConvertible {
     /// The first few ranges, each with its last offset.
     package var description: String {
-        let named = ranges.prefix(10).map { "\($0.lowerBound) to \($0.upperBound - 1)" }
-        return named.joined(separator: ", ") + (ranges.count > named.count ? ", …" : "")
+        let descriptions = ranges.prefix(10).map { "\($0.lowerBound) to \($0.upperBound - 1)" }
+        return descriptions.joined(separator: ", ") + (ranges.count > descriptions.count ? ", …" : "")
     }
 }
 

@@ -50,9 +50,9 @@ package struct StreamBackupPart: Sendable {
         for chunk in chunks { chunk.encode(into: &writer) }
         for list in [storedOffsets, sequences] {
             // Skip names that grew beyond the limit when invalid UTF-8 was replaced. No client can ask for them.
-            let valid = list.filter { $0.name.utf8.count <= StreamCommand.nameLimit }
-            writer.writeVarint(UInt64(valid.count))
-            for item in valid {
+            let validItems = list.filter { $0.name.utf8.count <= StreamCommand.nameLimit }
+            writer.writeVarint(UInt64(validItems.count))
+            for item in validItems {
                 writer.writeLengthPrefixed(item.name)
                 writer.writeVarint(item.value)
             }
@@ -61,7 +61,7 @@ package struct StreamBackupPart: Sendable {
     }
 
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
-        func named(_ reader: inout ByteReader) throws(DecodingFailure) -> NamedNumber {
+        func readNamedNumber(_ reader: inout ByteReader) throws(DecodingFailure) -> NamedNumber {
             NamedNumber(name: try reader.readName(), value: try reader.readVarint())
         }
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
@@ -74,8 +74,8 @@ package struct StreamBackupPart: Sendable {
             else { throw .invalid("offsets of the chunks") }
             guard chunks.allSatisfy(\.hasValidEntries) else { throw .invalid("entries of a chunk") }
             var part = StreamBackupPart(chunks, orAt: first)
-            part.storedOffsets = try reader.readList(named)
-            part.sequences = try reader.readList(named)
+            part.storedOffsets = try reader.readList(readNamedNumber)
+            part.sequences = try reader.readList(readNamedNumber)
             if !reader.isAtEnd {
                 part.loss = Loss(rawValue: try reader.read())
                 guard part.loss != nil, chunks.map(\.format) == [.gap] else { throw .invalid("bytes after the part") }

@@ -33,7 +33,7 @@ package struct StreamCheckpoint: Sendable {
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        func named(_ reader: inout ByteReader) throws(DecodingFailure) -> NamedNumber {
+        func readNamedNumber(_ reader: inout ByteReader) throws(DecodingFailure) -> NamedNumber {
             NamedNumber(name: try reader.readString(), value: try reader.readVarint())
         }
         let (first, next) = (try reader.readOffset(), try reader.readOffset())
@@ -41,7 +41,7 @@ package struct StreamCheckpoint: Sendable {
         offsets = first..<next
         copiedOffset = try reader.readOptionalVarint()
         copiedTime = WallTime(milliseconds: try reader.readVarint())
-        storedOffsets = try reader.readList(named)
-        sequences = try reader.readList(named)
+        storedOffsets = try reader.readList(readNamedNumber)
+        sequences = try reader.readList(readNamedNumber)
     }
 }

@@ -95,7 +95,7 @@ extension StreamReply {
 
     /// Decodes a reply whose chunks share the memory of `bytes`, which is what `reader` reads.
     package init(decoding reader: inout ByteReader, of bytes: Bytes) throws(DecodingFailure) {
-        func named(_ reader: inout ByteReader) throws(DecodingFailure) -> NamedNumber {
+        func readNamedNumber(_ reader: inout ByteReader) throws(DecodingFailure) -> NamedNumber {
             NamedNumber(name: try reader.readString(), value: try reader.readVarint())
         }
         switch try reader.read(UInt8.self) {
@@ -110,7 +110,9 @@ extension StreamReply {
         case 2: self = .group(try reader.readBool() ? try StreamGroupStatus(decoding: &reader) : nil)
         case 3: self = .position(try reader.readVarint(), try StreamStatus(decoding: &reader))
         case 4: self = .number(try reader.readOptionalVarint())
-        case 5: self = .tracking(offsets: try reader.readList(named), sequences: try reader.readList(named))
+        case 5:
+            self = .tracking(
+                offsets: try reader.readList(readNamedNumber), sequences: try reader.readList(readNamedNumber))
         case 6:
             let leader = try reader.read(UInt16.self)
             self = .unavailable(leader: leader == 0 ? nil : NodeID(leader))

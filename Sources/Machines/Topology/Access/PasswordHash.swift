@@ -34,9 +34,9 @@ package enum PasswordAlgorithm: String, Hashable, Sendable, CaseIterable {
             case .md5: EVP_md5()
             }
         return [UInt8](unsafeUninitializedCapacity: Int(EVP_MAX_MD_SIZE)) { digest, length in
-            var written: UInt32 = 0
-            let isMade = EVP_Digest(bytes, bytes.count, digest.baseAddress, &written, algorithm, nil) == 1
-            length = isMade ? Int(written) : 0
+            var writtenLength: UInt32 = 0
+            let didSucceed = EVP_Digest(bytes, bytes.count, digest.baseAddress, &writtenLength, algorithm, nil) == 1
+            length = didSucceed ? Int(writtenLength) : 0
         }
     }
 }

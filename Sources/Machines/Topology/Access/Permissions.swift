@@ -46,7 +46,7 @@ package struct PermissionPattern: Hashable, Sendable {
 
     private enum Program: Sendable {
         case everything
-        case emptiness
+        case emptyName
         case nothing
         case pattern(CompiledPattern)
     }
@@ -55,7 +55,7 @@ package struct PermissionPattern: Hashable, Sendable {
     package init(_ text: String) {
         self.text = text
         switch text {
-        case "", "^$": program = .emptiness
+        case "", "^$": program = .emptyName
         case ".*", "^.*", ".*$", "^.*$": program = .everything
         default:
             program = CompiledPattern(text).map { .pattern($0) } ?? .nothing
@@ -93,7 +93,7 @@ package struct PermissionPattern: Hashable, Sendable {
     package func matches(_ name: String) -> Bool {
         switch program {
         case .everything: true
-        case .emptiness: name.isEmpty
+        case .emptyName: name.isEmpty
         case .nothing: false
         case .pattern(let pattern): pattern.isFound(in: name)
         }

@@ -2,22 +2,22 @@ import Primitives
 
 extension Topology {
     /// The global parameter that marks a cluster which was upgraded from release 0.2.0 or earlier.
-    package static let earlierDefaultsParameter = "internal_earlier_defaults"
+    package static let legacyDefaultsParameter = "internal_earlier_defaults"
 
     /// Whether declarations mean what they did up to release 0.2.0: a queue without a type is a quorum queue, and the
     /// node's consumer timeout applies to every queue.
-    package var hasEarlierDefaults: Bool { box.state.hasEarlierDefaults }
+    package var hasLegacyDefaults: Bool { box.state.hasLegacyDefaults }
 }
 
 extension TopologyState {
     /// A cluster at the first level is new, and its nodes have not all connected yet.
-    var hasEarlierDefaults: Bool {
+    var hasLegacyDefaults: Bool {
         guard featureLevel >= ClusterFeature.untypedQueueDefaults.level else { return featureLevel > .first }
-        return parameters[Bytes(Topology.earlierDefaultsParameter)] != nil
+        return parameters[Bytes(Topology.legacyDefaultsParameter)] != nil
     }
 
-    mutating func recordEarlierDefaults() {
-        let name = Topology.earlierDefaultsParameter
+    mutating func recordLegacyDefaults() {
+        let name = Topology.legacyDefaultsParameter
         parameters[Bytes(name)] = GlobalParameter(name: name, value: .bool(true))
     }
 }

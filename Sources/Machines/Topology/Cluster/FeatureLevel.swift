@@ -272,11 +272,11 @@ extension TopologyState {
     ) -> TopologyOutcome {
         guard level > featureLevel else { return .done }
         // Only a new cluster is at the first level: this release declared its queues before all nodes had connected.
-        if featureLevel == .first && level >= ClusterFeature.queueTypes.level { followTypes() }
+        if featureLevel == .first && level >= ClusterFeature.queueTypes.level { applyTypeRulesToAllQueues() }
         // Clusters that ran release 0.3.0 already have RabbitMQ's defaults, and are not marked.
-        if hasEarlierDefaults && level > ClusterFeature.untypedQueueDefaults.level { recordEarlierDefaults() }
+        if hasLegacyDefaults && level > ClusterFeature.untypedQueueDefaults.level { recordLegacyDefaults() }
         let wideGroups = ClusterFeature.numberedDeadLetters.level
-        if featureLevel < wideGroups && level >= wideGroups { keepNarrowGroups() }
+        if featureLevel < wideGroups && level >= wideGroups { markQueuesWithNarrowGroups() }
         featureLevel = level
         changes.append(.featureLevelRaised(level))
         return .done

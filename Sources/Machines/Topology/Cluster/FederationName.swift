@@ -11,9 +11,11 @@ extension Topology {
     package func federationName(configured: String) -> String {
         let name = clusterName ?? configured
         guard name == Topology.defaultClusterName else { return name }
-        let initialMembers = box.state.stores.filter { $0.value.first?.since == 0 }
-        guard let store = initialMembers.min(by: { $0.key < $1.key })?.value.first?.store else { return name }
-        let digits = String(StableHash.mix(store.high ^ StableHash.mix(store.low)) | 1 << 63, radix: 16)
+        let initialMembers = box.state.dataDirectories.filter { $0.value.first?.since == 0 }
+        guard let directoryID = initialMembers.min(by: { $0.key < $1.key })?.value.first?.directoryID else {
+            return name
+        }
+        let digits = String(StableHash.mix(directoryID.high ^ StableHash.mix(directoryID.low)) | 1 << 63, radix: 16)
         return name + "-" + digits.suffix(12)
     }
 

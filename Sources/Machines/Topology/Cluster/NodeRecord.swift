@@ -6,7 +6,7 @@ package struct NodeRecord: Hashable, Sendable {
     /// Like `warren@host`; at most 255 bytes.
     package var name: String
     /// The ID of the node's current data directory.
-    package var store: StoreID
+    package var directoryID: StoreID
     /// `host:port` of the peer listener.
     package var peerAddress: String
     /// `host:port` of the AMQP listener.
@@ -15,12 +15,12 @@ package struct NodeRecord: Hashable, Sendable {
     package var managementAddress: String
 
     package init(
-        id: NodeID, name: String, store: StoreID, peerAddress: String, clientAddress: String,
+        id: NodeID, name: String, directoryID: StoreID, peerAddress: String, clientAddress: String,
         managementAddress: String
     ) {
         self.id = id
         self.name = name
-        self.store = store
+        self.directoryID = directoryID
         self.peerAddress = peerAddress
         self.clientAddress = clientAddress
         self.managementAddress = managementAddress

@@ -64,8 +64,8 @@ extension QueueRecord {
     /// The nodes that have the data and a vote, sorted. During a change they differ from `members`.
     package var holders: [NodeID] {
         guard let replicas = membership?.replicas else { return members }
-        let settled = replicas.filter { !$0.isJoining }
-        return (settled.isEmpty ? replicas : settled).map(\.node)
+        let joinedReplicas = replicas.filter { !$0.isJoining }
+        return (joinedReplicas.isEmpty ? replicas : joinedReplicas).map(\.node)
     }
 
     package func replica(on node: NodeID) -> QueueReplica? { replicas.first { $0.node == node } }

@@ -29,12 +29,12 @@ package struct QueueRebalancer: Sendable {
     private let eligible: EligibleNodes
     private let liveNodes: [NodeID]
     /// The nodes to which replicas are spread. Other live nodes only receive replacements for missing replicas.
-    private let preferredHosts: [NodeID]
-    private let sizes: [Int]
+    private let preferredNodes: [NodeID]
+    private let targetSizes: [Int]
     private var members: [[NodeID]]
     private var leaders: [NodeID]
     private var placer: ReplicaPlacer
-    private var leaderships: [NodeID: Int] = [:]
+    private var leaderCounts: [NodeID: Int] = [:]
 
     /// - Parameters:
     ///   - queues: the queues to rebalance; transient queues are ignored.
@@ -49,8 +49,8 @@ package struct QueueRebalancer: Sendable {
         self.nodes = (nodes.live + nodes.down).sorted()
         eligible = nodes
         liveNodes = nodes.live.sorted()
-        preferredHosts = nodes.preferred.sorted()
-        sizes = self.queues.map { max($0.members.count, min(replicas($0), TopologyLimit.replicas)) }
+        preferredNodes = nodes.preferred.sorted()
+        targetSizes = self.queues.map { max($0.members.count, min(replicas($0), TopologyLimit.replicas)) }
         placer = ReplicaPlacer(zones: zones)
         placer.avoided = nodes.alarmed + nodes.departing
         members = self.queues.map(\.members)
@@ -60,11 +60,11 @@ package struct QueueRebalancer: Sendable {
     /// Computes the moves; empty if no node is up.
     package mutating func moves() -> [Move] {
         guard !liveNodes.isEmpty else { return [] }
-        for node in nodes { leaderships[node] = 0 }
+        for node in nodes { leaderCounts[node] = 0 }
         for group in members { for node in group { placer.count(1, on: node) } }
         for index in queues.indices { replaceRemovedMembers(index) }
         for index in queues.indices {
-            while placer.improve(&members[index], among: preferredHosts, evensLoad: false) {}
+            while placer.improve(&members[index], among: preferredNodes, balancesLoad: false) {}
         }
         for _ in 0..<QueueRebalancer.passLimit { guard balanceReplicas() else { break } }
         for index in queues.indices { chooseLeader(index) }
@@ -80,11 +80,13 @@ package struct QueueRebalancer: Sendable {
     /// Assigns the replicas that queues lack to nodes that are down, which copy them when they return. A queue with a
     /// leaving replica gets none, because that replica would have to wait for the copy.
     package mutating func reservations() -> [Move] {
-        let absent = eligible.down.filter { !eligible.departing.contains($0) }.sorted()
+        let downNodes = eligible.down.filter { !eligible.departing.contains($0) }.sorted()
         for group in members { for node in group { placer.count(1, on: node) } }
         return queues.indices.compactMap { index in
             guard queues[index].membership?.leaving.isEmpty ?? true else { return nil }
-            while members[index].count < sizes[index], let next = placer.addReplica(to: members[index], among: absent) {
+            while members[index].count < targetSizes[index],
+                let next = placer.addReplica(to: members[index], among: downNodes)
+            {
                 members[index] = (members[index] + [next]).sorted()
             }
             guard members[index] != queues[index].members else { return nil }
@@ -93,16 +95,17 @@ package struct QueueRebalancer: Sendable {
     }
 
     /// The number of queues that stay under-replicated because there are too few nodes. Valid after `moves`.
-    package var underReplicatedCount: Int { queues.indices.count { members[$0].count < sizes[$0] } }
+    package var underReplicatedCount: Int { queues.indices.count { members[$0].count < targetSizes[$0] } }
 
     /// Removes the members that are not in `nodes`, then adds members up to the queue's target size.
     private mutating func replaceRemovedMembers(_ index: Int) {
         if !members[index].allSatisfy(nodes.contains) {
             // Drop joining replicas on nodes that are down, or the leaving replica would wait for their copy.
-            let stuck = queues[index].replicas.filter { $0.isJoining && !liveNodes.contains($0.node) }.map(\.node)
-            members[index].removeAll { [nodes] in !nodes.contains($0) || stuck.contains($0) }
+            let stalledNodes = queues[index].replicas.filter { $0.isJoining && !liveNodes.contains($0.node) }.map(
+                \.node)
+            members[index].removeAll { [nodes] in !nodes.contains($0) || stalledNodes.contains($0) }
         }
-        while members[index].count < sizes[index] {
+        while members[index].count < targetSizes[index] {
             guard let next = placer.addReplica(to: members[index], among: liveNodes) else { break }
             members[index].append(next)
         }
@@ -112,33 +115,33 @@ package struct QueueRebalancer: Sendable {
     /// One pass over all queues, moving at most one replica of each to a node that has fewer.
     private mutating func balanceReplicas() -> Bool {
         var isChanged = false
-        for index in queues.indices where placer.improve(&members[index], among: preferredHosts, evensLoad: true) {
+        for index in queues.indices where placer.improve(&members[index], among: preferredNodes, balancesLoad: true) {
             isChanged = true
         }
         return isChanged
     }
 
     private mutating func chooseLeader(_ index: Int) {
-        if !members[index].contains(leaders[index]), let next = successor(index) ?? members[index].first {
+        if !members[index].contains(leaders[index]), let next = leastLoadedMember(index) ?? members[index].first {
             leaders[index] = next
         }
-        leaderships[leaders[index]]? += 1
+        leaderCounts[leaders[index]]? += 1
     }
 
     /// The member with the fewest leaderships, of those that are up.
-    private func successor(_ index: Int) -> NodeID? {
-        members[index].filter { liveNodes.contains($0) }.min { (leaderships[$0] ?? 0) < (leaderships[$1] ?? 0) }
+    private func leastLoadedMember(_ index: Int) -> NodeID? {
+        members[index].filter { liveNodes.contains($0) }.min { (leaderCounts[$0] ?? 0) < (leaderCounts[$1] ?? 0) }
     }
 
     private mutating func balanceLeaders() -> Bool {
         var isChanged = false
         for index in queues.indices {
             let leader = leaders[index]
-            guard let next = successor(index) else { continue }
-            guard (leaderships[leader] ?? 0) - (leaderships[next] ?? 0) > 1 else { continue }
+            guard let next = leastLoadedMember(index) else { continue }
+            guard (leaderCounts[leader] ?? 0) - (leaderCounts[next] ?? 0) > 1 else { continue }
             leaders[index] = next
-            leaderships[leader]? -= 1
-            leaderships[next]? += 1
+            leaderCounts[leader]? -= 1
+            leaderCounts[next]? += 1
             isChanged = true
         }
         return isChanged

@@ -7,69 +7,70 @@ package import Primitives
 // queues drop the old directory one by one. Until the last has done so, a majority may depend on that directory.
 
 /// The high-water mark of a node's log, as reported to its peers.
-package struct StoreHighWaterMark: Hashable, Sendable {
+package struct LogHighWaterMark: Hashable, Sendable {
     package var node: NodeID
-    package var store: StoreID
+    package var directoryID: StoreID
     /// The incarnation that reported it.
     package var incarnation: Incarnation
     /// The last durable frame at the time of the report. It never decreases for one directory.
     package var frame: UInt64
 
-    package init(node: NodeID, store: StoreID, incarnation: Incarnation, frame: UInt64) {
+    package init(node: NodeID, directoryID: StoreID, incarnation: Incarnation, frame: UInt64) {
         self.node = node
-        self.store = store
+        self.directoryID = directoryID
         self.incarnation = incarnation
         self.frame = frame
     }
 }
 
 extension Topology {
-    package func isReplaced(_ store: StoreID, of node: NodeID) -> Bool {
-        let stores = stores(of: node)
-        return stores.last?.store != store && stores.contains { $0.store == store }
+    package func isReplaced(_ directoryID: StoreID, of node: NodeID) -> Bool {
+        let directoryRecords = dataDirectories(of: node)
+        return directoryRecords.last?.directoryID != directoryID
+            && directoryRecords.contains { $0.directoryID == directoryID }
     }
 
     /// Whether this data directory was replaced and no queue depends on it any more.
-    package func isRetired(_ store: StoreID, of node: NodeID) -> Bool {
-        isReplaced(store, of: node) && box.state.replaced[store] == nil
+    package func isRetired(_ directoryID: StoreID, of node: NodeID) -> Bool {
+        isReplaced(directoryID, of: node) && box.state.replaced[directoryID] == nil
     }
 
     /// The replaced data directories that may rejoin, sorted, each with the queues whose groups may still depend on it.
     /// The queues are in no particular order.
-    package var returningStores: [(store: StoreID, queues: [UInt64])] {
-        box.state.replaced.sorted { $0.key < $1.key }.map { (store: $0.key, queues: Array($0.value)) }
+    package var returningStores: [(directoryID: StoreID, queues: [UInt64])] {
+        box.state.replaced.sorted { $0.key < $1.key }.map { (directoryID: $0.key, queues: Array($0.value)) }
     }
 
     /// Whether a node's replica of a queue is in a data directory that was replaced, and has not been refilled yet.
     package func isReplicaLost(ofQueue id: UInt64, on node: NodeID) -> Bool {
-        stores(of: node).contains { box.state.replaced[$0.store]?.contains(id) ?? false }
+        dataDirectories(of: node).contains { box.state.replaced[$0.directoryID]?.contains(id) ?? false }
     }
 
     /// Whether a queue still depends on a replaced data directory and can report when it no longer does. A queue
     /// without a majority elsewhere is not counted: it lets the directory rejoin, but must not make callers wait.
-    package func isDependedOn(_ store: StoreID) -> Bool {
-        box.state.replaced[store]?.contains { id in
+    package func hasDependentQueues(_ directoryID: StoreID) -> Bool {
+        box.state.replaced[directoryID]?.contains { id in
             guard let replicas = box.state.queue(id: id)?.replicas else { return false }
             return replicas.count { !isReplicaLost(ofQueue: id, on: $0.node) } > replicas.count / 2
         } ?? false
     }
 
     /// The node to which a data directory belongs or belonged.
-    package func owner(of store: StoreID) -> NodeID? { box.state.owner(of: store) }
+    package func owner(of directoryID: StoreID) -> NodeID? { box.state.owner(of: directoryID) }
 }
 
 extension TopologyState {
-    func owner(of store: StoreID) -> NodeID? {
-        stores.filter { $0.value.contains { $0.store == store } }.keys.min()
+    func owner(of directoryID: StoreID) -> NodeID? {
+        dataDirectories.filter { $0.value.contains { $0.directoryID == directoryID } }.keys.min()
     }
 
     /// The queues that may depend on a node's current data directory.
     func dependentQueues(on node: NodeID) -> TreeSet<UInt64> {
-        var found: TreeSet<UInt64> = []
+        var queueIDs: TreeSet<UInt64> = []
         for id in queueKeys.keys {
-            if let queue = queue(id: id), !queue.isTransient, queue.replica(on: node) != nil { found.insert(id) }
+            if let queue = queue(id: id), !queue.isTransient, queue.replica(on: node) != nil { queueIDs.insert(id) }
         }
-        return found
+        return queueIDs
     }
 
     /// Records that `new` replaced `old`, and which queues still depend on `old`.
@@ -78,7 +79,7 @@ extension TopologyState {
         replaced[new] = nil
         if new.isAwaited {
             // An operator declared all of the node's data permanently lost.
-            for storeRecord in stores[node] ?? [] { replaced[storeRecord.store] = nil }
+            for directoryRecord in dataDirectories[node] ?? [] { replaced[directoryRecord.directoryID] = nil }
         } else if !old.isAwaited {
             let queues = dependentQueues(on: node)
             if !queues.isEmpty { replaced[old] = queues }
@@ -86,26 +87,30 @@ extension TopologyState {
     }
 
     mutating func storeLeft(
-        _ store: StoreID, _ queues: [UInt64], _ changes: inout [TopologyChange]
+        _ directoryID: StoreID, _ queues: [UInt64], _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
-        guard var remaining = replaced[store] else { return .done }
-        for queue in queues { remaining.remove(queue) }
-        replaced[store] = remaining.isEmpty ? nil : remaining
-        if remaining.isEmpty, let node = owner(of: store) { changes.append(.storeRetired(node, store)) }
+        guard var dependentQueueIDs = replaced[directoryID] else { return .done }
+        for queue in queues { dependentQueueIDs.remove(queue) }
+        replaced[directoryID] = dependentQueueIDs.isEmpty ? nil : dependentQueueIDs
+        if dependentQueueIDs.isEmpty, let node = owner(of: directoryID) {
+            changes.append(.storeRetired(node, directoryID))
+        }
         return .done
     }
 
     /// Removes a deleted queue's dependencies on replaced data directories.
     mutating func forgetReplacements(of queue: UInt64) {
-        for store in replaced.keys {
-            replaced[store]?.remove(queue)
-            if replaced[store]?.isEmpty ?? false { replaced[store] = nil }
+        for directoryID in replaced.keys {
+            replaced[directoryID]?.remove(queue)
+            if replaced[directoryID]?.isEmpty ?? false { replaced[directoryID] = nil }
         }
     }
 
-    mutating func recordHighWaterMarks(_ new: [StoreHighWaterMark]) -> TopologyOutcome {
-        for mark in new where stores[mark.node]?.last?.store == mark.store {
-            if let known = highWaterMarks[mark.node], known.store == mark.store, known.incarnation > mark.incarnation {
+    mutating func recordHighWaterMarks(_ marks: [LogHighWaterMark]) -> TopologyOutcome {
+        for mark in marks where dataDirectories[mark.node]?.last?.directoryID == mark.directoryID {
+            if let recordedMark = highWaterMarks[mark.node], recordedMark.directoryID == mark.directoryID,
+                recordedMark.incarnation > mark.incarnation
+            {
                 continue
             }
             highWaterMarks[mark.node] = mark
@@ -114,17 +119,18 @@ extension TopologyState {
     }
 }
 
-extension StoreHighWaterMark {
+extension LogHighWaterMark {
     func encode(into writer: inout ByteWriter) {
         writer.write(node.rawValue)
-        writer.write(store: store)
+        writer.write(store: directoryID)
         writer.write(incarnation.rawValue)
         writer.write(frame)
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         self.init(
-            node: NodeID(try reader.read()), store: try reader.readStore(), incarnation: Incarnation(try reader.read()),
+            node: NodeID(try reader.read()), directoryID: try reader.readStore(),
+            incarnation: Incarnation(try reader.read()),
             frame: try reader.read())
     }
 }

@@ -14,11 +14,11 @@ package struct ReplicaPlacer: Sendable {
     }
 
     init(zones names: [NodeID: String], loads: [NodeID: Int] = [:]) {
-        var known: [String] = []
+        var zoneNames: [String] = []
         zones = Array(repeating: nil, count: names.keys.max().map { Int($0.rawValue) + 1 } ?? 0)
         for (node, name) in names {
-            if !known.contains(name) { known.append(name) }
-            zones[Int(node.rawValue)] = known.firstIndex(of: name)
+            if !zoneNames.contains(name) { zoneNames.append(name) }
+            zones[Int(node.rawValue)] = zoneNames.firstIndex(of: name)
         }
         for (node, load) in loads { count(load, on: node) }
     }
@@ -36,13 +36,15 @@ package struct ReplicaPlacer: Sendable {
     mutating func newGroup(size: Int, anchor: NodeID?, live: [NodeID], down: [NodeID] = []) -> [NodeID] {
         let size = max(1, min(size, TopologyLimit.replicas, live.count + down.count))
         var members = anchor.map { [$0] } ?? []
-        var mayBeDown = (size - 1) / 2
+        var downAllowance = (size - 1) / 2
         while members.count < size {
-            let absent = bestAddition(to: members, among: down)
-            guard var next = bestAddition(to: members, among: live) ?? absent else { break }
-            if let absent, mayBeDown > 0, neighbors(of: absent, in: members) < neighbors(of: next, in: members) {
-                next = absent
-                mayBeDown -= 1
+            let downCandidate = bestAddition(to: members, among: down)
+            guard var next = bestAddition(to: members, among: live) ?? downCandidate else { break }
+            if let downCandidate, downAllowance > 0,
+                neighbors(of: downCandidate, in: members) < neighbors(of: next, in: members)
+            {
+                next = downCandidate
+                downAllowance -= 1
             }
             members.append(next)
         }
@@ -50,20 +52,20 @@ package struct ReplicaPlacer: Sendable {
         return members
     }
 
-    /// Replaces one member by a candidate if that improves the spread over zones or, with `evensLoad`, keeps the spread
+    /// Replaces one member by a candidate if that improves the spread over zones or, with `balancesLoad`, keeps the spread
     /// and evens the load. Returns whether it did. The members stay sorted.
-    mutating func improve(_ members: inout [NodeID], among candidates: [NodeID], evensLoad: Bool) -> Bool {
+    mutating func improve(_ members: inout [NodeID], among candidates: [NodeID], balancesLoad: Bool) -> Bool {
         var best: (index: Int, node: NodeID)?
-        var highest = (0, evensLoad ? 1 : Int.max)
+        var bestGain = (0, balancesLoad ? 1 : Int.max)
         for (index, old) in members.enumerated() {
-            let crowding = neighbors(of: old, in: members)
-            guard evensLoad || crowding > 0 else { continue }
+            let sameZoneCount = neighbors(of: old, in: members)
+            guard balancesLoad || sameZoneCount > 0 else { continue }
             var rest = members
             rest.remove(at: index)
             // If the old member is the best candidate, the gain is zero.
             guard let new = bestAddition(to: rest, among: candidates) else { continue }
-            let gain = (crowding - neighbors(of: new, in: rest), load(of: old) - load(of: new))
-            if gain > highest { (best, highest) = ((index, new), gain) }
+            let gain = (sameZoneCount - neighbors(of: new, in: rest), load(of: old) - load(of: new))
+            if gain > bestGain { (best, bestGain) = ((index, new), gain) }
         }
         guard let best else { return false }
         count(-1, on: members[best.index])
@@ -75,18 +77,18 @@ package struct ReplicaPlacer: Sendable {
 
     private func bestAddition(to members: [NodeID], among candidates: [NodeID]) -> NodeID? {
         var best: NodeID?
-        var lowest = (Int.max, Int.max, Int.max)
+        var bestRank = (Int.max, Int.max, Int.max)
         for node in candidates where !members.contains(node) {
             let rank = (avoided.contains(node) ? 1 : 0, neighbors(of: node, in: members), load(of: node))
-            if rank < lowest { (best, lowest) = (node, rank) }
+            if rank < bestRank { (best, bestRank) = (node, rank) }
         }
         return best
     }
 
     /// The number of other members in the node's zone.
     package func neighbors(of node: NodeID, in members: [NodeID]) -> Int {
-        guard let own = zone(of: node) else { return 0 }
-        return members.count { $0 != node && zone(of: $0) == own }
+        guard let nodeZone = zone(of: node) else { return 0 }
+        return members.count { $0 != node && zone(of: $0) == nodeZone }
     }
 
     private func load(of node: NodeID) -> Int { Int(node.rawValue) < loads.count ? loads[Int(node.rawValue)] : 0 }

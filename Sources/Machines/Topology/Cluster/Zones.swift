@@ -23,8 +23,8 @@ extension Topology {
     /// The zones whose loss leaves these members no majority, sorted. Empty if the cluster has fewer than two zones.
     package func criticalZones(of members: [NodeID]) -> [String] {
         guard hasSeveralZones else { return [] }
-        let used = members.compactMap { zone(of: $0) }
-        return Set(used.filter { zone in used.count { $0 == zone } * 2 >= members.count }).sorted()
+        let memberZones = members.compactMap { zone(of: $0) }
+        return Set(memberZones.filter { zone in memberZones.count { $0 == zone } * 2 >= members.count }).sorted()
     }
 
     /// Counts the groups that have a critical zone, in some virtual hosts or in all. It visits each distinct list of
@@ -32,17 +32,17 @@ extension Topology {
     package func zoneExposure(examples limit: Int, vhosts: Set<Bytes>? = nil) -> ZoneExposure {
         guard hasSeveralZones else { return ZoneExposure() }
         var count = 0
-        var oldest: [UInt64] = []
+        var oldestIDs: [UInt64] = []
         for (members, ids) in box.state.placements.groups where !criticalZones(of: members).isEmpty {
             for id in ids {
                 if let vhosts, let queue = box.state.queue(id: id), !vhosts.contains(Bytes(queue.vhost)) { continue }
                 count += 1
-                guard oldest.count < limit || id < oldest.last ?? 0 else { continue }
-                oldest.insert(id, at: oldest.count { $0 < id })
-                if oldest.count > limit { oldest.removeLast() }
+                guard oldestIDs.count < limit || id < oldestIDs.last ?? 0 else { continue }
+                oldestIDs.insert(id, at: oldestIDs.count { $0 < id })
+                if oldestIDs.count > limit { oldestIDs.removeLast() }
             }
         }
-        return ZoneExposure(count: count, examples: oldest.compactMap { box.state.queue(id: $0) })
+        return ZoneExposure(count: count, examples: oldestIDs.compactMap { box.state.queue(id: $0) })
     }
 
     private var hasSeveralZones: Bool {

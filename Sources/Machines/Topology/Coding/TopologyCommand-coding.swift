@@ -66,9 +66,9 @@ extension TopologyCommand {
             writer.write(node.rawValue)
             writer.write(incarnation.rawValue)
         case .admitNode(let record): record.encode(into: &writer)
-        case .forgetNode(let node, let store):
+        case .forgetNode(let node, let directoryID):
             writer.write(node.rawValue)
-            writer.write(store: store)
+            writer.write(store: directoryID)
         case .setQueueMembers(let id, let members, let leader):
             writer.write(id)
             writer.write(nodes: members)
@@ -77,8 +77,8 @@ extension TopologyCommand {
             writer.write(id)
             writer.write(revision)
         case .raiseFeatureLevel(let level): writer.write(level.rawValue)
-        case .storeLeft(let store, let queues):
-            writer.write(store: store)
+        case .storeLeft(let directoryID, let queues):
+            writer.write(store: directoryID)
             writer.writeVarint(UInt64(queues.count))
             for queue in queues { writer.write(queue) }
         case .storesReached(let marks):
@@ -96,8 +96,8 @@ extension TopologyCommand {
         case .endSpool(let id, let isDelivered):
             id.encode(into: &writer)
             writer.write(flag: isDelivered)
-        case .ifUnchanged(let basis, let command):
-            basis.encode(into: &writer)
+        case .ifUnchanged(let condition, let command):
+            condition.encode(into: &writer)
             command.encode(into: &writer)
         }
     }
@@ -145,8 +145,8 @@ extension TopologyCommand {
         }
     }
 
-    /// - Parameter isWithin: whether the command is nested in another. Only one level is allowed, to bound recursion.
-    init(decoding reader: inout ByteReader, isWithin: Bool = false) throws(DecodingFailure) {
+    /// - Parameter isNested: whether the command is nested in another. Only one level is allowed, to bound recursion.
+    init(decoding reader: inout ByteReader, isNested: Bool = false) throws(DecodingFailure) {
         switch try reader.read(UInt8.self) {
         case 1:
             let vhost = try reader.readText()
@@ -222,19 +222,19 @@ extension TopologyCommand {
             guard let level = FeatureLevel(try reader.read()) else { throw .invalid("feature level") }
             self = .raiseFeatureLevel(level)
         case 30:
-            let store = try reader.readStore()
+            let directoryID = try reader.readStore()
             var queues: [UInt64] = []
             for _ in 0..<(try reader.readCount(limit: TopologyLimit.queues)) { queues.append(try reader.read()) }
-            self = .storeLeft(store, queues: queues)
+            self = .storeLeft(directoryID, queues: queues)
         case 31:
-            var marks: [StoreHighWaterMark] = []
+            var marks: [LogHighWaterMark] = []
             for _ in 0..<(try reader.readCount(limit: TopologyLimit.members)) {
-                marks.append(try StoreHighWaterMark(decoding: &reader))
+                marks.append(try LogHighWaterMark(decoding: &reader))
             }
             self = .storesReached(marks)
-        case 32 where !isWithin:
-            let basis = try TopologyPrecondition(decoding: &reader)
-            self = .ifUnchanged(basis, try TopologyCommand(decoding: &reader, isWithin: true))
+        case 32 where !isNested:
+            let condition = try TopologyPrecondition(decoding: &reader)
+            self = .ifUnchanged(condition, try TopologyCommand(decoding: &reader, isNested: true))
         case 33:
             let node = NodeID(try reader.read())
             let zone: String? = try reader.readFlag() ? try reader.readText() : nil

@@ -14,14 +14,14 @@ extension Topology {
         for user in users where newer.user(user.name) == nil { changes.append(.userDeleted(user.name)) }
         changes.append(.replaced)
         for queue in newer.groups {
-            guard let known = state.queue(id: queue.id) else {
+            guard let oldQueue = state.queue(id: queue.id) else {
                 changes.append(.queueCreated(queue))
                 continue
             }
-            guard known.membership != queue.membership else { continue }
-            let left = known.replicas.filter { queue.replica(on: $0.node)?.since != $0.since }
-            if !left.isEmpty || queue.membership?.isSettled == true {
-                changes.append(.queueLeft(queue, by: left.map(\.node)))
+            guard oldQueue.membership != queue.membership else { continue }
+            let removedReplicas = oldQueue.replicas.filter { queue.replica(on: $0.node)?.since != $0.since }
+            if !removedReplicas.isEmpty || queue.membership?.isSettled == true {
+                changes.append(.queueLeft(queue, by: removedReplicas.map(\.node)))
             }
             changes.append(.queueMembersChanged(queue))
         }
@@ -31,7 +31,7 @@ extension Topology {
     /// Estimates the snapshot's size within a factor of about four, in time linear in the exchanges and users.
     package var approximateSnapshotSize: Int {
         var size = 64 + state.nodes.count * 96 + state.incarnations.count * 8
-        for storeRecords in state.stores.values { size += 4 + storeRecords.count * 24 }
+        for directoryRecords in state.dataDirectories.values { size += 4 + directoryRecords.count * 24 }
         size += state.requests.count * 526 + state.spools.size
         for queues in state.replaced.values { size += 18 + queues.count * 8 }
         for host in state.hosts.values {

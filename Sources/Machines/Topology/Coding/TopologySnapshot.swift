@@ -6,10 +6,10 @@ package import Primitives
 // Layout, little-endian; `SnapshotFormat` says which parts each version has. Lists are sorted and have a varint count.
 // - u8 version, u8 feature level, u64 lastApplied, u64 lastID, u64 generation, u64 accessGeneration, flag bootstrapped.
 // - Virtual hosts: record, declared exchanges, queues, bindings, policies, limits. A queue is u64 ID, u64 creation
-//   time, declaration, flag and membership, u8 flags (1: `followsType`; from level 13 on, 2: `hasNarrowGroups`). From
+//   time, declaration, flag and membership, u8 flags (1: `followsTypeRules`; from level 13 on, 2: `hasNarrowGroups`). From
 //   level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`.
 // - Users with their permissions, nodes, incarnations, data directories of nodes, global parameters.
-// - Applied requests (u16 node, `AppliedRequests`), log high-water marks (`StoreHighWaterMark`), and replaced data
+// - Applied requests (u16 node, `AppliedRequests`), log high-water marks (`LogHighWaterMark`), and replaced data
 //   directories that may rejoin (ID, list of u64 queue IDs).
 // - Zones (u16 node, name), and `Spools` (hinted handoff for node-local queues).
 
@@ -96,13 +96,13 @@ extension TopologyState {
             // An unused flag ("node lost"), kept for format compatibility.
             writer.write(flag: false)
         }
-        writer.writeVarint(UInt64(stores.count))
-        for (node, storeRecords) in stores.sorted(by: { $0.key < $1.key }) {
+        writer.writeVarint(UInt64(dataDirectories.count))
+        for (node, directoryRecords) in dataDirectories.sorted(by: { $0.key < $1.key }) {
             writer.write(node.rawValue)
-            writer.writeVarint(UInt64(storeRecords.count))
-            for storeRecord in storeRecords {
-                writer.write(store: storeRecord.store)
-                writer.write(storeRecord.since)
+            writer.writeVarint(UInt64(directoryRecords.count))
+            for directoryRecord in directoryRecords {
+                writer.write(store: directoryRecord.directoryID)
+                writer.write(directoryRecord.since)
             }
         }
         writer.writeVarint(UInt64(parameters.count))
@@ -110,42 +110,42 @@ extension TopologyState {
             writer.writeLengthPrefixed(parameter.name)
             writer.write(value: parameter.value)
         }
-        if format.hasRequestsAndReplacedDirectories { encodeReturningStores(into: &writer) }
+        if format.hasRequestsAndReplacedDirectories { encodeRequestsAndDirectories(into: &writer) }
         if format.hasZones { encodeZones(into: &writer) }
         if format.hasSpools { spools.encode(into: &writer) }
     }
 
-    private func encodeReturningStores(into writer: inout ByteWriter) {
+    private func encodeRequestsAndDirectories(into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(requests.count))
-        for (node, applied) in requests.sorted(by: { $0.key < $1.key }) {
+        for (node, appliedRequests) in requests.sorted(by: { $0.key < $1.key }) {
             writer.write(node.rawValue)
-            applied.encode(into: &writer)
+            appliedRequests.encode(into: &writer)
         }
         writer.writeVarint(UInt64(highWaterMarks.count))
         for (_, mark) in highWaterMarks.sorted(by: { $0.key < $1.key }) { mark.encode(into: &writer) }
         writer.writeVarint(UInt64(replaced.count))
-        for (store, queues) in replaced.sorted(by: { $0.key < $1.key }) {
-            writer.write(store: store)
+        for (directoryID, queues) in replaced.sorted(by: { $0.key < $1.key }) {
+            writer.write(store: directoryID)
             writer.writeVarint(UInt64(queues.count))
             for queue in queues.sorted() { writer.write(queue) }
         }
     }
 
-    private mutating func decodeReturningStores(_ reader: inout ByteReader) throws(DecodingFailure) {
+    private mutating func decodeRequestsAndDirectories(_ reader: inout ByteReader) throws(DecodingFailure) {
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let node = NodeID(try reader.read())
             requests[node] = try AppliedRequests(decoding: &reader)
         }
         for _ in 0..<(try reader.readCount(limit: .max)) {
-            let mark = try StoreHighWaterMark(decoding: &reader)
+            let mark = try LogHighWaterMark(decoding: &reader)
             highWaterMarks[mark.node] = mark
         }
         for _ in 0..<(try reader.readCount(limit: .max)) {
-            let store = try reader.readStore()
+            let directoryID = try reader.readStore()
             var queues: TreeSet<UInt64> = []
             for _ in 0..<(try reader.readCount(limit: .max)) { queues.insert(try reader.read()) }
             guard !queues.isEmpty else { throw .invalid("replaced store") }
-            replaced[store] = queues
+            replaced[directoryID] = queues
         }
     }
 
@@ -179,16 +179,16 @@ extension TopologyState {
             _ = try reader.readFlag()
         }
         guard format.hasDataDirectories else {
-            stores = nodes.mapValues { [StoreRecord(store: $0.store, since: 0)] }
+            dataDirectories = nodes.mapValues { [DirectoryRecord(directoryID: $0.directoryID, since: 0)] }
             return
         }
-        for _ in 0..<(try reader.readCount(limit: .max)) { try decodeStores(&reader) }
+        for _ in 0..<(try reader.readCount(limit: .max)) { try decodeDirectories(&reader) }
         guard format.hasParameters else { return }
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let name = try reader.readText()
             parameters[Bytes(name)] = GlobalParameter(name: name, value: try reader.readValue())
         }
-        if format.hasRequestsAndReplacedDirectories { try decodeReturningStores(&reader) }
+        if format.hasRequestsAndReplacedDirectories { try decodeRequestsAndDirectories(&reader) }
         if format.hasZones { try decodeZones(&reader) }
         if format.hasSpools { spools = try Spools(decoding: &reader, hasSharedChunks: format.hasSharedChunks) }
         guard !format.requiresZones || !zones.isEmpty, !format.requiresSpools || !spools.isEmpty else {
@@ -196,14 +196,14 @@ extension TopologyState {
         }
     }
 
-    private mutating func decodeStores(_ reader: inout ByteReader) throws(DecodingFailure) {
+    private mutating func decodeDirectories(_ reader: inout ByteReader) throws(DecodingFailure) {
         let node = NodeID(try reader.read())
-        var storeRecords: [StoreRecord] = []
+        var directoryRecords: [DirectoryRecord] = []
         for _ in 0..<(try reader.readCount(limit: .max)) {
-            storeRecords.append(StoreRecord(store: try reader.readStore(), since: try reader.read()))
+            directoryRecords.append(DirectoryRecord(directoryID: try reader.readStore(), since: try reader.read()))
         }
-        guard !storeRecords.isEmpty, stores[node] == nil else { throw .invalid("stores") }
-        stores[node] = storeRecords
+        guard !directoryRecords.isEmpty, dataDirectories[node] == nil else { throw .invalid("stores") }
+        dataDirectories[node] = directoryRecords
     }
 
     /// FNV-1a over the canonical bytes.
@@ -236,12 +236,12 @@ extension TopologyState {
             if format.hasQueueFlags {
                 let flags = try reader.read(UInt8.self)
                 guard flags < 4 else { throw .invalid("queue's flags") }
-                (queue.followsType, queue.hasNarrowGroups) = (flags & 1 != 0, flags & 2 != 0)
+                (queue.followsTypeRules, queue.hasNarrowGroups) = (flags & 1 != 0, flags & 2 != 0)
             }
             guard host.queues[Bytes(queue.name)] == nil, queueKeys[id] == nil, id <= lastID else {
                 throw .invalid("queue twice")
             }
-            remember(queue, as: host.add(queue))
+            indexQueue(queue, as: host.add(queue))
         }
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let binding = try Binding(decoding: &reader)
@@ -281,9 +281,9 @@ extension TopologyState {
 extension VirtualHost {
     fileprivate func encode(into writer: inout ByteWriter, _ format: SnapshotFormat) {
         record.encode(into: &writer)
-        let declared = sortedExchanges.map(\.record).filter { !isPredeclared($0) }
-        writer.writeVarint(UInt64(declared.count))
-        for exchange in declared { exchange.encode(into: &writer) }
+        let declaredExchanges = sortedExchanges.map(\.record).filter { !isPredeclared($0) }
+        writer.writeVarint(UInt64(declaredExchanges.count))
+        for exchange in declaredExchanges { exchange.encode(into: &writer) }
         writer.writeVarint(UInt64(queues.count))
         for queue in sortedQueues.map(\.record) {
             writer.write(queue.id)
@@ -292,7 +292,9 @@ extension VirtualHost {
             guard format.hasMemberships else { continue }
             writer.write(flag: queue.membership != nil)
             queue.membership?.encode(into: &writer)
-            if format.hasQueueFlags { writer.write(UInt8(queue.followsType ? 1 : 0) | (queue.hasNarrowGroups ? 2 : 0)) }
+            if format.hasQueueFlags {
+                writer.write(UInt8(queue.followsTypeRules ? 1 : 0) | (queue.hasNarrowGroups ? 2 : 0))
+            }
         }
         let bindings = sortedBindings
         writer.writeVarint(UInt64(bindings.count))

@@ -13,7 +13,7 @@ struct AppliedRequests: Hashable, Sendable {
     /// The highest number applied; zero for none.
     private var newest: UInt64 = 0
     /// A bitmap of the last `window` numbers up to `newest`, indexed by number modulo `window`.
-    private var words = [UInt64](repeating: 0, count: wordCount)
+    private var bitmap = [UInt64](repeating: 0, count: wordCount)
 
     init(_ incarnation: Incarnation) { self.incarnation = incarnation }
 
@@ -28,7 +28,7 @@ struct AppliedRequests: Hashable, Sendable {
         guard !contains(number) else { return false }
         if number > newest {
             if number - newest >= AppliedRequests.window {
-                words = [UInt64](repeating: 0, count: AppliedRequests.wordCount)
+                bitmap = [UInt64](repeating: 0, count: AppliedRequests.wordCount)
             } else {
                 for skipped in newest + 1...number { set(skipped, false) }
             }
@@ -39,12 +39,12 @@ struct AppliedRequests: Hashable, Sendable {
     }
 
     private func isSet(_ number: UInt64) -> Bool {
-        words[Int(number % AppliedRequests.window / 64)] & (1 << (number % 64)) != 0
+        bitmap[Int(number % AppliedRequests.window / 64)] & (1 << (number % 64)) != 0
     }
 
     private mutating func set(_ number: UInt64, _ isOn: Bool) {
         let word = Int(number % AppliedRequests.window / 64)
-        if isOn { words[word] |= 1 << (number % 64) } else { words[word] &= ~(1 << (number % 64)) }
+        if isOn { bitmap[word] |= 1 << (number % 64) } else { bitmap[word] &= ~(1 << (number % 64)) }
     }
 }
 
@@ -53,14 +53,14 @@ extension AppliedRequests {
     func encode(into writer: inout ByteWriter) {
         writer.write(incarnation.rawValue)
         writer.write(newest)
-        for word in words { writer.write(word) }
+        for word in bitmap { writer.write(word) }
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         incarnation = Incarnation(try reader.read())
         newest = try reader.read()
         guard newest <= CounterBound.stored else { throw .invalid("request counter") }
-        for index in words.indices { words[index] = try reader.read() }
+        for index in bitmap.indices { bitmap[index] = try reader.read() }
     }
 }
 
@@ -69,8 +69,8 @@ extension TopologyState {
     /// - Returns: false for a duplicate, or for a request from an earlier incarnation of the node.
     mutating func begin(_ id: TopologyRequestID) -> Bool {
         guard featureLevel >= ClusterFeature.singleRequests.level, id != .none else { return true }
-        if let known = requests[id.node]?.incarnation, known >= id.incarnation {
-            guard known == id.incarnation else { return false }
+        if let knownIncarnation = requests[id.node]?.incarnation, knownIncarnation >= id.incarnation {
+            guard knownIncarnation == id.incarnation else { return false }
         } else {
             requests[id.node] = AppliedRequests(id.incarnation)
         }
@@ -90,8 +90,10 @@ extension Topology {
 
     /// Whether a request was applied. Only the latest incarnation of each node is tracked.
     package func hasApplied(_ id: TopologyRequestID) -> Bool {
-        guard let known = box.state.requests[id.node], known.incarnation == id.incarnation else { return false }
-        return known.contains(id.counter)
+        guard let appliedRequests = box.state.requests[id.node], appliedRequests.incarnation == id.incarnation else {
+            return false
+        }
+        return appliedRequests.contains(id.counter)
     }
 
     /// Reconstructs the outcomes of applied commands whose answers were lost, without changing the state.

@@ -73,7 +73,7 @@ package enum TopologyCommand: Hashable, Sendable {
     /// Reports that the Raft groups of these queues no longer include a replaced data directory.
     case storeLeft(StoreID, queues: [UInt64])
     /// Records the nodes' log high-water marks. A data directory that returns with a shorter log was rolled back.
-    case storesReached([StoreHighWaterMark])
+    case storesReached([LogHighWaterMark])
     /// Records the zone of a node; nil if it has none. No replica moves because of it.
     case setZone(NodeID, String?)
     /// Appends a chunk to a spool (hinted handoff for a node-local queue). The first chunk creates the spool.

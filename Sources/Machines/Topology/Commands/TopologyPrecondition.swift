@@ -12,8 +12,8 @@ package enum TopologyPrecondition: Hashable, Sendable {
 }
 
 extension TopologyState {
-    func holds(_ basis: TopologyPrecondition) -> Bool {
-        switch basis {
+    func holds(_ condition: TopologyPrecondition) -> Bool {
+        switch condition {
         case .queueMembers(let id, let revision): queue(id: id)?.membershipRevision == revision
         case .parameter(let name, let value): parameters[Bytes(name)]?.value == value
         case .virtualHost(let name, let record): hosts[Bytes(name)]?.record == record

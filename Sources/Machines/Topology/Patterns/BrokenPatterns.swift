@@ -5,21 +5,23 @@ extension Topology {
     /// Describes each stored pattern that does not compile on this node and therefore matches nothing. A node with a
     /// newer PCRE2, or an earlier release, may have accepted it.
     package var brokenPatterns: [String] {
-        var found: [String] = []
+        var descriptions: [String] = []
         for host in virtualHosts {
             for policy in box.state.hosts[Bytes(host.name)]?.policies.brokenRecords ?? [] {
-                found.append("'\(policy.pattern)' of policy '\(policy.name)' in vhost '\(host.name)'")
+                descriptions.append("'\(policy.pattern)' of policy '\(policy.name)' in vhost '\(host.name)'")
             }
         }
-        func check(_ patterns: [PermissionPattern], _ what: String, _ user: String, _ vhost: String) {
+        func check(_ patterns: [PermissionPattern], _ kind: String, _ user: String, _ vhost: String) {
             for pattern in patterns where pattern.isBroken {
-                found.append("'\(pattern.text)' of the \(what) of user '\(user)' in vhost '\(vhost)'")
+                descriptions.append("'\(pattern.text)' of the \(kind) of user '\(user)' in vhost '\(vhost)'")
             }
         }
-        for one in permissions { check([one.configure, one.write, one.read], "permissions", one.user, one.vhost) }
-        for one in topicPermissions {
-            check([one.writePattern, one.readPattern], "topic permissions", one.user, one.vhost)
+        for grant in permissions {
+            check([grant.configure, grant.write, grant.read], "permissions", grant.user, grant.vhost)
         }
-        return found
+        for grant in topicPermissions {
+            check([grant.writePattern, grant.readPattern], "topic permissions", grant.user, grant.vhost)
+        }
+        return descriptions
     }
 }

@@ -10,7 +10,7 @@ final class CompiledPattern: @unchecked Sendable {
 
     /// Returns nil if `text` does not compile.
     init?(_ text: String, ignoringCase: Bool = false) {
-        let text = CompiledPattern.spellingOutMinimums(text)
+        let text = CompiledPattern.addingZeroMinimums(text)
         let options = ignoringCase ? PCRE2_CASELESS : 0
         guard
             let code = CompiledPattern.compile(text, options)
@@ -49,33 +49,33 @@ final class CompiledPattern: @unchecked Sendable {
     }
 
     /// Writes the quantifier `{,n}` as `{0,n}`. Before 10.43 PCRE2 takes it for literal text.
-    private static func spellingOutMinimums(_ text: String) -> String {
+    private static func addingZeroMinimums(_ text: String) -> String {
         guard text.contains("{,") else { return text }
         var rest = Substring(text).utf8
         var result: [UInt8] = []
         // The closing delimiters of the open quotations and character classes, innermost last.
-        var open: [String] = []
+        var closingDelimiters: [String] = []
         func copy(_ count: Int) {
             result += rest.prefix(count)
             rest = rest.dropFirst(count)
         }
-        func skip(_ words: String...) -> Bool {
+        func copyIfNext(_ words: String...) -> Bool {
             guard let word = words.first(where: { rest.starts(with: $0.utf8) }) else { return false }
             copy(word.utf8.count)
             return true
         }
         while let first = rest.first {
-            if let closing = open.last, skip(closing) {
-                open.removeLast()
-            } else if open.last == "\\E" {
+            if let closing = closingDelimiters.last, copyIfNext(closing) {
+                closingDelimiters.removeLast()
+            } else if closingDelimiters.last == "\\E" {
                 copy(1)
-            } else if skip("\\Q") {
-                open.append("\\E")
-            } else if open.last == "]" && skip("[:") {
-                open.append(":]")
-            } else if open.isEmpty && skip("[^]", "[]", "[") {
-                open.append("]")
-            } else if open.isEmpty && rest.starts(with: "{,".utf8) {
+            } else if copyIfNext("\\Q") {
+                closingDelimiters.append("\\E")
+            } else if closingDelimiters.last == "]" && copyIfNext("[:") {
+                closingDelimiters.append(":]")
+            } else if closingDelimiters.isEmpty && copyIfNext("[^]", "[]", "[") {
+                closingDelimiters.append("]")
+            } else if closingDelimiters.isEmpty && rest.starts(with: "{,".utf8) {
                 let digits = rest.dropFirst(2).prefix { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }.count
                 let isQuantifier = digits > 0 && rest.dropFirst(2 + digits).first == UInt8(ascii: "}")
                 copy(1)

@@ -47,13 +47,13 @@ extension PolicyRecord {
     func value(of key: DeduplicationKey) -> TopologyValue? { definition[key.rawValue] ?? definition[key.argument] }
 
     /// Why this policy cannot have a setting; nil if it can, or if the name is not a `DeduplicationKey`.
-    func deduplicationProblem(_ name: String, _ given: TopologyValue) -> String? {
+    func deduplicationProblem(_ name: String, _ settingValue: TopologyValue) -> String? {
         guard let key = DeduplicationKey(policyKey: name) else { return nil }
         if scope == .streams { return "streams do not support \(name)" }
         if kind == .operator { return "an operator policy cannot set \(name)" }
         if key == .cacheTTL && value(of: .action) == .string("replace") {
             return "the deduplication-action replace does not support \(name)"
         }
-        return key.problem(given).map { "\(given.term) is not a valid \(name): \($0)" }
+        return key.problem(settingValue).map { "\(settingValue.term) is not a valid \(name): \($0)" }
     }
 }

@@ -12,22 +12,22 @@ extension Topology {
     ///
     /// The result may change with `TopologyChange.policySet`, `.policyCleared` and `TopologyChange.replaced`.
     package func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
-        let users = self.policy(.user, of: queue)
-        let operators = self.policy(.operator, of: queue)
-        let policy = PolicyRecord.merge(users, operators)
+        let userPolicy = self.policy(.user, of: queue)
+        let operatorPolicy = self.policy(.operator, of: queue)
+        let policy = PolicyRecord.merge(userPolicy, operatorPolicy)
         let isStream = queue.type == .stream
-        let own = queue.arguments.fields.compactMap { field -> (String, TopologyValue)? in
+        let queueArguments = queue.arguments.fields.compactMap { field -> (String, TopologyValue)? in
             guard let name = PolicySetting.name(ofArgument: field.name) else { return nil }
             guard let value = policy[name], let setting = PolicySetting.named(name) else { return (name, field.value) }
             if name == "max-age", !value.isAge { return (name, field.value) }
-            return (name, isStream ? value : setting.withArgument.merge(field.value, value))
+            return (name, isStream ? value : setting.argumentMerging.merge(field.value, value))
         }
         // Policies may contain settings of RabbitMQ plugins, which must not be mistaken for arguments.
-        let known = policy.fields.filter { PolicySetting.named($0.name) != nil }
+        let knownSettings = policy.fields.filter { PolicySetting.named($0.name) != nil }
         // For duplicate names, the first value wins.
-        return TopologyArguments(own + known.map { ($0.name, $0.value) }).replacingWorkQueueKeys {
+        return TopologyArguments(queueArguments + knownSettings.map { ($0.name, $0.value) }).replacingWorkQueueKeys {
             guard !isStream, isEnabled(.workQueues) else { return nil }
-            return WorkQueueSettings(queue.arguments, prefix: "x-").merging(users).merging(operators)
+            return WorkQueueSettings(queue.arguments, prefix: "x-").merging(userPolicy).merging(operatorPolicy)
         }
     }
 
@@ -99,24 +99,24 @@ extension Topology {
 
 extension PolicyRecord {
     /// Merges the definitions of a user policy and an operator policy.
-    fileprivate static func merge(_ policy: PolicyRecord?, _ operators: PolicyRecord?) -> TopologyArguments {
-        guard let operators else { return policy?.definition ?? [:] }
-        guard let policy else { return operators.definition }
+    fileprivate static func merge(_ policy: PolicyRecord?, _ operatorPolicy: PolicyRecord?) -> TopologyArguments {
+        guard let operatorPolicy else { return policy?.definition ?? [:] }
+        guard let policy else { return operatorPolicy.definition }
         let merged = policy.definition.fields.map { field -> (String, TopologyValue) in
-            guard let value = operators.definition[field.name],
-                let merging = PolicySetting.named(field.name)?.withOperators
+            guard let value = operatorPolicy.definition[field.name],
+                let merging = PolicySetting.named(field.name)?.operatorPolicyMerging
             else { return (field.name, field.value) }
             return (field.name, merging.merge(field.value, value))
         }
-        return TopologyArguments(merged + operators.definition.fields.map { ($0.name, $0.value) })
-            .replacingWorkQueueKeys { WorkQueueSettings(policy.definition).merging(operators) }
+        return TopologyArguments(merged + operatorPolicy.definition.fields.map { ($0.name, $0.value) })
+            .replacingWorkQueueKeys { WorkQueueSettings(policy.definition).merging(operatorPolicy) }
     }
 }
 
 extension VirtualHost {
     /// The alternate exchange: the argument `alternate-exchange`, or else the policy's setting.
     func alternate(of exchange: ExchangeRecord) -> String? {
-        if let own = exchange.alternate { return own }
+        if let argumentValue = exchange.alternate { return argumentValue }
         guard !policies.isEmpty, !exchange.name.isEmpty,
             case .string(let name)? = policies.policy(.user, ofExchange: exchange.name)?
                 .definition["alternate-exchange"]

@@ -55,13 +55,13 @@ extension PolicyRecord {
         if name.isEmpty || name.utf8.count > TopologyLimit.name { return "a policy name must be 1 to 255 bytes long" }
         if pattern.utf8.count > TopologyLimit.text { return "pattern must not exceed \(TopologyLimit.text) bytes" }
         if !PermissionPattern.isValid(pattern) { return "pattern should be regular expression but is invalid" }
-        let unknown = definition.fields.filter { field in
+        let unknownFields = definition.fields.filter { field in
             if FederationPolicy.keys.contains(field.name) { return kind == .operator }
             guard let setting = PolicySetting.named(field.name) else { return true }
             return kind == .operator && !setting.isForOperators
         }
-        if !unknown.isEmpty {
-            let list = unknown.map { "{<<\"\($0.name)\">>,\($0.value.term)}" }.joined(separator: ",")
+        if !unknownFields.isEmpty {
+            let list = unknownFields.map { "{<<\"\($0.name)\">>,\($0.value.term)}" }.joined(separator: ",")
             return "[\(list)] are not recognised policy settings"
         }
         for field in definition.fields {
@@ -75,18 +75,18 @@ extension PolicyRecord {
     /// `WorkQueueKey`s and `DeduplicationKey`s, which an earlier release may have exported.
     package var unvalidatedSettings: [String] {
         definition.fields.filter { field in
-            var meant = field.value
-            if case .string(let text) = field.value, let number = Int64(text) { meant = .int(number) }
-            return PolicySetting.named(field.name) == nil || workQueueProblem(field.name, meant) != nil
+            var parsedValue = field.value
+            if case .string(let text) = field.value, let number = Int64(text) { parsedValue = .int(number) }
+            return PolicySetting.named(field.name) == nil || workQueueProblem(field.name, parsedValue) != nil
         }.map(\.name)
     }
 
     private var delayProblem: String? {
-        guard case .int(let least)? = definition["delayed-retry-min"] else {
+        guard case .int(let minDelay)? = definition["delayed-retry-min"] else {
             guard case .string(let type)? = definition["delayed-retry-type"], type != "disabled" else { return nil }
             return "delayed-retry-min is required when delayed-retry-type is \(type)"
         }
-        guard case .int(let most)? = definition["delayed-retry-max"], most < least else { return nil }
-        return "delayed-retry-max (\(most)) must not be smaller than delayed-retry-min (\(least))"
+        guard case .int(let maxDelay)? = definition["delayed-retry-max"], maxDelay < minDelay else { return nil }
+        return "delayed-retry-max (\(maxDelay)) must not be smaller than delayed-retry-min (\(minDelay))"
     }
 }

@@ -32,15 +32,15 @@ struct PolicySetting: Sendable {
     /// The name of the value in RabbitMQ's error text.
     let noun: String
     /// How a queue argument is merged with the policy.
-    var withArgument = Merging.first
+    var argumentMerging = Merging.first
     /// How the user policy is merged with the operator policy; nil if operator policies cannot have this setting.
-    var withOperators: Merging?
+    var operatorPolicyMerging: Merging?
 
-    var isForOperators: Bool { withOperators != nil }
+    var isForOperators: Bool { operatorPolicyMerging != nil }
 
     /// The error text for an invalid value; nil if it is valid.
     func problem(_ value: TopologyValue) -> String? {
-        let isGood =
+        let isValid =
             switch (values, value) {
             case (.name, .string(let name)): name.utf8.count <= TopologyLimit.name
             case (.integers(let range), .int(let number)): range.contains(number)
@@ -50,7 +50,7 @@ struct PolicySetting: Sendable {
             case (.words(let words), .string(let word)): words.contains { $0.hasSameBytes(as: word) }
             default: false
             }
-        return isGood ? nil : "\(value.term) is not a valid \(noun)"
+        return isValid ? nil : "\(value.term) is not a valid \(noun)"
     }
 }
 
@@ -81,8 +81,8 @@ extension PolicySetting {
         PolicySetting(name: "alternate-exchange", values: .name, noun: "alternate exchange name"),
         PolicySetting(
             name: "consumer-disconnected-timeout", values: atLeast0, noun: "consumer disconnected timeout",
-            withArgument: .smaller),
-        PolicySetting(name: "consumer-timeout", values: atLeast0, noun: "consumer timeout", withArgument: .smaller),
+            argumentMerging: .smaller),
+        PolicySetting(name: "consumer-timeout", values: atLeast0, noun: "consumer timeout", argumentMerging: .smaller),
         PolicySetting(name: "dead-letter-exchange", values: .name, noun: "dead letter exchange name"),
         PolicySetting(name: "dead-letter-routing-key", values: .name, noun: "dead letter routing key"),
         PolicySetting(
@@ -90,84 +90,86 @@ extension PolicySetting {
             noun: "dead letter strategy"),
         PolicySetting(
             name: "delayed-retry-jitter", values: .integers(0...100),
-            noun: "delayed retry jitter. Must be a whole percentage from 0 to 100", withArgument: .second,
-            withOperators: .second),
+            noun: "delayed retry jitter. Must be a whole percentage from 0 to 100", argumentMerging: .second,
+            operatorPolicyMerging: .second),
         PolicySetting(
             name: "delayed-retry-multiplier", values: .integers(2...100),
-            noun: "delayed retry multiplier. Must be an integer from 2 to 100", withArgument: .second,
-            withOperators: .second),
+            noun: "delayed retry multiplier. Must be an integer from 2 to 100", argumentMerging: .second,
+            operatorPolicyMerging: .second),
         PolicySetting(
             name: "delayed-retry-max", values: atLeast1,
-            noun: "delayed retry maximum delay. Must be a positive integer", withArgument: .smaller,
-            withOperators: .smaller),
+            noun: "delayed retry maximum delay. Must be a positive integer", argumentMerging: .smaller,
+            operatorPolicyMerging: .smaller),
         PolicySetting(
             name: "delayed-retry-min", values: atLeast1,
-            noun: "delayed retry minimum delay. Must be a positive integer", withArgument: .smaller,
-            withOperators: .larger),
+            noun: "delayed retry minimum delay. Must be a positive integer", argumentMerging: .smaller,
+            operatorPolicyMerging: .larger),
         PolicySetting(
             name: "delayed-retry-type", values: .words(["all", "failed", "returned", "disabled"]),
-            noun: "delayed retry type. Must be one of: all, failed, returned, disabled", withArgument: .second,
-            withOperators: .second),
+            noun: "delayed retry type. Must be one of: all, failed, returned, disabled", argumentMerging: .second,
+            operatorPolicyMerging: .second),
         PolicySetting(name: "deliver-ahead", values: .flag, noun: "deliver-ahead value. Must be true or false"),
         PolicySetting(
             name: "delivery-limit", values: .integers(Int64.min...Int64.max), noun: "delivery limit",
-            withArgument: .tighter, withOperators: .tighter),
+            argumentMerging: .tighter, operatorPolicyMerging: .tighter),
         PolicySetting(
             name: "delivery-limit-action", values: .words(["park", "drop"]), noun: "delivery limit action"),
         PolicySetting(
-            name: "expires", values: atLeast1, noun: "queue expiry", withArgument: .smaller, withOperators: .smaller),
+            name: "expires", values: atLeast1, noun: "queue expiry", argumentMerging: .smaller,
+            operatorPolicyMerging: .smaller),
         PolicySetting(
-            name: "history-max-age", values: .age, noun: "history age", withArgument: .smaller,
-            withOperators: .smaller),
+            name: "history-max-age", values: .age, noun: "history age", argumentMerging: .smaller,
+            operatorPolicyMerging: .smaller),
         PolicySetting(
-            name: "history-max-bytes", values: atLeast1, noun: "history size in bytes", withArgument: .smaller,
-            withOperators: .smaller),
+            name: "history-max-bytes", values: atLeast1, noun: "history size in bytes", argumentMerging: .smaller,
+            operatorPolicyMerging: .smaller),
         PolicySetting(name: "initial-cluster-size", values: atLeast0, noun: "cluster size"),
         // Earlier releases accepted any text. A text that is not an age has no effect, and causes a warning.
         PolicySetting(name: "max-age", values: .text, noun: "max age"),
         PolicySetting(
-            name: "max-in-memory-bytes", values: atLeast0, noun: "maximum memory in bytes", withArgument: .smaller,
-            withOperators: .smaller),
+            name: "max-in-memory-bytes", values: atLeast0, noun: "maximum memory in bytes", argumentMerging: .smaller,
+            operatorPolicyMerging: .smaller),
         PolicySetting(
-            name: "max-in-memory-length", values: atLeast0, noun: "maximum memory in bytes", withArgument: .smaller,
-            withOperators: .smaller),
+            name: "max-in-memory-length", values: atLeast0, noun: "maximum memory in bytes", argumentMerging: .smaller,
+            operatorPolicyMerging: .smaller),
         PolicySetting(
-            name: "max-length", values: atLeast0, noun: "maximum length", withArgument: .smaller,
-            withOperators: .smaller),
+            name: "max-length", values: atLeast0, noun: "maximum length", argumentMerging: .smaller,
+            operatorPolicyMerging: .smaller),
         PolicySetting(
-            name: "max-length-bytes", values: atLeast0, noun: "maximum length in bytes", withArgument: .smaller,
-            withOperators: .smaller),
+            name: "max-length-bytes", values: atLeast0, noun: "maximum length in bytes", argumentMerging: .smaller,
+            operatorPolicyMerging: .smaller),
         PolicySetting(
-            name: "message-ttl", values: atLeast0, noun: "message TTL", withArgument: .smaller,
-            withOperators: .smaller),
+            name: "message-ttl", values: atLeast0, noun: "message TTL", argumentMerging: .smaller,
+            operatorPolicyMerging: .smaller),
         PolicySetting(name: "nack-mode", values: .words(["failed", "returned"]), noun: "nack mode"),
         PolicySetting(
             name: "overflow", values: .words(["drop-head", "reject-publish", "reject-publish-dlx"]),
-            noun: "overflow value", withArgument: .second, withOperators: .second),
+            noun: "overflow value", argumentMerging: .second, operatorPolicyMerging: .second),
         PolicySetting(
             name: "queue-leader-locator", values: .words(["client-local", "balanced", "random", "least-leaders"]),
             noun: "queue leader locator value"),
         PolicySetting(name: "queue-mode", values: .words(["default", "lazy"]), noun: "queue-mode value"),
         PolicySetting(
-            name: "queue-version", values: .integers(1...2), noun: "queue-version value", withOperators: .second),
+            name: "queue-version", values: .integers(1...2), noun: "queue-version value", operatorPolicyMerging: .second
+        ),
         PolicySetting(
             name: "stream-filter-size-bytes", values: .integers(16...255),
             noun: "filter size. Valid range is 16-255"),
         PolicySetting(name: "stream-max-segment-size-bytes", values: atLeast0, noun: "segment size"),
         PolicySetting(
-            name: "target-group-size", values: atLeast1, noun: "qq target count value", withOperators: .larger),
+            name: "target-group-size", values: atLeast1, noun: "qq target count value", operatorPolicyMerging: .larger),
     ]
 
-    private static let ofWorkQueues = WorkQueueKey.allCases.map {
-        PolicySetting(name: $0.rawValue, values: .workQueue, noun: $0.rawValue, withOperators: .tighter)
+    private static let workQueueSettings = WorkQueueKey.allCases.map {
+        PolicySetting(name: $0.rawValue, values: .workQueue, noun: $0.rawValue, operatorPolicyMerging: .tighter)
     }
 
-    private static let ofDeduplication = DeduplicationKey.allCases.flatMap { [$0.rawValue, $0.argument] }.map {
-        PolicySetting(name: $0, values: .workQueue, noun: $0, withArgument: .second)
+    private static let deduplicationSettings = DeduplicationKey.allCases.flatMap { [$0.rawValue, $0.argument] }.map {
+        PolicySetting(name: $0, values: .workQueue, noun: $0, argumentMerging: .second)
     }
 
     private static let byName = Dictionary(
-        uniqueKeysWithValues: (all + ofWorkQueues + ofDeduplication).map { ($0.name, $0) })
+        uniqueKeysWithValues: (all + workQueueSettings + deduplicationSettings).map { ($0.name, $0) })
 
     static func named(_ name: String) -> PolicySetting? { byName[name] }
 

@@ -57,14 +57,15 @@ struct PolicyTable: Sendable {
         }
         let type = queue.type
         guard includesClassic, type == .quorum, queue.declaredType == nil else { return first(type.isTargeted) }
-        let best = first(\.appliesToUntypedQueues)
-        let preferred: QueueType = prefersClassic ? .classic : .quorum
-        guard let best, !preferred.isTargeted(by: best), let own = first(preferred.isTargeted),
-            own.scope == (prefersClassic ? .classicQueues : .quorumQueues)
+        let topPolicy = first(\.appliesToUntypedQueues)
+        let preferredType: QueueType = prefersClassic ? .classic : .quorum
+        guard let topPolicy, !preferredType.isTargeted(by: topPolicy),
+            let typedPolicy = first(preferredType.isTargeted),
+            typedPolicy.scope == (prefersClassic ? .classicQueues : .quorumQueues)
         else {
-            return best
+            return topPolicy
         }
-        return own
+        return typedPolicy
     }
 
     func policy(_ kind: PolicyKind, ofExchange name: String) -> PolicyRecord? {
@@ -87,15 +88,15 @@ extension PolicyRecord {
 extension QueueType {
     /// Whether the policy applies to queues of the type.
     fileprivate func isTargeted(by policy: PolicyRecord) -> Bool {
-        let foreign: Set<String>
+        let unsupportedKeys: Set<String>
         switch (policy.scope, self) {
         case (.all, .quorum), (.queues, .quorum), (.quorumQueues, .quorum):
-            foreign = PolicySetting.foreignToQuorumQueues
+            unsupportedKeys = PolicySetting.foreignToQuorumQueues
         case (.all, .classic), (.queues, .classic), (.classicQueues, .classic):
-            foreign = PolicySetting.foreignToClassicQueues
-        case (.all, .stream), (.queues, .stream), (.streams, .stream): foreign = PolicySetting.foreignToStreams
+            unsupportedKeys = PolicySetting.foreignToClassicQueues
+        case (.all, .stream), (.queues, .stream), (.streams, .stream): unsupportedKeys = PolicySetting.foreignToStreams
         default: return false
         }
-        return !policy.definition.fields.contains { foreign.contains($0.name) }
+        return !policy.definition.fields.contains { unsupportedKeys.contains($0.name) }
     }
 }

@@ -37,7 +37,7 @@ package enum WorkQueueKey: String, Sendable, CaseIterable {
     /// The value in its standard spelling; nil if it is invalid.
     func normalized(_ value: TopologyValue) -> TopologyValue? {
         switch value {
-        case .string(let text) where self == .groupBy: WorkQueueKey.source(text).map { .string($0) }
+        case .string(let text) where self == .groupBy: WorkQueueKey.normalizedGroupSource(text).map { .string($0) }
         case .int(let number) where self != .groupBy:
             (1...WorkQueueKey.maximum).contains(number) || (number == -1 && self == .groupConcurrency) ? value : nil
         default: nil
@@ -45,19 +45,19 @@ package enum WorkQueueKey: String, Sendable, CaseIterable {
     }
 
     /// Client libraries write `correlation_id`, `correlation-id` or `CorrelationId`. Only a header's name is exact.
-    private static func source(_ text: String) -> String? {
-        func plain(_ word: String) -> String { word.lowercased().filter { $0 != "-" && $0 != "_" } }
+    private static func normalizedGroupSource(_ text: String) -> String? {
+        func normalizedWord(_ word: String) -> String { word.lowercased().filter { $0 != "-" && $0 != "_" } }
         let parts = text.utf8.split(separator: UInt8(ascii: ":"), maxSplits: 1, omittingEmptySubsequences: false)
             .map { String(decoding: $0, as: UTF8.self) }
-        guard parts.count == 2 else { return plain(text) == "routingkey" ? "routing-key" : nil }
+        guard parts.count == 2 else { return normalizedWord(text) == "routingkey" ? "routing-key" : nil }
         let name = parts[1]
-        switch plain(parts[0]) {
+        switch normalizedWord(parts[0]) {
         case "header":
             // Reject stray spaces: with `header: tenant`, no message would have a group key.
             let isName = (1...TopologyLimit.name).contains(name.utf8.count) && name.first != " " && name.last != " "
             return isName ? "header:\(name)" : nil
         case "property":
-            let property = properties.first { plain($0) == plain(name) }
+            let property = properties.first { normalizedWord($0) == normalizedWord(name) }
             return property.map { $0 == "group_id" ? "property:app_id" : "property:\($0)" }
         default: return nil
         }
@@ -86,7 +86,7 @@ extension PolicyRecord {
 
 extension TopologyState {
     /// Marks the queues that have message groups now; see `QueueRecord.hasNarrowGroups`.
-    mutating func keepNarrowGroups() {
+    mutating func markQueuesWithNarrowGroups() {
         let topology = Topology(self)
         for id in queueIDs {
             guard var record = queue(id: id),

@@ -17,7 +17,7 @@ struct WorkQueueSettings {
     init(_ table: TopologyArguments, prefix: String = "") {
         for key in WorkQueueKey.allCases { values[key] = table[prefix + key.rawValue].flatMap { key.normalized($0) } }
         var interval = WorkQueueSettings.defaultInterval
-        if case .int(let given)? = values.removeValue(forKey: .interval) { interval = given }
+        if case .int(let configuredInterval)? = values.removeValue(forKey: .interval) { interval = configuredInterval }
         for key in [WorkQueueKey.rate, .groupRate] {
             guard case .int(let messages)? = values.removeValue(forKey: key) else { continue }
             rates[key] = Rate(messages: messages, interval: interval)
@@ -45,14 +45,14 @@ struct WorkQueueSettings {
 
     /// The settings by their policy keys. Both rates refer to one interval.
     var fields: [(String, TopologyValue)] {
-        var all = values
+        var allValues = values
         if let interval = commonInterval {
-            if interval != WorkQueueSettings.defaultInterval { all[.interval] = .int(interval) }
+            if interval != WorkQueueSettings.defaultInterval { allValues[.interval] = .int(interval) }
             for (key, rate) in rates {
-                all[key] = .int(min(rate.messages * interval / rate.interval, WorkQueueKey.maximum))
+                allValues[key] = .int(min(rate.messages * interval / rate.interval, WorkQueueKey.maximum))
             }
         }
-        return WorkQueueKey.allCases.compactMap { key in all[key].map { (key.rawValue, $0) } }
+        return WorkQueueKey.allCases.compactMap { key in allValues[key].map { (key.rawValue, $0) } }
     }
 
     /// The least common multiple of the intervals. If that is too large, the longer interval, which rounds a rate down.
@@ -70,7 +70,7 @@ extension TopologyArguments {
     /// Replaces all `WorkQueueKey`s. `settings` is called only if there are any.
     func replacingWorkQueueKeys(with settings: () -> WorkQueueSettings?) -> TopologyArguments {
         guard fields.contains(where: { WorkQueueKey(rawValue: $0.name) != nil }) else { return self }
-        let others = fields.filter { WorkQueueKey(rawValue: $0.name) == nil }.map { ($0.name, $0.value) }
-        return TopologyArguments(others + (settings()?.fields ?? []))
+        let otherFields = fields.filter { WorkQueueKey(rawValue: $0.name) == nil }.map { ($0.name, $0.value) }
+        return TopologyArguments(otherFields + (settings()?.fields ?? []))
     }
 }

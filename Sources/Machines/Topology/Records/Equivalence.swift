@@ -19,11 +19,13 @@ extension QueueRecord {
     /// The first property or argument in which the redeclaration `other` differs. The caller checks exclusivity first.
     package func difference(from other: QueueDeclaration) -> Inequivalence? {
         let resource = TopologyResource.queue(name, vhost: vhost)
-        var names = QueueRecord.meaningfulArguments
+        var names = QueueRecord.comparedArguments
         if type == .stream { names += QueueRecord.streamArguments }
         // A declaration without a type matches any queue. A queue without a type matches any type except stream.
-        let asked = other.arguments["x-queue-type"]
-        if asked == nil || (arguments["x-queue-type"] == nil && asked != .string(QueueType.stream.rawValue)) {
+        let requestedType = other.arguments["x-queue-type"]
+        if requestedType == nil
+            || (arguments["x-queue-type"] == nil && requestedType != .string(QueueType.stream.rawValue))
+        {
             names.removeAll { $0 == "x-queue-type" }
         }
         return resource.difference("durable", received: "\(other.durable)", current: "\(durable)")
@@ -33,8 +35,8 @@ extension QueueRecord {
 
     /// The first `WorkQueueKey` or `x-deliver-ahead` that a redeclaration asks for and the queue was not declared with.
     /// Earlier releases did not compare these, so a redeclaration may omit them, and the state machine does not check.
-    package func workQueueDifference(from asked: TopologyArguments) -> Inequivalence? {
-        let differing = asked.fields.filter { field in
+    package func workQueueDifference(from requestedArguments: TopologyArguments) -> Inequivalence? {
+        let differingFields = requestedArguments.fields.filter { field in
             if field.name == "x-deliver-ahead" {
                 return field.value.flag ?? true != arguments[field.name]?.flag ?? true
             }
@@ -42,7 +44,7 @@ extension QueueRecord {
             return key.normalized(field.value) != arguments[field.name].flatMap { key.normalized($0) }
         }
         return TopologyResource.queue(name, vhost: vhost)
-            .difference(differing.map(\.name), received: asked, current: arguments)
+            .difference(differingFields.map(\.name), received: requestedArguments, current: arguments)
     }
 
     /// Only streams compare these arguments on redeclaration.
@@ -51,7 +53,7 @@ extension QueueRecord {
         "x-stream-initial-offset",
     ]
 
-    private static let meaningfulArguments = [
+    private static let comparedArguments = [
         "x-queue-type", "x-expires", "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-max-in-memory-length",
         "x-max-in-memory-bytes", "x-max-priority", "x-overflow", "x-dead-letter-exchange", "x-dead-letter-routing-key",
         "x-dead-letter-strategy", "x-single-active-consumer", "x-delivery-limit", "x-quorum-initial-group-size",

@@ -2,8 +2,7 @@ import Primitives
 
 /// The definition of a shovel, a federation upstream or an upstream set.
 ///
-/// The metadata stores it as a global parameter with a reserved name, which the API does not list among the global
-/// parameters.
+/// The metadata stores it as a global parameter with a reserved name, which the API does not list.
 package struct LinkParameter: Hashable, Sendable {
     /// RabbitMQ's names for the kinds of definition.
     package enum Component: String, Hashable, Sendable, CaseIterable {
@@ -46,8 +45,8 @@ package struct LinkParameter: Hashable, Sendable {
         self.user = user
     }
 
-    fileprivate init?(_ stored: GlobalParameter) {
-        guard LinkParameter.isReserved(stored.name), case .table(let fields) = stored.value,
+    fileprivate init?(_ parameter: GlobalParameter) {
+        guard LinkParameter.isReserved(parameter.name), case .table(let fields) = parameter.value,
             case .string(let kind)? = fields["component"], let component = Component(rawValue: kind),
             case .string(let vhost)? = fields["vhost"], case .string(let name)? = fields["name"],
             case .int(let token)? = fields["token"], let value = fields["value"]

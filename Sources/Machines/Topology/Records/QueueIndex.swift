@@ -43,9 +43,9 @@ package struct QueueIndex: Sendable {
 
     /// - Parameter isIncluded: called once for each virtual host.
     package func items(by order: Order = .id, inVirtualHosts isIncluded: (String) -> Bool) -> [Item] {
-        let included = vhosts.map(isIncluded)
+        let isHostIncluded = vhosts.map(isIncluded)
         var items = order == .id ? all : byName.map { all[Int($0)] }
-        if included.contains(false) { items.removeAll { !included[Int($0.host)] } }
+        if isHostIncluded.contains(false) { items.removeAll { !isHostIncluded[Int($0.host)] } }
         // Sorting is stable, and fast for items that are nearly in order.
         switch order {
         case .id, .nameThenID: break
@@ -59,15 +59,15 @@ package struct QueueIndex: Sendable {
 extension [QueueIndex.Item] {
     /// Sorts stably by ascending rank. Only the items whose rank is given and not 0 are compared.
     package func sorted(byRanks ranks: [GroupID: Double]) -> Self {
-        var ranked: [(rank: Double, item: Element)] = []
+        var rankedItems: [(rank: Double, item: Element)] = []
         var items: Self = []
         for item in self {
-            if let rank = ranks[item.group], rank != 0 { ranked.append((rank, item)) } else { items.append(item) }
+            if let rank = ranks[item.group], rank != 0 { rankedItems.append((rank, item)) } else { items.append(item) }
         }
-        ranked.sort { $0.rank < $1.rank }
-        let negative = ranked.count { $0.rank < 0 }
-        items.insert(contentsOf: ranked[..<negative].map(\.item), at: 0)
-        items += ranked[negative...].map(\.item)
+        rankedItems.sort { $0.rank < $1.rank }
+        let negativeCount = rankedItems.count { $0.rank < 0 }
+        items.insert(contentsOf: rankedItems[..<negativeCount].map(\.item), at: 0)
+        items += rankedItems[negativeCount...].map(\.item)
         return items
     }
 

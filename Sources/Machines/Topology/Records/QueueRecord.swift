@@ -63,7 +63,7 @@ package struct QueueRecord: Hashable, Sendable {
     /// The time of the entry that created it.
     package let createdAt: WallTime
     /// Whether the queue follows the rules of its type. False if it predates `ClusterFeature.queueTypes`.
-    package internal(set) var followsType = false
+    package internal(set) var followsTypeRules = false
     /// Whether the queue had message groups before `queue_rules_7`. It keeps the narrow group IDs, to preserve order.
     package internal(set) var hasNarrowGroups = false
     /// Nil as long as the members are those of the declaration.

@@ -30,7 +30,7 @@ extension QueueRecord {
 
     /// Whether the queue behaves like a RabbitMQ classic queue. Durable queues that predate `ClusterFeature.queueTypes`
     /// keep behaving as quorum queues, whatever their type.
-    package var hasClassicRules: Bool { isTransient || followsType && type == .classic }
+    package var hasClassicRules: Bool { isTransient || followsTypeRules && type == .classic }
 
     /// Whether a declaration with these arguments asks a queue with classic defaults to be a quorum queue.
     package func losesClassicDefaults(to arguments: TopologyArguments) -> Bool {
@@ -50,7 +50,7 @@ extension Topology {
 
     /// Whether the node's consumer timeout is the queue's default. In RabbitMQ 4.3, only quorum queues follow it.
     package func followsConsumerTimeout(_ queue: QueueRecord) -> Bool {
-        !hasClassicDefaults(queue) && (queue.effectiveType == .quorum || hasEarlierDefaults)
+        !hasClassicDefaults(queue) && (queue.effectiveType == .quorum || hasLegacyDefaults)
     }
 }
 
@@ -62,18 +62,18 @@ extension TopologyState {
         guard featureLevel >= ClusterFeature.untypedQueueDefaults.level,
             queue.losesClassicDefaults(to: declaration.arguments)
         else { return queue }
-        var changed = queue
-        changed.declaration.wantsClassicDefaults = false
-        hosts[Bytes(queue.vhost)]?.update(changed)
-        changes.append(.queueDefaultsChanged(changed))
-        return changed
+        var updatedQueue = queue
+        updatedQueue.declaration.wantsClassicDefaults = false
+        hosts[Bytes(queue.vhost)]?.update(updatedQueue)
+        changes.append(.queueDefaultsChanged(updatedQueue))
+        return updatedQueue
     }
 
     /// Makes all existing queues follow the rules of their type.
-    mutating func followTypes() {
+    mutating func applyTypeRulesToAllQueues() {
         for id in queueIDs {
             guard var record = queue(id: id) else { continue }
-            record.followsType = true
+            record.followsTypeRules = true
             hosts[Bytes(record.vhost)]?.update(record)
         }
     }

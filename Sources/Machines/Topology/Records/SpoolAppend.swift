@@ -23,7 +23,7 @@ package struct SpoolAppend: Hashable, Sendable {
 
     /// With `Spools.chunkLimit`, these keep a command within `TopologyRequest.sizeLimit`.
     private static let partLimit = 2_048
-    private static let useLimit = 16_384
+    private static let chunkReferenceLimit = 16_384
 
     private(set) var chunks: [Bytes] = []
     private(set) var parts: [Part] = []
@@ -34,13 +34,13 @@ package struct SpoolAppend: Hashable, Sendable {
     ///
     /// - Parameter table: the chunks, of 1 to `Spools.chunkLimit` bytes each.
     package init(taking backlogs: inout [Backlog], of table: [Bytes]) {
-        let chosen = backlogs.indices.filter { !backlogs[$0].chunks.isEmpty }.prefix(Self.partLimit).map(\.self)
-        parts = chosen.map { Part(spool: backlogs[$0].spool, offset: UInt32(backlogs[$0].offset)) }
+        let backlogIndices = backlogs.indices.filter { !backlogs[$0].chunks.isEmpty }.prefix(Self.partLimit).map(\.self)
+        parts = backlogIndices.map { Part(spool: backlogs[$0].spool, offset: UInt32(backlogs[$0].offset)) }
         var numbers: [Int: UInt16] = [:]
-        var (bytes, uses, active) = (0, 0, Array(parts.indices))
-        while !active.isEmpty, uses + active.count <= Self.useLimit {
-            active = active.filter { part in
-                let index = chosen[part]
+        var (bytes, referenceCount, growingParts) = (0, 0, Array(parts.indices))
+        while !growingParts.isEmpty, referenceCount + growingParts.count <= Self.chunkReferenceLimit {
+            growingParts = growingParts.filter { part in
+                let index = backlogIndices[part]
                 guard let chunk = backlogs[index].chunks.first, case let length = table[chunk].count,
                     backlogs[index].offset - Int(parts[part].offset) + length <= Spools.chunkLimit,
                     numbers[chunk] != nil || bytes + length <= Spools.chunkLimit
@@ -55,7 +55,7 @@ package struct SpoolAppend: Hashable, Sendable {
                 backlogs[index].offset += length
                 return true
             }
-            uses += active.count
+            referenceCount += growingParts.count
         }
         parts.removeAll { $0.chunks.isEmpty }
     }
@@ -84,10 +84,14 @@ package struct SpoolAppend: Hashable, Sendable {
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        for _ in 0..<(try reader.readCount(limit: Self.useLimit)) { chunks.append(try reader.readSpoolChunk()) }
+        for _ in 0..<(try reader.readCount(limit: Self.chunkReferenceLimit)) {
+            chunks.append(try reader.readSpoolChunk())
+        }
         for _ in 0..<(try reader.readCount(limit: Self.partLimit)) {
             var part = Part(spool: try SpoolID(decoding: &reader), offset: try reader.read())
-            for _ in 0..<(try reader.readCount(limit: Self.useLimit)) { part.chunks.append(try reader.read()) }
+            for _ in 0..<(try reader.readCount(limit: Self.chunkReferenceLimit)) {
+                part.chunks.append(try reader.read())
+            }
             guard let highest = part.chunks.max(), highest < chunks.count else { throw .invalid("spool's pieces") }
             parts.append(part)
         }

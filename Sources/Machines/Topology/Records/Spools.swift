@@ -79,7 +79,7 @@ package struct Spools: Sendable {
         var length = 0
         var isOrphan = false
 
-        var inOrder: [Addition] { additions.sorted { $0.key < $1.key }.map(\.value) }
+        var sortedAdditions: [Addition] { additions.sorted { $0.key < $1.key }.map(\.value) }
     }
 
     /// No dictionary of a queue is empty.
@@ -105,7 +105,7 @@ package struct Spools: Sendable {
 
     package func contents(of id: SpoolID) -> Bytes {
         var writer = ByteWriter()
-        for addition in self[id]?.inOrder ?? [] {
+        for addition in self[id]?.sortedAdditions ?? [] {
             switch addition {
             case .own(let bytes): writer.write(bytes)
             case .shared(let chunks): for chunk in chunks { writer.write(chunk.bytes) }
@@ -128,7 +128,7 @@ package struct Spools: Sendable {
         }
     }
 
-    private func continues(at offset: Int, _ id: SpoolID) -> Bool {
+    private func canAppend(at offset: Int, _ id: SpoolID) -> Bool {
         offset == length(of: id) && self[id]?.isOrphan != true
     }
 
@@ -142,7 +142,7 @@ package struct Spools: Sendable {
 
     mutating func append(_ chunk: Bytes, at offset: Int, to id: SpoolID) -> TopologyOutcome {
         if case .own(chunk)? = self[id]?.additions[offset] { return .done }
-        guard continues(at: offset, id), !chunk.isEmpty else { return .stale }
+        guard canAppend(at: offset, id), !chunk.isEmpty else { return .stale }
         guard hasRoom(for: chunk.count) else { return .invalid("spools are full") }
         add(.own(chunk), length: chunk.count, to: id)
         return .done
@@ -152,7 +152,7 @@ package struct Spools: Sendable {
     mutating func append(_ parts: [SpoolAppend.Part], of table: [Bytes]) -> TopologyOutcome {
         let chunks = table.map { Chunk($0) }.map { shared[$0]?.chunk ?? $0 }
         var next = self
-        for part in parts where next.continues(at: Int(part.offset), part.spool) {
+        for part in parts where next.canAppend(at: Int(part.offset), part.spool) {
             next.share(part.chunks.map { chunks[Int($0)] }, with: part.spool)
             guard max(next.size, next.length(of: part.spool)) <= Spools.byteLimit else {
                 return .invalid("spools are full")
@@ -163,12 +163,12 @@ package struct Spools: Sendable {
     }
 
     private mutating func share(_ chunks: [Chunk], with id: SpoolID) {
-        let copies = chunks.map { countUses(of: $0, adding: 1) }
+        let copies = chunks.map { adjustReferenceCount(of: $0, adding: 1) }
         add(.shared(copies), length: chunks.reduce(0) { $0 + $1.bytes.count }, to: id)
     }
 
     /// Adjusts a chunk's reference count, and returns its shared copy.
-    private mutating func countUses(of chunk: Chunk, adding change: Int) -> Chunk {
+    private mutating func adjustReferenceCount(of chunk: Chunk, adding change: Int) -> Chunk {
         let (copy, uses) = shared[chunk] ?? (chunk, 0)
         shared[copy] = uses + change == 0 ? nil : (copy, uses + change)
         if uses == 0 || uses + change == 0 { size += change * (chunk.bytes.count + Spools.chunkOverhead) }
@@ -179,7 +179,7 @@ package struct Spools: Sendable {
         for (_, addition) in self[id]?.additions ?? [:] {
             size -= addition.size
             guard case .shared(let chunks) = addition else { continue }
-            for chunk in chunks { _ = countUses(of: chunk, adding: -1) }
+            for chunk in chunks { _ = adjustReferenceCount(of: chunk, adding: -1) }
         }
         self[id] = nil
         invariant(!isEmpty || (size == 0 && shared.isEmpty), "removing the last spool releases all bytes and chunks")
@@ -214,7 +214,7 @@ extension Spools {
             id.encode(into: &writer)
             writer.write(flag: spool.isOrphan)
             writer.writeVarint(UInt64(spool.additions.count))
-            for addition in spool.inOrder {
+            for addition in spool.sortedAdditions {
                 switch addition {
                 case .own(let bytes):
                     if hasSharedChunks { writer.writeVarint(0) }
@@ -232,7 +232,7 @@ extension Spools {
     }
 
     init(decoding reader: inout ByteReader, hasSharedChunks: Bool) throws(DecodingFailure) {
-        var known: [Chunk] = []
+        var decodedChunks: [Chunk] = []
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let id = try SpoolID(decoding: &reader)
             let isOrphan = try reader.readFlag()
@@ -241,9 +241,9 @@ extension Spools {
                 var chunks: [Chunk] = []
                 for _ in 0..<(hasSharedChunks ? try reader.readCount(limit: .max) : 0) {
                     let number = try reader.readVarint()
-                    guard number <= known.count else { throw .invalid("spool's piece") }
-                    if number == known.count { known.append(Chunk(try reader.readSpoolChunk())) }
-                    chunks.append(known[Int(number)])
+                    guard number <= decodedChunks.count else { throw .invalid("spool's piece") }
+                    if number == decodedChunks.count { decodedChunks.append(Chunk(try reader.readSpoolChunk())) }
+                    chunks.append(decodedChunks[Int(number)])
                 }
                 if chunks.isEmpty {
                     let bytes = try reader.readSpoolChunk()
@@ -256,7 +256,9 @@ extension Spools {
             guard self[id] != nil else { throw .invalid("empty spool") }
             self[id]?.isOrphan = isOrphan
         }
-        guard shared.count == known.count, shared.isEmpty != hasSharedChunks else { throw .invalid("spools' pieces") }
+        guard shared.count == decodedChunks.count, shared.isEmpty != hasSharedChunks else {
+            throw .invalid("spools' pieces")
+        }
     }
 }
 
@@ -270,17 +272,17 @@ extension ByteReader {
 
 extension TopologyState {
     /// Refuses appends from an ended process or for a deleted queue, because nothing would ever remove such a spool.
-    private func mayGrow(_ id: SpoolID) -> Bool {
+    private func acceptsAppend(_ id: SpoolID) -> Bool {
         queue(id: id.queue.rawValue)?.isTransient == true && isMember(id.writer)
             && incarnations[id.writer] == id.incarnation
     }
 
     mutating func append(_ chunk: Bytes, at offset: Int, toSpool id: SpoolID) -> TopologyOutcome {
-        mayGrow(id) ? spools.append(chunk, at: offset, to: id) : .stale
+        acceptsAppend(id) ? spools.append(chunk, at: offset, to: id) : .stale
     }
 
     mutating func append(toSpools append: SpoolAppend) -> TopologyOutcome {
-        spools.append(append.parts.filter { mayGrow($0.spool) }, of: append.chunks)
+        spools.append(append.parts.filter { acceptsAppend($0.spool) }, of: append.chunks)
     }
 }
 

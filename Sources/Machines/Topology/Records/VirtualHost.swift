@@ -19,7 +19,7 @@ struct VirtualHost: Sendable {
     }
 
     /// The queues with these arguments share their storage.
-    private static let usualArguments: TopologyArguments = ["x-queue-type": .string("quorum")]
+    private static let commonArguments: TopologyArguments = ["x-queue-type": .string("quorum")]
 
     var record: VirtualHostRecord
     /// The name, whose storage the keys of all queues share.
@@ -75,7 +75,9 @@ extension VirtualHost {
 
     mutating func add(_ record: QueueRecord) -> TopologyState.QueueKey {
         var record = record
-        if record.arguments == VirtualHost.usualArguments { record.declaration.arguments = VirtualHost.usualArguments }
+        if record.arguments == VirtualHost.commonArguments {
+            record.declaration.arguments = VirtualHost.commonArguments
+        }
         let name = Bytes(record.name)
         invariant(queues[name] == nil, "replacing a queue would drop its bindings")
         queues[name] = Queue(record: record)
@@ -112,21 +114,21 @@ extension VirtualHost {
 extension VirtualHost {
     /// Removes a binding, and also its source exchange if that is auto-delete and has no outgoing bindings left.
     mutating func unbind(_ key: Bytes, source: Bytes, _ changes: inout [TopologyChange]) {
-        var orphans: [Bytes] = []
-        removeBinding(key, source: source, &changes, &orphans)
-        removeExchanges(orphans, &changes)
+        var unusedExchanges: [Bytes] = []
+        removeBinding(key, source: source, &changes, &unusedExchanges)
+        removeExchanges(unusedExchanges, &changes)
     }
 
     /// Removes a queue with the bindings to it. Returns the record; nil when there is none.
     mutating func removeQueue(_ name: Bytes, _ changes: inout [TopologyChange]) -> QueueRecord? {
         guard let queue = queues[name] else { return nil }
-        var orphans: [Bytes] = []
+        var unusedExchanges: [Bytes] = []
         for (key, source) in incoming(.queue(queue.record.name)) {
-            removeBinding(key, source: source, &changes, &orphans)
+            removeBinding(key, source: source, &changes, &unusedExchanges)
         }
         queues[name] = nil
         changes.append(.queueDeleted(queue.record))
-        removeExchanges(orphans, &changes)
+        removeExchanges(unusedExchanges, &changes)
         return queue.record
     }
 
@@ -139,26 +141,26 @@ extension VirtualHost {
             let name = pending[cursor]
             cursor += 1
             guard let exchange = exchanges[name] else { continue }
-            var orphans: [Bytes] = []
+            var unusedExchanges: [Bytes] = []
             for key in exchange.outgoing.keys.sorted(by: { $0.precedes($1) }) {
-                removeBinding(key, source: name, &changes, &orphans)
+                removeBinding(key, source: name, &changes, &unusedExchanges)
             }
             for (key, source) in incoming(.exchange(exchange.record.name)) {
-                removeBinding(key, source: source, &changes, &orphans)
+                removeBinding(key, source: source, &changes, &unusedExchanges)
             }
             exchanges[name] = nil
             changes.append(.exchangeDeleted(exchange.record))
-            pending.append(contentsOf: orphans)
+            pending.append(contentsOf: unusedExchanges)
         }
     }
 
     private mutating func removeBinding(
-        _ key: Bytes, source: Bytes, _ changes: inout [TopologyChange], _ orphans: inout [Bytes]
+        _ key: Bytes, source: Bytes, _ changes: inout [TopologyChange], _ unusedExchanges: inout [Bytes]
     ) {
         guard let binding = remove(binding: key, source: source) else { return }
         changes.append(.bindingDeleted(binding))
         if let exchange = exchanges[source], exchange.record.autoDelete, exchange.outgoing.isEmpty {
-            orphans.append(source)
+            unusedExchanges.append(source)
         }
     }
 }

@@ -62,16 +62,16 @@ package struct BytesTable<Value: Sendable>: Sendable {
         if isUnique, let current = storage, (count + 1) * 5 <= current.capacity * 4 { return current }
         var capacity = max(storage?.capacity ?? 0, 4)
         if (count + 1) * 5 > capacity * 4 { capacity *= 2 }
-        let larger = Storage(capacity: capacity)
+        let newStorage = Storage(capacity: capacity)
         if let storage {
             if isUnique {
-                larger.move(all: storage)
+                newStorage.move(all: storage)
             } else {
-                larger.copy(all: storage)
+                newStorage.copy(all: storage)
             }
         }
-        storage = larger
-        return larger
+        storage = newStorage
+        return newStorage
     }
 }
 
@@ -105,7 +105,7 @@ extension BytesTable {
         @inline(__always)
         func find(_ key: UnsafeRawBufferPointer, hash: UInt64) -> Int? {
             let mask = capacity - 1
-            var index = home(of: hash)
+            var index = idealSlot(of: hash)
             while hashes[index] != 0 {
                 if hashes[index] == hash && TableHash.equal(slots[index].key, key) { return index }
                 index = (index + 1) & mask
@@ -115,7 +115,7 @@ extension BytesTable {
 
         func insert(_ slot: Slot, hash: UInt64) -> Int {
             let mask = capacity - 1
-            var index = home(of: hash)
+            var index = idealSlot(of: hash)
             while hashes[index] != 0 { index = (index + 1) & mask }
             hashes[index] = hash
             (slots + index).initialize(to: slot)
@@ -144,7 +144,7 @@ extension BytesTable {
             var probe = (index + 1) & mask
             while hashes[probe] != 0 {
                 // Shift an entry back into the hole unless its home slot lies after the hole in probe order.
-                if (probe - home(of: hashes[probe])) & mask >= (probe - hole) & mask {
+                if (probe - idealSlot(of: hashes[probe])) & mask >= (probe - hole) & mask {
                     (slots + hole).moveInitialize(from: slots + probe, count: 1)
                     hashes[hole] = hashes[probe]
                     hashes[probe] = 0
@@ -155,7 +155,7 @@ extension BytesTable {
         }
 
         @inline(__always)
-        private func home(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash) & (capacity - 1) }
+        private func idealSlot(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash) & (capacity - 1) }
     }
 }
 

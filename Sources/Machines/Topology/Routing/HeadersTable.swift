@@ -25,12 +25,12 @@ struct HeadersRule: Sendable {
     /// A rule without fields matches everything with `all` and nothing with `any`.
     func matches(_ headers: (String) -> TopologyValue?) -> Bool {
         for field in fields {
-            let isMet =
+            let isMatched =
                 switch headers(field.name) {
                 case nil: false
-                case let value?: field.value.isMet(by: value)
+                case let value?: field.value.isMatched(by: value)
                 }
-            if isMet != needsAll { return isMet }
+            if isMatched != needsAll { return isMatched }
         }
         return needsAll
     }
@@ -39,7 +39,7 @@ struct HeadersRule: Sendable {
 extension TopologyValue {
     /// Whether a header matches this binding value. As in RabbitMQ, a string equals its bytes and a timestamp equals
     /// its seconds, because JSON definitions preserve neither byte arrays nor timestamps.
-    fileprivate func isMet(by header: TopologyValue) -> Bool {
+    fileprivate func isMatched(by header: TopologyValue) -> Bool {
         switch (self, header) {
         case (.void, _): true
         case (.string(let text), .bytes(let bytes)), (.bytes(let bytes), .string(let text)): Bytes(text) == bytes
@@ -51,8 +51,8 @@ extension TopologyValue {
 }
 
 extension TopologyValue {
-    /// One representative of the values that `isMet` treats as equal.
-    fileprivate var indexed: TopologyValue {
+    /// One representative of the values that `isMatched` treats as equal.
+    fileprivate var indexKey: TopologyValue {
         switch self {
         case .string(let text): .bytes(Bytes(text))
         case .timestamp(let seconds): Int64(exactly: seconds).map { .int($0) } ?? self
@@ -86,7 +86,7 @@ struct HeadersTable: Sendable {
     /// By header name; no column is empty.
     private var columns: [Bytes: Column] = [:]
     /// The rows that match every message.
-    private var unconditional: Set<Int> = []
+    private var matchAllSlots: Set<Int> = []
 
     mutating func insert(_ arguments: TopologyArguments, _ destination: RouterDestination) {
         guard let slot = slots[arguments] ?? addRow(arguments) else { return }
@@ -98,20 +98,20 @@ struct HeadersTable: Sendable {
         let slot = freeSlots.popLast() ?? rows.count
         if slot == rows.count { rows.append(nil) }
         // Indexing by the rarest field keeps the lists short when many bindings have a field in common.
-        let rarest = rule.fields.min { rowCount(under: $0) < rowCount(under: $1) }
-        let indexedFields = rule.needsAll ? rarest.map { [$0] } ?? [] : rule.fields
+        let rarestField = rule.fields.min { rowCount(under: $0) < rowCount(under: $1) }
+        let indexedFields = rule.needsAll ? rarestField.map { [$0] } ?? [] : rule.fields
         for field in indexedFields {
-            columns[Bytes(field.name), default: Column(name: field.name)].slots[field.value.indexed, default: []]
+            columns[Bytes(field.name), default: Column(name: field.name)].slots[field.value.indexKey, default: []]
                 .insert(slot)
         }
-        if rule.needsAll && indexedFields.isEmpty { unconditional.insert(slot) }
+        if rule.needsAll && indexedFields.isEmpty { matchAllSlots.insert(slot) }
         rows[slot] = Row(rule: rule, indexedFields: indexedFields)
         slots[arguments] = slot
         return slot
     }
 
     private func rowCount(under field: TopologyArguments.Field) -> Int {
-        columns[Bytes(field.name)]?.slots[field.value.indexed]?.count ?? 0
+        columns[Bytes(field.name)]?.slots[field.value.indexKey]?.count ?? 0
     }
 
     /// Removes one binding. The destination stays if other bindings differ from it only in their routing key.
@@ -121,12 +121,12 @@ struct HeadersTable: Sendable {
         guard let row = rows[slot], row.destinations.isEmpty else { return }
         for field in row.indexedFields {
             let name = Bytes(field.name)
-            let value = field.value.indexed
+            let value = field.value.indexKey
             columns[name]?.slots[value]?.remove(slot)
             if columns[name]?.slots[value]?.isEmpty == true { columns[name]?.slots[value] = nil }
             if columns[name]?.slots.isEmpty == true { columns[name] = nil }
         }
-        unconditional.remove(slot)
+        matchAllSlots.remove(slot)
         rows[slot] = nil
         slots[arguments] = nil
         freeSlots.append(slot)
@@ -135,12 +135,12 @@ struct HeadersTable: Sendable {
     /// Appends the matching destinations to the buffer. Queues may be repeated.
     func match(_ headers: (String) -> TopologyValue?, into buffer: inout RouteBuffer) {
         let firstPending = buffer.pending.count
-        append(unconditional, headers, &buffer)
+        append(matchAllSlots, headers, &buffer)
         buffer.work += columns.count
         for column in columns.values {
-            guard let value = headers(column.name)?.indexed else { continue }
-            if let found = column.slots[value] { append(found, headers, &buffer) }
-            if value != .void, let found = column.slots[.void] { append(found, headers, &buffer) }
+            guard let value = headers(column.name)?.indexKey else { continue }
+            if let rowSlots = column.slots[value] { append(rowSlots, headers, &buffer) }
+            if value != .void, let rowSlots = column.slots[.void] { append(rowSlots, headers, &buffer) }
         }
         // Set order differs between runs, but exchanges must be visited in a deterministic order.
         buffer.pending[firstPending...].sort()

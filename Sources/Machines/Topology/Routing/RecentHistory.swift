@@ -53,9 +53,9 @@ extension TopologyState {
         guard let name = exchange.historyQueue, let length = exchange.historyLength,
             hosts[vhost]?.queues[Bytes(name)] == nil
         else { return }
-        let all = nodes.keys.filter { isMember($0) }.sorted()
-        let staying = all.filter { !isDeparting($0, at: time) }
-        let candidates = staying.isEmpty ? all : staying
+        let memberNodes = nodes.keys.filter { isMember($0) }.sorted()
+        let stayingNodes = memberNodes.filter { !isDeparting($0, at: time) }
+        let candidates = stayingNodes.isEmpty ? memberNodes : stayingNodes
         guard !candidates.isEmpty else { return }
         let start = Int(lastID % UInt64(candidates.count))
         // Without zones only the rotation decides, because nodes of earlier releases must choose the same members.

@@ -6,12 +6,12 @@ import Primitives
 final class Router: @unchecked Sendable {
     fileprivate enum Table: Sendable {
         /// The default exchange: the key is the name of a queue.
-        case implicit
+        case defaultExchange
         case direct(BytesTable<DestinationSet>)
         case fanout(DestinationSet)
         case topic(TopicTrie)
         case headers(HeadersTable)
-        case choosing(SingleChoiceTable)
+        case singleChoice(SingleChoiceTable)
         /// A recent-history exchange, with the name of its history queue.
         case history(DestinationSet, Bytes)
         case federation(DestinationSet, FederationFilter)
@@ -29,7 +29,7 @@ final class Router: @unchecked Sendable {
     /// Distinguishes this router from all others of the same `Routing`, including deleted ones.
     let serial: UInt64
     private var exchanges: [Exchange] = []
-    private var free: [UInt32] = []
+    private var freeSlots: [UInt32] = []
     private var nextSerial: UInt32 = 0
     private var refs = BytesTable<ExchangeRef>()
     private var queues = BytesTable<GroupID>()
@@ -39,7 +39,7 @@ final class Router: @unchecked Sendable {
     init(copying other: Router) {
         serial = other.serial
         exchanges = other.exchanges
-        free = other.free
+        freeSlots = other.freeSlots
         nextSerial = other.nextSerial
         refs = other.refs
         queues = other.queues
@@ -57,14 +57,14 @@ extension Router {
     func addExchange(_ record: ExchangeRecord, alternate: String?) {
         let table: Table =
             switch record.routingType {
-            case .direct, .delayedMessage: record.name.isEmpty ? .implicit : .direct(BytesTable())
+            case .direct, .delayedMessage: record.name.isEmpty ? .defaultExchange : .direct(BytesTable())
             case .fanout: .fanout(DestinationSet())
             case .topic: .topic(TopicTrie())
             case .headers: .headers(HeadersTable())
-            case .consistentHash: .choosing(SingleChoiceTable(.consistentHash(record.hashSource)))
-            case .modulusHash: .choosing(SingleChoiceTable(.modulusHash))
-            case .random: .choosing(SingleChoiceTable(.random))
-            case .localRandom: .choosing(SingleChoiceTable(.localRandom))
+            case .consistentHash: .singleChoice(SingleChoiceTable(.consistentHash(record.hashSource)))
+            case .modulusHash: .singleChoice(SingleChoiceTable(.modulusHash))
+            case .random: .singleChoice(SingleChoiceTable(.random))
+            case .localRandom: .singleChoice(SingleChoiceTable(.localRandom))
             case .recentHistory: .history(DestinationSet(), Bytes(record.historyQueue ?? ""))
             case .federationUpstream: .federation(DestinationSet(), FederationFilter(record.arguments))
             }
@@ -73,8 +73,8 @@ extension Router {
             serial: nextSerial, table: table, alternate: alternate.map { Bytes($0) },
             name: record.name, isDelayed: record.type == .delayedMessage)
         let slot: UInt32
-        if let reused = free.popLast() {
-            slot = reused
+        if let freeSlot = freeSlots.popLast() {
+            slot = freeSlot
             exchanges[Int(slot)] = exchange
         } else {
             slot = UInt32(exchanges.count)
@@ -92,8 +92,8 @@ extension Router {
     func removeExchange(_ name: Bytes) {
         guard let ref = name.withUnsafeBytes({ refs[$0] }) else { return }
         refs.remove(name)
-        exchanges[Int(ref.slot)] = Exchange(serial: 0, table: .implicit, alternate: nil)
-        free.append(ref.slot)
+        exchanges[Int(ref.slot)] = Exchange(serial: 0, table: .defaultExchange, alternate: nil)
+        freeSlots.append(ref.slot)
     }
 
     func addQueue(_ name: Bytes, _ target: GroupID) { queues.set(name, target) }
@@ -128,20 +128,20 @@ extension Router.Table {
         _ key: UnsafeRawBufferPointer, _ queues: borrowing BytesTable<GroupID>, _ buffer: inout RouteBuffer
     ) {
         switch self {
-        case .implicit:
+        case .defaultExchange:
             if let target = queues[key] { buffer.targets.append(target) }
         case .direct(let keys): _ = keys.withValue(key) { set in buffer.append(set) }
         case .topic(let trie): trie.match(key, into: &buffer)
-        case .fanout, .headers, .choosing, .history, .federation: break
+        case .fanout, .headers, .singleChoice, .history, .federation: break
         }
     }
 
     fileprivate mutating func change(_ binding: Binding, _ destination: RouterDestination, isNew: Bool) {
-        // Move the payload out, leaving `implicit` as a placeholder, so that mutating it causes no copy-on-write.
+        // Move the payload out, leaving `defaultExchange` as a placeholder, so that mutating it causes no copy-on-write.
         let table = self
-        self = .implicit
+        self = .defaultExchange
         switch consume table {
-        case .implicit: break
+        case .defaultExchange: break
         case .direct(var keys):
             keys.update(binding.routingKey, initial: { DestinationSet() }) { set in
                 if isNew { set.insert(destination) } else { set.remove(destination) }
@@ -171,9 +171,9 @@ extension Router.Table {
                 rows.remove(binding.arguments, destination)
             }
             self = .headers(rows)
-        case .choosing(var rows):
+        case .singleChoice(var rows):
             if isNew { rows.insert(binding, destination) } else { rows.remove(binding, destination) }
-            self = .choosing(rows)
+            self = .singleChoice(rows)
         }
     }
 }
@@ -226,7 +226,7 @@ extension Router {
         var isUnique = true
         if exchange.isDelayed { buffer.delayedExchanges.append(exchange.name) }
         switch exchange.table {
-        case .implicit:
+        case .defaultExchange:
             if let target = queues[key] { buffer.targets.append(target) }
         case .direct(let keys):
             _ = keys.withValue(key) { set in buffer.append(set) }
@@ -247,19 +247,21 @@ extension Router {
             buffer.dependsOnHeaders = true
             rows.match(headers, into: &buffer)
             isUnique = buffer.targets.count - targets < 2
-        case .choosing(let table):
+        case .singleChoice(let table):
             buffer.work += table.work
-            if let earlier = buffer.earlierDecision(of: exchange.name) {
-                if case .exchange(let name) = earlier, let slot = slot(of: name) { buffer.pending.append(UInt32(slot)) }
+            if let earlierChoice = buffer.earlierDecision(of: exchange.name) {
+                if case .exchange(let name) = earlierChoice, let slot = slot(of: name) {
+                    buffer.pending.append(UInt32(slot))
+                }
                 break
             }
             switch table.choose(buffer.hash(for: table.rule, key, headers, properties), isLocal) {
             case .queue(let target)?:
                 buffer.targets.append(target)
-                buffer.noteDecision(of: exchange.name, for: .queue(target))
+                buffer.recordDecision(of: exchange.name, for: .queue(target))
             case .exchange(let slot)?:
                 buffer.pending.append(slot)
-                buffer.noteDecision(of: exchange.name, for: .exchange(exchanges[Int(slot)].name))
+                buffer.recordDecision(of: exchange.name, for: .exchange(exchanges[Int(slot)].name))
             case nil: break
             }
         }
@@ -272,7 +274,7 @@ extension Router {
         if isBridged { buffer.reachedBridgedExchange = true }
         guard let alternate = exchange.alternate else { return isUnique }
         if buffer.targets.count > targets {
-            buffer.noteDecision(of: exchange.name, for: .queue(buffer.targets[targets]))
+            buffer.recordDecision(of: exchange.name, for: .queue(buffer.targets[targets]))
         } else if buffer.pending.count == pending, buffer.earlierDecision(of: exchange.name) == nil,
             let ref = alternate.withUnsafeBytes({ refs[$0] })
         {
@@ -290,7 +292,7 @@ extension RouteBuffer {
         if !set.exchanges.isEmpty { pending.append(contentsOf: set.exchanges) }
     }
 
-    fileprivate mutating func noteDecision(of exchange: String, for destination: RouteDecision.Destination) {
+    fileprivate mutating func recordDecision(of exchange: String, for destination: RouteDecision.Destination) {
         if !delayedExchanges.isEmpty { decisions.append(RouteDecision(exchange: exchange, destination: destination)) }
     }
 
@@ -320,11 +322,11 @@ extension RouteBuffer {
     fileprivate static func sortUnique(_ targets: inout [GroupID]) {
         guard targets.count > 1 else { return }
         targets.sort()
-        var kept = 1
-        for index in 1..<targets.count where targets[index] != targets[kept - 1] {
-            targets[kept] = targets[index]
-            kept += 1
+        var uniqueCount = 1
+        for index in 1..<targets.count where targets[index] != targets[uniqueCount - 1] {
+            targets[uniqueCount] = targets[index]
+            uniqueCount += 1
         }
-        targets.removeLast(targets.count - kept)
+        targets.removeLast(targets.count - uniqueCount)
     }
 }

@@ -78,19 +78,19 @@ struct SingleChoiceTable: Sendable {
     /// - Parameter isLocal: whether this node is a queue's preferred leader.
     func choose(_ hash: UInt64, _ isLocal: (GroupID) -> Bool) -> RouterDestination? {
         if case .localRandom = rule {
-            let near = rows.filter { if case .queue(let queue) = $0.destination { isLocal(queue) } else { false } }
-            return near.isEmpty ? nil : near[Int(hash % UInt64(near.count))].destination
+            let localRows = rows.filter { if case .queue(let queue) = $0.destination { isLocal(queue) } else { false } }
+            return localRows.isEmpty ? nil : localRows[Int(hash % UInt64(localRows.count))].destination
         }
         guard var best = rows.first else { return nil }
         guard case .consistentHash = rule else { return rows[Int(hash % UInt64(rows.count))].destination }
         func distance(_ row: Row) -> UInt64 { StableHash.logarithm(StableHash.mix(hash ^ row.identity)) }
-        var least = distance(best)
+        var bestDistance = distance(best)
         for row in rows.dropFirst() {
             let distance = distance(row)
             // Find the lowest distance / weight, cross-multiplying to avoid division.
-            guard distance * best.weight < least * row.weight else { continue }
+            guard distance * best.weight < bestDistance * row.weight else { continue }
             best = row
-            least = distance
+            bestDistance = distance
         }
         return best.destination
     }

@@ -18,12 +18,12 @@ package struct TopicTrie: Sendable {
 
     /// Node 0 is the root.
     private var nodes: [Node] = [Node()]
-    private var free: [Int32] = []
+    private var freeNodes: [Int32] = []
 
     package init() {}
 
     /// The number of nodes in use, for tests of pruning.
-    package var nodeCount: Int { nodes.count - free.count }
+    package var nodeCount: Int { nodes.count - freeNodes.count }
 
     package mutating func insert(_ pattern: Bytes, _ destination: RouterDestination) {
         var node: Int32 = 0
@@ -127,8 +127,8 @@ package struct TopicTrie: Sendable {
     private mutating func child(of parent: Int32, _ word: Bytes) -> Int32 {
         if let existing = existingChild(of: parent, word) { return existing }
         let index: Int32
-        if let reused = free.popLast() {
-            index = reused
+        if let freeNode = freeNodes.popLast() {
+            index = freeNode
         } else {
             index = Int32(nodes.count)
             nodes.append(Node())
@@ -150,6 +150,6 @@ package struct TopicTrie: Sendable {
         case .literal: nodes[Int(parent)].children.remove(word)
         }
         nodes[Int(index)] = Node()
-        free.append(index)
+        freeNodes.append(index)
     }
 }

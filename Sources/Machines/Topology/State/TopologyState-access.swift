@@ -113,9 +113,9 @@ extension TopologyState {
         guard let topics = users[Bytes(user)]?.topics else { return .done }
         let host = Bytes(vhost)
         let name = exchange.map { Bytes($0) }
-        let kept = topics.filter { $0.key.vhost != host || (name != nil && $0.key.exchange != name) }
-        guard kept.count < topics.count else { return .done }
-        users[Bytes(user)]?.topics = kept
+        let remainingTopics = topics.filter { $0.key.vhost != host || (name != nil && $0.key.exchange != name) }
+        guard remainingTopics.count < topics.count else { return .done }
+        users[Bytes(user)]?.topics = remainingTopics
         changes.append(.topicPermissionsCleared(user: user, vhost: vhost))
         return .done
     }
@@ -126,23 +126,23 @@ extension TopologyState {
         guard owner.limits.contains(limit) else {
             return .invalid("\(limit.rawValue) is not a valid limit of this kind")
         }
-        let before: UsageLimits
+        let oldLimits: UsageLimits
         var limits: UsageLimits
         switch owner {
         case .virtualHost(let name):
             guard let host = hosts[Bytes(name)] else { return .notFound(.virtualHost(name)) }
-            before = host.limits
-            limits = before
+            oldLimits = host.limits
+            limits = oldLimits
             limits[limit] = value
             hosts[Bytes(name)]?.limits = limits
         case .user(let name):
             guard let user = users[Bytes(name)] else { return .notFound(.user(name)) }
-            before = user.limits
-            limits = before
+            oldLimits = user.limits
+            limits = oldLimits
             limits[limit] = value
             users[Bytes(name)]?.limits = limits
         }
-        if before != limits { changes.append(.limitsChanged(owner, limits)) }
+        if oldLimits != limits { changes.append(.limitsChanged(owner, limits)) }
         return .done
     }
 

@@ -79,22 +79,23 @@ extension TopologyState {
         case .registerNode(let record): registerNode(record, &changes)
         case .replaceStore(let node, let old, let new): replaceStore(of: node, old, by: new, &changes)
         case .admitNode(let record): admitNode(record, &changes)
-        case .forgetNode(let node, let store): forgetNode(node, store, &changes)
+        case .forgetNode(let node, let directoryID): forgetNode(node, directoryID, &changes)
         case .setQueueMembers(let id, let members, let leader):
             setQueueMembers(id, members, preferredLeader: leader, &changes)
-        case .queueMembersSettled(let id, let revision): endChange(of: id, revision: revision, isCopied: true, &changes)
+        case .queueMembersSettled(let id, let revision):
+            endMembershipChange(of: id, revision: revision, isCopied: true, &changes)
         case .releaseLeavingMembers(let id, let revision):
-            endChange(of: id, revision: revision, isCopied: false, &changes)
-        case .nodeIncarnation(let node, let incarnation): observe(node, incarnation, &changes)
+            endMembershipChange(of: id, revision: revision, isCopied: false, &changes)
+        case .nodeIncarnation(let node, let incarnation): recordIncarnation(node, incarnation, &changes)
         case .nodeLost(let node, let incarnation): nodeLost(node, incarnation, &changes)
         case .raiseFeatureLevel(let level): raiseFeatureLevel(to: level, &changes)
-        case .storeLeft(let store, let queues): storeLeft(store, queues, &changes)
+        case .storeLeft(let directoryID, let queues): storeLeft(directoryID, queues, &changes)
         case .storesReached(let marks): recordHighWaterMarks(marks)
         case .setZone(let node, let zone): setZone(of: node, zone, &changes)
         case .appendToSpool(let id, let offset, let chunk): append(chunk, at: Int(offset), toSpool: id)
         case .appendToSpools(let parts): append(toSpools: parts)
         case .endSpool(let id, let isDelivered): spools.end(id, isDelivered: isDelivered, &changes)
-        case .ifUnchanged(let basis, let command): holds(basis) ? perform(command, at: time, &changes) : .stale
+        case .ifUnchanged(let condition, let command): holds(condition) ? perform(command, at: time, &changes) : .stale
         }
     }
 }

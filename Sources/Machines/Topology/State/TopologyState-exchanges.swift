@@ -28,7 +28,9 @@ extension TopologyState {
             else { return nil }
             return .exchange(current, created: false)
         case .bind(let binding):
-            guard case .done? = hosts[Bytes(binding.vhost)]?.answer(to: binding, key: binding.key) else { return nil }
+            guard case .done? = hosts[Bytes(binding.vhost)]?.outcomeIfUnchanged(to: binding, key: binding.key) else {
+                return nil
+            }
             return .done
         default: return nil
         }
@@ -52,7 +54,7 @@ extension TopologyState {
         guard hosts[vhost] != nil else { return .notFound(.virtualHost(binding.vhost)) }
         let key = binding.key
         // Query the host in place: holding a copy during the mutation would trigger a full copy-on-write.
-        if let answer = hosts[vhost]?.answer(to: binding, key: key) { return answer }
+        if let answer = hosts[vhost]?.outcomeIfUnchanged(to: binding, key: key) { return answer }
         hosts[vhost]?.add(binding, key: key)
         changes.append(.bindingCreated(binding))
         return .done
@@ -68,7 +70,7 @@ extension TopologyState {
 
 extension VirtualHost {
     /// The outcome of a bind that changes nothing; nil when the binding is to be added.
-    fileprivate func answer(to binding: Binding, key: Bytes) -> TopologyOutcome? {
+    fileprivate func outcomeIfUnchanged(to binding: Binding, key: Bytes) -> TopologyOutcome? {
         guard !binding.source.isEmpty else {
             return .invalid("the default exchange binds every queue by its name, and its bindings cannot be changed")
         }
@@ -80,14 +82,14 @@ extension VirtualHost {
             return .invalid("the delay queue cannot be bound to")
         }
         if case .exchange("") = binding.destination { return .invalid("the default exchange cannot be bound to") }
-        if let problem = source.record.routingType.problem(binding) ?? localProblem(binding, source.record) {
+        if let problem = source.record.routingType.problem(binding) ?? localRandomProblem(binding, source.record) {
             return .invalid(problem)
         }
         return source.outgoing[key] == nil ? nil : .done
     }
 
     /// As in RabbitMQ, `x-local-random` rejects bindings to exchanges and to queues declared as quorum queues.
-    private func localProblem(_ binding: Binding, _ source: ExchangeRecord) -> String? {
+    private func localRandomProblem(_ binding: Binding, _ source: ExchangeRecord) -> String? {
         guard source.routingType == .localRandom else { return nil }
         guard case .queue(let name) = binding.destination else { return "Destination not found" }
         guard queues[Bytes(name)]?.record.arguments["x-queue-type"] == .string("quorum") else { return nil }

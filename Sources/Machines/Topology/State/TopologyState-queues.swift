@@ -9,7 +9,7 @@ extension TopologyState {
         guard hosts[vhost] != nil else { return .notFound(.virtualHost(declaration.vhost)) }
         guard !declaration.name.isEmpty else { return .invalid("empty queue name") }
         if case .transient(let owner, let incarnation, _) = declaration.placement {
-            guard isMember(owner), observe(owner, incarnation, &changes) == .done else { return .stale }
+            guard isMember(owner), recordIncarnation(owner, incarnation, &changes) == .done else { return .stale }
         }
         let name = Bytes(declaration.name)
         if let current = hosts[vhost]?.queues[name]?.record {
@@ -19,13 +19,13 @@ extension TopologyState {
             if let difference = current.difference(from: declaration) { return .inequivalent(difference) }
             return .queue(redeclare(current, as: declaration, &changes), created: false)
         }
-        let exempt = hosts[vhost]?.queues[Bytes(QueueRecord.delayQueueName)] == nil ? 0 : 1
-        if let most = hosts[vhost]?.limits.maximum(.queues), !declaration.isDelayQueue,
-            Int64((hosts[vhost]?.queues.count ?? 0) - exempt) >= most
+        let delayQueueCount = hosts[vhost]?.queues[Bytes(QueueRecord.delayQueueName)] == nil ? 0 : 1
+        if let queueLimit = hosts[vhost]?.limits.maximum(.queues), !declaration.isDelayQueue,
+            Int64((hosts[vhost]?.queues.count ?? 0) - delayQueueCount) >= queueLimit
         {
             return .invalid(
                 "cannot declare queue '\(declaration.name)': queue limit in vhost '\(declaration.vhost)' "
-                    + "(\(most)) is reached")
+                    + "(\(queueLimit)) is reached")
         }
         guard let placement = declaration.placement.filter({ isMember($0) }), hasDataDirectory(for: placement) else {
             return .stale
@@ -43,8 +43,8 @@ extension TopologyState {
         // several IDs, the next free number is used.
         lastID = max(lastApplied.rawValue, lastID + 1)
         var record = QueueRecord(id: lastID, declaration: declaration, createdAt: time)
-        record.followsType = featureLevel >= ClusterFeature.queueTypes.level
-        if let key = hosts[Bytes(record.vhost)]?.add(record) { remember(record, as: key) }
+        record.followsTypeRules = featureLevel >= ClusterFeature.queueTypes.level
+        if let key = hosts[Bytes(record.vhost)]?.add(record) { indexQueue(record, as: key) }
         changes.append(.queueCreated(record))
         return record
     }
@@ -54,7 +54,7 @@ extension TopologyState {
         guard case .quorum(let members, _) = placement, featureLevel >= ClusterFeature.returningStores.level else {
             return true
         }
-        return !members.allSatisfy { stores[$0]?.last?.store.isAwaited ?? false }
+        return !members.allSatisfy { dataDirectories[$0]?.last?.directoryID.isAwaited ?? false }
     }
 
     mutating func deleteQueue(
@@ -74,15 +74,18 @@ extension TopologyState {
     }
 
     mutating func registerNode(_ record: NodeRecord, _ changes: inout [TopologyChange]) -> TopologyOutcome {
-        if let current = stores[record.id]?.last, current.store != record.store {
+        if let current = dataDirectories[record.id]?.last, current.directoryID != record.directoryID {
             return .invalid(
                 current.isGone
                     ? "node \(record.id) was removed from the cluster"
-                    : "node \(record.id) is already a member with data directory \(current.store), not \(record.store)")
+                    : "node \(record.id) is already a member with data directory \(current.directoryID), not \(record.directoryID)"
+            )
         }
         guard nodes[record.id] != record else { return .done }
         nodes[record.id] = record
-        if stores[record.id] == nil { stores[record.id] = [StoreRecord(store: record.store, since: 0)] }
+        if dataDirectories[record.id] == nil {
+            dataDirectories[record.id] = [DirectoryRecord(directoryID: record.directoryID, since: 0)]
+        }
         changes.append(.nodeRegistered(record))
         return .done
     }
@@ -92,10 +95,12 @@ extension TopologyState {
     mutating func replaceStore(
         of node: NodeID, _ old: StoreID, by new: StoreID, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
-        let storeRecords = stores[node] ?? [StoreRecord(store: old, since: 0)]
-        guard let current = storeRecords.last?.store, current != new else { return .done }
+        let directoryRecords = dataDirectories[node] ?? [DirectoryRecord(directoryID: old, since: 0)]
+        guard let current = directoryRecords.last?.directoryID, current != new else { return .done }
         guard current != .gone else { return .stale }
-        guard replaced[new] != nil || !storeRecords.contains(where: { $0.store == new }) || mayReturn(new, storeRecords)
+        guard
+            replaced[new] != nil || !directoryRecords.contains(where: { $0.directoryID == new })
+                || mayRejoin(new, directoryRecords)
         else {
             return .invalid("data directory \(new) of node \(node) was replaced by \(current)")
         }
@@ -104,8 +109,8 @@ extension TopologyState {
         }
         guard current == old else { return .stale }
         lastID = max(lastApplied.rawValue, lastID + 1)
-        stores[node] = storeRecords + [StoreRecord(store: new, since: lastID)]
-        nodes[node]?.store = new
+        dataDirectories[node] = directoryRecords + [DirectoryRecord(directoryID: new, since: lastID)]
+        nodes[node]?.directoryID = new
         recordReplacement(of: old, by: new, at: node)
         changes.append(.storeReplaced(node, by: new))
         return .done
@@ -113,21 +118,21 @@ extension TopologyState {
 
     /// Whether a directory that no queue needs may rejoin. This happens only while the metadata group depends on it,
     /// when its node has no other directory to use. A directory declared permanently lost never rejoins.
-    private func mayReturn(_ store: StoreID, _ storeRecords: [StoreRecord]) -> Bool {
+    private func mayRejoin(_ directoryID: StoreID, _ directoryRecords: [DirectoryRecord]) -> Bool {
         guard featureLevel >= ClusterFeature.returningStores.level,
-            let last = storeRecords.lastIndex(where: { $0.store == store })
+            let last = directoryRecords.lastIndex(where: { $0.directoryID == directoryID })
         else { return false }
-        return !storeRecords[last...].contains { $0.isGone || $0.store.isAwaited }
+        return !directoryRecords[last...].contains { $0.isGone || $0.directoryID.isAwaited }
     }
 
     /// Records a node's current `incarnation`; `stale` if a newer one is known.
-    mutating func observe(
+    mutating func recordIncarnation(
         _ node: NodeID, _ incarnation: Incarnation, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
         if let newest = incarnations[node], incarnation <= newest { return incarnation == newest ? .done : .stale }
         incarnations[node] = incarnation
         changes.append(.nodeIncarnation(node, incarnation))
-        removeTransients(of: node, &changes)
+        removeTransientQueues(of: node, &changes)
         return .done
     }
 
@@ -135,14 +140,14 @@ extension TopologyState {
     mutating func nodeLost(
         _ node: NodeID, _ incarnation: Incarnation, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
-        guard observe(node, incarnation, &changes) == .done else { return .stale }
-        removeTransients(of: node, &changes)
+        guard recordIncarnation(node, incarnation, &changes) == .done else { return .stale }
+        removeTransientQueues(of: node, &changes)
         return .done
     }
 
     // MARK: The index of queues
 
-    mutating func remember(_ record: QueueRecord, as key: QueueKey) {
+    mutating func indexQueue(_ record: QueueRecord, as key: QueueKey) {
         invariant(record.id <= lastID && queueKeys[record.id] == nil, "a queue's ID is assigned, and not in use")
         queueKeys[record.id] = key
         if case .transient(let owner, _, _) = record.placement { transients[owner, default: []].insert(record.id) }
@@ -174,7 +179,7 @@ extension TopologyState {
     }
 
     /// Deletes a node's transient queues, and orphans the spools (hinted handoff) that it wrote for other nodes.
-    mutating func removeTransients(of node: NodeID, _ changes: inout [TopologyChange]) {
+    mutating func removeTransientQueues(of node: NodeID, _ changes: inout [TopologyChange]) {
         for id in spools.pending(of: node) { _ = spools.end(id, isDelivered: false, &changes) }
         removeQueues(transients[node, default: []], &changes)
     }

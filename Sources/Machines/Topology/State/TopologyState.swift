@@ -37,10 +37,10 @@ struct TopologyState: Sendable {
     var zones: [NodeID: String] = [:]
     var incarnations: [NodeID: Incarnation] = [:]
     /// The data directories of each node, oldest first; `gone` marks a removal from the cluster. No list is empty.
-    var stores: [NodeID: [StoreRecord]] = [:]
+    var dataDirectories: [NodeID: [DirectoryRecord]] = [:]
     /// The applied requests of each node's latest incarnation.
     var requests: [NodeID: AppliedRequests] = [:]
-    var highWaterMarks: [NodeID: StoreHighWaterMark] = [:]
+    var highWaterMarks: [NodeID: LogHighWaterMark] = [:]
     /// Replaced data directories that may rejoin, with the queues that may depend on them. No set is empty.
     var replaced: [StoreID: TreeSet<UInt64>] = [:]
     var queueKeys: TreeDictionary<UInt64, QueueKey> = [:]

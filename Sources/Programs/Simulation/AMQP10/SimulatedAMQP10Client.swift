@@ -98,13 +98,13 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
 
     /// A cumulative range covers all links, and also IDs that are already settled or whose link is detached.
     func settle(_ tag: UInt64, as settlement: ClientSettlement, isCumulative: Bool) -> [UInt64] {
-        let settled = unsettled.filter { isCumulative ? $0.tag <= tag : $0.tag == tag }
-        guard let first = settled.first else { return [] }
+        let settledDeliveries = unsettled.filter { isCumulative ? $0.tag <= tag : $0.tag == tag }
+        guard let first = settledDeliveries.first else { return [] }
         unsettled.removeAll { (first.tag...tag).contains($0.tag) }
-        let outcome = outcome(for: settlement, annotating: settled.count == 1 ? first.message : nil)
+        let outcome = outcome(for: settlement, annotating: settledDeliveries.count == 1 ? first.message : nil)
         session.settle(UInt32(first.tag), through: UInt32(tag), as: outcome)
         flush()
-        return settled.map(\.tag)
+        return settledDeliveries.map(\.tag)
     }
 
     private func outcome(for settlement: ClientSettlement, annotating message: UInt64?) -> DeliveryState {
@@ -116,7 +116,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         }
         var annotations: [AMQP10Value.Pair] = []
         if let message, !random.oneIn(3) {
-            annotations.append(.init(.symbol(SimulatedAMQP10Receiver.mark), .long(Int64(message))))
+            annotations.append(.init(.symbol(SimulatedAMQP10Receiver.annotationKey), .long(Int64(message))))
         }
         if settlement != .discard && random.oneIn(3) {
             // A node's own clock may be far ahead of the queue's, and the message must return before the run ends.
@@ -130,7 +130,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
     /// The client ends its session first, closes only the connection, or just closes its socket.
     func close(_ done: @escaping () -> Void) {
         guard hasBegun, !random.oneIn(3) else {
-            leave()
+            closeSocket()
             return done()
         }
         state = .closing(done: done)
@@ -138,14 +138,14 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         flush()
     }
 
-    private func leave() {
+    private func closeSocket() {
         socket.read()
         state = .ended
         socket.disconnect()
     }
 
     func crash() {
-        leave()
+        closeSocket()
         gateway.adapter?.shutDown("the process has died")
         gateway.disconnected()
     }
@@ -166,7 +166,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
             setWindow(largestWindow)
             scheduleHeartbeat()
         } else {
-            if random.oneIn(8) { window = 0 } else if window == 0 || random.oneIn(4) { window = anyWindow() }
+            if random.oneIn(8) { window = 0 } else if window == 0 || random.oneIn(4) { window = randomWindow() }
             if window == 0 { simulation.coverage.add(.amqp10ClosedWindow) }
             setWindow(window)
             scheduleFlowChange()
@@ -184,7 +184,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         }
     }
 
-    private func anyWindow() -> UInt32 { 1 + UInt32(random.next(below: UInt64(largestWindow))) }
+    private func randomWindow() -> UInt32 { 1 + UInt32(random.next(below: UInt64(largestWindow))) }
 
     private func setWindow(_ frames: UInt32) {
         window = frames

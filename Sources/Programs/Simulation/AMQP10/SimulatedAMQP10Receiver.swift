@@ -5,7 +5,7 @@ import Topology
 /// A receiving link of a `SimulatedAMQP10Client`. It raises, lowers and drains its credit at random.
 final class SimulatedAMQP10Receiver {
     /// The annotation with which the outcome `modified` marks a message. Its value is the message's own number.
-    static let mark = "x-opt-returned"
+    static let annotationKey = "x-opt-returned"
 
     let consumer: SimulatedConsumer
     /// The link is nil until the session has begun.
@@ -20,7 +20,7 @@ final class SimulatedAMQP10Receiver {
     private let largestCredit: UInt64
     private var isDraining = false
     /// The number of committed entries at the time of the oldest drain request that may still be answered.
-    private var drainStart: Int?
+    private var entriesAtDrain: Int?
     /// Whether a later `flow` has replaced a drain. The old drain's answer could then be mistaken for a later one's.
     private var hasReplacedDrain = false
 
@@ -44,9 +44,9 @@ final class SimulatedAMQP10Receiver {
         if isDraining { return "a drain" }
         // A link attaches by name, so its queue may be the successor of the one that its node knew before.
         let checker = simulation.queueChecker
-        let attached = checker.topology.queue(queue.name, vhost: queue.vhost).flatMap { checker.models[$0.group] }
-        let isKnown = (attached ?? model)?.hasCredit(consumerNamed: name) ?? true
-        return link.credit == 0 || isKnown ? nil : "a flow, whose credit the queue does not have"
+        let attachedModel = checker.topology.queue(queue.name, vhost: queue.vhost).flatMap { checker.models[$0.group] }
+        let queueHasCredit = (attachedModel ?? model)?.hasCredit(consumerNamed: name) ?? true
+        return link.credit == 0 || queueHasCredit ? nil : "a flow, whose credit the queue does not have"
     }
 
     private var model: QueueModel? { simulation.queueChecker.models[queue.group] }
@@ -64,9 +64,9 @@ final class SimulatedAMQP10Receiver {
         guard !isDraining || random.oneIn(20) else { return }
         switch random.next(below: 8) {
         case 0: grant(random.oneIn(2) ? 0 : link.credit / 2)
-        case 1, 2: grant(anyCredit(), drains: true)
+        case 1, 2: grant(randomCredit(), drains: true)
         case 3: grant(link.credit, drains: link.credit > 0)
-        case 4, 5: grant(anyCredit())
+        case 4, 5: grant(randomCredit())
         default: break
         }
     }
@@ -74,17 +74,17 @@ final class SimulatedAMQP10Receiver {
     /// Grants more credit to a link that has none: sometimes, and in the final phase always.
     func renewCredit() {
         guard link?.state == .attached, link?.credit == 0, !isDraining else { return }
-        if simulation.isDraining { grant(UInt32(largestCredit)) } else if random.oneIn(2) { grant(anyCredit()) }
+        if simulation.isDraining { grant(UInt32(largestCredit)) } else if random.oneIn(2) { grant(randomCredit()) }
     }
 
-    private func anyCredit() -> UInt32 { 1 + UInt32(random.next(below: largestCredit)) }
+    private func randomCredit() -> UInt32 { 1 + UInt32(random.next(below: largestCredit)) }
 
     private func grant(_ credit: UInt32, drains: Bool = false) {
         guard let link else { return }
         if isDraining { hasReplacedDrain = true }
         if credit < link.credit { simulation.coverage.add(.amqp10LoweredCredit) }
-        if drains && (drainStart == nil || !hasReplacedDrain) {
-            drainStart = simulation.queueChecker.applied(of: queue.group)
+        if drains && (entriesAtDrain == nil || !hasReplacedDrain) {
+            entriesAtDrain = simulation.queueChecker.applied(of: queue.group)
         }
         isDraining = drains
         simulation.trace.log("\(name) of \(queue.name) grants \(credit)\(drains ? " and drains" : "")")
@@ -93,10 +93,10 @@ final class SimulatedAMQP10Receiver {
 
     /// Checks that a drain has left credit unused only because the queue ran out of messages.
     func drained() {
-        guard isDraining, let drainStart else { return }
+        guard isDraining, let entriesAtDrain else { return }
         isDraining = false
         simulation.coverage.add(.amqp10Drain)
-        if let model, model.credit.emptyDrains[name] ?? -1 < drainStart {
+        if let model, model.credit.emptyDrains[name] ?? -1 < entriesAtDrain {
             simulation.fail("drains", "\(name) lost its credit, but \(queue.name) has not run out of messages for it")
         }
     }
@@ -104,16 +104,17 @@ final class SimulatedAMQP10Receiver {
     func received(_ message: AMQP10Message, _ stamp: MessageStamp) {
         simulation.coverage.add(.amqp10Delivery)
         if link?.credit == 0 { isDraining = false }
-        guard let mark = message.annotations.first(where: { $0.key == .symbol(Self.mark) }) else {
+        guard let annotation = message.annotations.first(where: { $0.key == .symbol(Self.annotationKey) }) else {
             guard let model,
                 let number = simulation.queueChecker.message(stamp, in: queue.group, getsDeadLetters: false),
-                !model.credit.unmarked.contains(.init(tag: name, message: number))
+                !model.credit.unannotated.contains(.init(tag: name, message: number))
             else { return }
             return simulation.fail("annotations", "\(name) got message \(number) without its annotation")
         }
         simulation.coverage.add(.amqp10Annotation)
-        if mark.value != .long(Int64(stamp.message)) {
-            simulation.fail("annotations", "message \(stamp.message) has the annotation of another: \(mark.value)")
+        if annotation.value != .long(Int64(stamp.message)) {
+            simulation.fail(
+                "annotations", "message \(stamp.message) has the annotation of another: \(annotation.value)")
         }
     }
 }

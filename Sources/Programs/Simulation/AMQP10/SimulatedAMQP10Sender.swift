@@ -21,7 +21,7 @@ final class SimulatedAMQP10Sender {
     private let usesRelay: Bool
     private let usesTransactions: Bool
     private var links: [String: AMQP10ClientLink] = [:]
-    private var waiting: [OutgoingMessage] = []
+    private var unsentMessages: [OutgoingMessage] = []
     /// The messages outside transactions that have no outcome yet, in order.
     private var sent: [(id: UInt32, message: UInt64)] = []
     private var transaction: Transaction?
@@ -40,17 +40,17 @@ final class SimulatedAMQP10Sender {
             case .open(_, let sent), .discharging(_, let sent, _): sent
             case .declaring, nil: []
             }
-        return sent.map(\.message) + (uncommitted + waiting).map(\.stamp.message)
+        return sent.map(\.message) + (uncommitted + unsentMessages).map(\.stamp.message)
     }
 
-    func enqueue(_ message: OutgoingMessage) { waiting.append(message) }
+    func enqueue(_ message: OutgoingMessage) { unsentMessages.append(message) }
 
     // MARK: Sending
 
     func send() {
         switch transaction {
         case nil where usesTransactions:
-            guard !waiting.isEmpty, let request = control(0x31, []) else { return }
+            guard !unsentMessages.isEmpty, let request = sendToCoordinator(0x31, []) else { return }
             transaction = .declaring(request: request)
         case nil:
             while let (id, message) = sendNext(state: nil) { sent.append((id, message.stamp.message)) }
@@ -60,23 +60,25 @@ final class SimulatedAMQP10Sender {
             }
             transaction = .open(id: id, sent: sent)
             let isRollback = random.oneIn(6)
-            guard !sent.isEmpty, let request = control(0x32, [.binary(id), .boolean(isRollback)]) else { return }
+            guard !sent.isEmpty, let request = sendToCoordinator(0x32, [.binary(id), .boolean(isRollback)]) else {
+                return
+            }
             transaction = .discharging(request: request, sent: sent, isRollback: isRollback)
         case .declaring, .discharging: break
         }
     }
 
     private func sendNext(state: DeliveryState?) -> (id: UInt32, message: OutgoingMessage)? {
-        guard let message = waiting.first else { return nil }
+        guard let message = unsentMessages.first else { return nil }
         let address = (message.exchange.isEmpty ? "/queues/" : "/exchanges/\(message.exchange)/") + message.routingKey
         let link = link(.sender(name: usesRelay ? "relay" : address, to: usesRelay ? nil : address))
         guard session.canSend(on: link) else { return nil }
         let id = encode(message, to: address).withUnsafeBytes { session.send($0, on: link, state: state) }
-        return id.map { ($0, waiting.removeFirst()) }
+        return id.map { ($0, unsentMessages.removeFirst()) }
     }
 
     /// Sends `declare` (0x31) or `discharge` (0x32) to the coordinator, and returns the delivery ID.
-    private func control(_ descriptor: UInt64, _ fields: [AMQP10Value]) -> UInt32? {
+    private func sendToCoordinator(_ descriptor: UInt64, _ fields: [AMQP10Value]) -> UInt32? {
         var request = Performative.Attach.sender(name: "coordinator", to: nil)
         request.target = .coordinator(capabilities: ["amqp:local-transactions"])
         var writer = ByteWriter()
@@ -140,22 +142,22 @@ final class SimulatedAMQP10Sender {
             transaction = nil
             simulation.coverage.add(.amqp10Transaction)
             guard !isRollback else {
-                waiting = sent + waiting
+                unsentMessages = sent + unsentMessages
                 return
             }
             if disposition.state != .accepted { onRefusal(sent.map(\.stamp.message)) }
-            answer(sent.map(\.stamp.message), disposition.state)
+            reportOutcome(sent.map(\.stamp.message), disposition.state)
         case (_, .transactional): break
         default:
             let messages = sent.filter { range.contains($0.id) }.map(\.message)
             sent.removeAll { range.contains($0.id) }
             if messages.count != range.count { simulation.fail("confirms", "an AMQP 1.0 message has two outcomes") }
             if case .rejected? = disposition.state { for message in messages { onRefusal([message]) } }
-            answer(messages, disposition.state)
+            reportOutcome(messages, disposition.state)
         }
     }
 
-    private func answer(_ messages: [UInt64], _ outcome: DeliveryState?) {
+    private func reportOutcome(_ messages: [UInt64], _ outcome: DeliveryState?) {
         if outcome == .accepted { simulation.coverage.add(.amqp10Confirm, UInt64(messages.count)) }
         if outcome == .released { onEvent(.returned) }
         onEvent(.answered(messages: messages, isStored: outcome == .accepted))

@@ -3,7 +3,7 @@ import Primitives
 /// A publisher of the `Applications`, with confirms. It also consumes direct replies.
 final class ApplicationPublisher {
     static let replyQueue = "amq.rabbitmq.reply-to"
-    private static let window = 48
+    private static let confirmWindow = 48
 
     let process: SimulatedProcess
     private let connection: SimulatedConnection
@@ -27,17 +27,17 @@ final class ApplicationPublisher {
 
     var isOpen: Bool { client.isOpen }
     var isSettled: Bool { !isOpen || client.unconfirmed.isEmpty }
-    var hasRoom: Bool { client.unconfirmed.count < Self.window }
+    var hasRoom: Bool { client.unconfirmed.count < Self.confirmWindow }
 
     /// - Parameter inboxes: the queues that have to get the message once it is confirmed.
     @discardableResult func publish(
-        to exchange: String, key: String, for inboxes: [Inbox], adapt: (inout OutgoingMessage) -> Void = { _ in },
+        to exchange: String, key: String, for inboxes: [Inbox], customize: (inout OutgoingMessage) -> Void = { _ in },
         onConfirm: ((UInt64) -> Void)? = nil
     ) -> UInt64 {
         let stamp = ledger.newMessage(of: number, for: inboxes)
         var message = OutgoingMessage(stamp, exchange: exchange, routingKey: key)
         message.mayBeUnroutable = inboxes.isEmpty
-        adapt(&message)
+        customize(&message)
         if let onConfirm { confirmHandlers[stamp.message] = { onConfirm(stamp.message) } }
         process.simulation.trace.log("\(process.node) gets message \(stamp.message) for '\(exchange)' with '\(key)'")
         process.simulation.countOperation()

@@ -12,7 +12,7 @@ final class Applications {
     private let routedQueues: [RoutedQueue]
     private let delayed: DelayedMessages
     private let deadLetters: DeadLetterFanout
-    private let server = QueueReader("calls")
+    private let rpcServer = QueueReader("calls")
     private var publishers: [NodeID: ApplicationPublisher] = [:]
     private var publisherCount: UInt64 = 0
     private var simulation: Simulation { tenant.simulation }
@@ -40,7 +40,7 @@ final class Applications {
                 simulation.fail("routing", "\(inbox.name) got message \(stamp.message), which matches no binding")
             }
         }
-        server.onDelivery = { _, call, channel in
+        rpcServer.onDelivery = { _, call, channel in
             call.body.withUnsafeBytes {
                 channel.publish(BasicPublish(routingKey: call.replyTo ?? ""), BasicProperties(), $0)
             }
@@ -70,20 +70,21 @@ final class Applications {
             "all queues get their messages", invariant: DeliveryLedger.invariant, within: .seconds(30)
         ) { ledger.missingMessage }
         for publisher in simulation.nodes.compactMap({ publishers[$0] }) {
-            var sent: UInt64?
-            publisher.process.loop(after: .zero) { [unowned self] in sent = call(with: publisher) }
+            var callMessage: UInt64?
+            publisher.process.loop(after: .zero) { [unowned self] in callMessage = call(with: publisher) }
             simulation.eventually("calls are answered", invariant: "direct replies", within: .seconds(10)) {
-                sent.map(publisher.replies.contains) == true ? nil : "the client of \(publisher.process.node) waits"
+                callMessage.map(publisher.replies.contains) == true
+                    ? nil : "the client of \(publisher.process.node) waits"
             }
         }
     }
 
     private func nextStep(on process: SimulatedProcess) {
         guard tenant.isDeclared else {
-            let own = routedQueues.flatMap(\.declarations) + [server.declaration()]
-            return tenant.declare(own + delayed.declarations + deadLetters.declarations, through: process)
+            let ownDeclarations = routedQueues.flatMap(\.declarations) + [rpcServer.declaration()]
+            return tenant.declare(ownDeclarations + delayed.declarations + deadLetters.declarations, through: process)
         }
-        let readers = routedQueues.map(\.reader) + [delayed.bound, delayed.late, deadLetters.audit, server]
+        let readers = routedQueues.map(\.reader) + [delayed.bound, delayed.late, deadLetters.audit, rpcServer]
         for reader in readers + (simulation.isDraining ? [deadLetters.full] : []) {
             reader.subscribe(through: process, tenant, ledger)
         }
@@ -127,17 +128,17 @@ final class Applications {
     }
 
     @discardableResult private func call(with publisher: ApplicationPublisher) -> UInt64 {
-        publisher.publish(to: "", key: server.inbox.name, for: [server.inbox]) {
+        publisher.publish(to: "", key: rpcServer.inbox.name, for: [rpcServer.inbox]) {
             $0.replyTo = ApplicationPublisher.replyQueue
         }
     }
 
     /// Partitions a subscriber's node until the others spool its messages (hinted handoff), and may crash one of them.
     private func silenceSubscriber() {
-        guard let silent = random.element(of: subscribers)?.process?.node,
-            let writer = random.element(of: simulation.nodes.filter { $0 != silent })
+        guard let silentNode = random.element(of: subscribers)?.process?.node,
+            let writer = random.element(of: simulation.nodes.filter { $0 != silentNode })
         else { return }
-        simulation.faults.cutOff([silent], for: .milliseconds(4_000 + random.next(below: 2_000)))
+        simulation.faults.cutOff([silentNode], for: .milliseconds(4_000 + random.next(below: 2_000)))
         guard random.oneIn(2) else { return }
         simulation.scheduler.after(.milliseconds(3_900)) { [unowned simulation] in
             if simulation.faults.isActive { simulation.crash(writer, isPowerLoss: false) }

@@ -15,11 +15,11 @@ final class DeadLetterFanout {
     private let source = QueueReader("expiring")
     private unowned let tenant: Tenant
     /// The last message that was published before the queues gave their dead letters publishing IDs.
-    private var lastUnnumbered: UInt64 = 0
+    private var lastMessageWithoutID: UInt64 = 0
 
     init(_ tenant: Tenant) {
         self.tenant = tenant
-        for target in [audit, full] { target.inbox.mayGetTwice = { [unowned self] in $0 <= lastUnnumbered } }
+        for target in [audit, full] { target.inbox.mayGetTwice = { [unowned self] in $0 <= lastMessageWithoutID } }
     }
 
     var declarations: [Method] {
@@ -36,7 +36,7 @@ final class DeadLetterFanout {
         if deadLetters.count < Self.backlogLimit {
             let message = publisher.publish(to: "", key: source.inbox.name, for: [audit.inbox, full.inbox])
             let versions = [source, audit, full].map { tenant.machine(of: $0.inbox.name)?.version ?? 0 }
-            if versions.contains(where: { $0 < 7 }) { lastUnnumbered = message }
+            if versions.contains(where: { $0 < 7 }) { lastMessageWithoutID = message }
         }
         guard random.oneIn(4), deadLetters.count > 4, let deadLetter = random.element(of: deadLetters),
             let queue = tenant.queue(source.inbox.name), process.broker.oldestTopology.isEnabled(.singleMessages)

@@ -45,7 +45,7 @@ final class DelayedMessages {
 
     private func bind(_ key: String, for message: UInt64, through process: SimulatedProcess) {
         guard let connection = tenant.connect(to: process) else { return }
-        connection.openChannel().ask(late.binding(to: Self.exchange, key: key)) {
+        connection.openChannel().sendRequest(late.binding(to: Self.exchange, key: key)) {
             [unowned self, unowned connection] _ in
             connection.leave()
             guard tenant.isDelayed(message) else { return }

@@ -10,7 +10,7 @@ final class Inbox {
     var deleted: Set<UInt64> = []
     fileprivate var expected: Set<UInt64> = []
     fileprivate var received: Set<UInt64> = []
-    fileprivate var receivedUnmarked: Set<UInt64> = []
+    fileprivate var receivedAsFirstDelivery: Set<UInt64> = []
 
     init(_ name: String) { self.name = name }
 }
@@ -54,7 +54,9 @@ final class DeliveryLedger {
         simulation.trace.log("\(inbox.name) delivered message \(stamp.message)")
         inbox.received.insert(stamp.message)
         inbox.expected.remove(stamp.message)
-        if !isRedelivered, !inbox.receivedUnmarked.insert(stamp.message).inserted, !inbox.mayGetTwice(stamp.message) {
+        if !isRedelivered, !inbox.receivedAsFirstDelivery.insert(stamp.message).inserted,
+            !inbox.mayGetTwice(stamp.message)
+        {
             simulation.fail("dedup", "\(inbox.name) got message \(stamp.message) twice")
         }
         return stamp
@@ -62,8 +64,8 @@ final class DeliveryLedger {
 
     var missingMessage: String? {
         for inbox in waitingInboxes where !inbox.isLost() {
-            if let oldest = inbox.expected.subtracting(inbox.deleted).min() {
-                return "\(inbox.name) lacks message \(oldest)"
+            if let oldestMissing = inbox.expected.subtracting(inbox.deleted).min() {
+                return "\(inbox.name) lacks message \(oldestMissing)"
             }
         }
         return nil

@@ -30,7 +30,7 @@ final class QueueReader {
             onDelivery(stamp, incoming, channel)
             channel.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag)))
         }
-        channel.ask(.basicQos(BasicQos(prefetchCount: 16)))
-        channel.ask(.basicConsume(BasicConsume(queue: inbox.name, consumerTag: inbox.name)))
+        channel.sendRequest(.basicQos(BasicQos(prefetchCount: 16)))
+        channel.sendRequest(.basicConsume(BasicConsume(queue: inbox.name, consumerTag: inbox.name)))
     }
 }

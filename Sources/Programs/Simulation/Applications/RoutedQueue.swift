@@ -35,9 +35,11 @@ struct RoutedQueue {
 
     func matches(words: [String]) -> Bool { patterns.contains { Self.matches($0[...], words[...]) } }
 
-    func matches(headers given: [(name: StaticString, value: String)]) -> Bool {
-        let found = headers.count { name, value in given.contains { "\($0.name)" == "\(name)" && $0.value == value } }
-        return found >= (needsAllHeaders ? headers.count : 1)
+    func matches(headers messageHeaders: [(name: StaticString, value: String)]) -> Bool {
+        let matchCount = headers.count { name, value in
+            messageHeaders.contains { "\($0.name)" == "\(name)" && $0.value == value }
+        }
+        return matchCount >= (needsAllHeaders ? headers.count : 1)
     }
 
     private static func matches(_ pattern: ArraySlice<String>, _ words: ArraySlice<String>) -> Bool {

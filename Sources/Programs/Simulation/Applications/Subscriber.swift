@@ -52,18 +52,18 @@ final class Subscriber {
         // The cluster deletes the queue of a node that was silent for too long.
         if let subscription, tenant.topology.queue(group: subscription.queue) == nil { leave() }
         guard self.process?.isAlive != true, let connection = tenant.connect(to: process) else { return }
-        let (name, isRetaken) = (name, self.process != nil)
+        let (name, isRedeclared) = (name, self.process != nil)
         (self.connection, self.process, subscription) = (connection, process, nil)
         simulation.trace.log("\(name) is declared through \(process.node)")
         // The first release replies without waiting for the other nodes, and so before it notices that one has died.
-        let isPromised = process.broker.oldestTopology.isEnabled(.returningStores)
+        let isNameReleaseGuaranteed = process.broker.oldestTopology.isEnabled(.returningStores)
         let channel = connection.openChannel()
         let inbox = Inbox(name)
-        var newest: [UInt64: UInt64] = [:]
+        var newestByPublisher: [UInt64: UInt64] = [:]
         channel.onMethod = { [unowned self, weak connection] incoming in
             guard connection != nil, connection === self.connection else { return }
             if case .channelClose(let close) = incoming.method, close.replyCode == ReplyCode.resourceLocked.rawValue,
-                isPromised
+                isNameReleaseGuaranteed
             {
                 let placement = tenant.queue(name).map { "\($0.placement)" } ?? "gone"
                 simulation.fail(
@@ -74,27 +74,28 @@ final class Subscriber {
                 delivery.exchange == Self.exchange
             else { return }
             simulation.coverage.add(.broadcastMessage)
-            let previous = newest.updateValue(stamp.number, forKey: stamp.publisher) ?? 0
+            let previous = newestByPublisher.updateValue(stamp.number, forKey: stamp.publisher) ?? 0
             if previous > stamp.number && !inbox.mayGetTwice(stamp.message) {
                 simulation.fail("FIFO", "\(name) got message \(stamp.number) after \(previous)")
             }
         }
         let isExclusive = number.isMultiple(of: 2)
-        channel.ask(.queueDeclare(QueueDeclare(queue: name, exclusive: isExclusive, autoDelete: !isExclusive))) {
+        channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, exclusive: isExclusive, autoDelete: !isExclusive)))
+        {
             [unowned self, unowned process] _ in
-            if isPromised { checkOwner(of: name, process) }
+            if isNameReleaseGuaranteed { checkOwner(of: name, process) }
         }
-        channel.ask(.queueBind(QueueBind(queue: name, exchange: Self.exchange)))
+        channel.sendRequest(.queueBind(QueueBind(queue: name, exchange: Self.exchange)))
         // A temporary queue makes the delayed exchange keep a copy of each message.
         if number.isMultiple(of: 3) {
-            channel.ask(
+            channel.sendRequest(
                 .queueBind(QueueBind(queue: name, exchange: DelayedMessages.exchange, routingKey: DelayedMessages.key)))
         }
-        channel.ask(.basicConsume(BasicConsume(queue: name, consumerTag: name, noAck: true))) {
+        channel.sendRequest(.basicConsume(BasicConsume(queue: name, consumerTag: name, noAck: true))) {
             [unowned self, weak connection] _ in
             guard connection != nil, connection === self.connection else { return }
-            if isRetaken { simulation.coverage.add(.retakenQueue) }
-            begin(inbox)
+            if isRedeclared { simulation.coverage.add(.retakenQueue) }
+            recordSubscription(inbox)
         }
     }
 
@@ -106,7 +107,7 @@ final class Subscriber {
         simulation.fail("exclusive queues are freed", "\(process.node) has declared \(name), which died with \(owner)")
     }
 
-    private func begin(_ inbox: Inbox) {
+    private func recordSubscription(_ inbox: Inbox) {
         guard let queue = tenant.queue(name)?.group else { return leave() }
         subscription = Subscription(inbox: inbox, queue: queue, boundAt: tenant.topology.lastApplied)
         inbox.isLost = { [unowned self, unowned inbox] in

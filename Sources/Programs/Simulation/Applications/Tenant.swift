@@ -49,8 +49,8 @@ final class Tenant {
         guard let connection = process.clients.openConnection(vhost: Self.vhost) else { return }
         let channel = connection.openChannel()
         declaringChannel = channel
-        for method in declarations { channel.ask(method) }
-        channel.ask(.basicQos(BasicQos(prefetchCount: 1))) { [unowned self, unowned connection] _ in
+        for method in declarations { channel.sendRequest(method) }
+        channel.sendRequest(.basicQos(BasicQos(prefetchCount: 1))) { [unowned self, unowned connection] _ in
             declaredAt = topology.lastApplied
             connection.leave()
         }
@@ -88,11 +88,11 @@ final class Tenant {
         return true
     }
 
-    func contents(of name: String) -> [(position: Position, message: UInt64, wait: MessageWait)] {
+    func contents(of name: String) -> [(position: Position, message: UInt64, wait: LiveMessageState)] {
         guard let group = queue(name)?.group else { return [] }
-        var found: [(position: Position, message: UInt64, wait: MessageWait)] = []
-        machines[group]?.forEachWait { found.append(($0, messages[group]?[$0] ?? 0, $1)) }
-        return found.sorted { $0.position < $1.position }
+        var waitingMessages: [(position: Position, message: UInt64, wait: LiveMessageState)] = []
+        machines[group]?.forEachMessageState { waitingMessages.append(($0, messages[group]?[$0] ?? 0, $1)) }
+        return waitingMessages.sorted { $0.position < $1.position }
     }
 
     /// How many messages a queue was sent, including those that it has dropped as duplicates.

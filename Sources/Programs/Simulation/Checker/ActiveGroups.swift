@@ -11,19 +11,20 @@ struct ActiveGroups {
     static let minimumIdleQueues = 100
     private static let fullPassInterval = 256
 
-    private var unapplied: [GroupID] = []
+    private var groupsWithUnapplied: [GroupID] = []
     private var ticks = 0
 
     /// Returns the groups to examine, ascending.
     mutating func select(in shard: Shard, after output: ShardOutput) -> [GroupID] {
-        let groups = ticks.isMultiple(of: ActiveGroups.fullPassInterval) ? shard.replicaGroups : touched(by: output)
+        let groups =
+            ticks.isMultiple(of: ActiveGroups.fullPassInterval) ? shard.replicaGroups : groupsTouched(by: output)
         ticks += 1
-        unapplied = groups.filter { shard.replicaState(of: $0).map { $0.applied < $0.lastIndex } ?? false }
+        groupsWithUnapplied = groups.filter { shard.replicaState(of: $0).map { $0.applied < $0.lastIndex } ?? false }
         return groups
     }
 
-    private func touched(by output: ShardOutput) -> [GroupID] {
-        var groups = Set(unapplied)
+    private func groupsTouched(by output: ShardOutput) -> [GroupID] {
+        var groups = Set(groupsWithUnapplied)
         for record in output.records { groups.insert(record.group) }
         for change in output.leaderChanges { groups.insert(change.group) }
         for case .snapshotInstalled(let group, _, _) in output.events { groups.insert(group) }

@@ -26,14 +26,14 @@ struct BoundsCheck: SimulationComponent {
     private func checkSentBytes(of process: SimulatedProcess, _ output: ShardOutput) {
         let limit = plan.shard.tickBytesLimit
         guard output.payloads.reduce(0, { $0 + $1.1.count }) > limit else { return }
-        var sent: [NodeID: Int] = [:]
+        var sentBytes: [NodeID: Int] = [:]
         for (peer, payload) in output.payloads {
             for item in PeerPayloadItem.items(of: payload) where item.kind == .raft {
                 guard case .append(let append)? = item.raftMessage, append.count > 0 else { continue }
-                if let earlier = sent[peer], earlier >= limit {
-                    fail("work", "\(process.node) sends \(peer) more entries after \(earlier) bytes in one tick")
+                if let priorBytes = sentBytes[peer], priorBytes >= limit {
+                    fail("work", "\(process.node) sends \(peer) more entries after \(priorBytes) bytes in one tick")
                 }
-                sent[peer, default: 0] += item.content.count
+                sentBytes[peer, default: 0] += item.content.count
             }
         }
     }
@@ -51,28 +51,28 @@ struct BoundsCheck: SimulationComponent {
         ticks += 1
         guard ticks % BoundsCheck.tickInterval == 0 else { return }
         let limits = plan.shard
-        let use = shard.inspector.memoryUse
+        let usage = shard.inspector.memoryUse
         func check(_ bytes: Int, _ limit: Int, _ name: String) {
             if bytes > limit { fail("memory", "\(process.node) holds \(bytes) bytes \(name); the bound is \(limit)") }
         }
-        check(use.cached, limits.cacheLimit + use.undurable, "of recent entries")
-        check(use.reading, limits.readBackLimit / 2 + largestRead, "in reads")
-        check(use.readBuffers, max(limits.readBackLimit / 2, largestRead), "in read windows")
-        checkProposals(of: process, output, undurable: use.undurable)
+        check(usage.cached, limits.cacheLimit + usage.undurable, "of recent entries")
+        check(usage.reading, limits.readBackLimit / 2 + largestRead, "in reads")
+        check(usage.readBuffers, max(limits.readBackLimit / 2, largestRead), "in read windows")
+        checkProposals(of: process, output, undurable: usage.undurable)
     }
 
     /// Checks that a leader proposes commands only while its disk backlog is below the limit.
     private func checkProposals(of process: SimulatedProcess, _ output: ShardOutput, undurable: Int) {
-        var earlier = undurable
+        var priorBytes = undurable
         var hasProposed = false
         for case .entry(let entry) in output.records {
-            earlier -= entry.bytes.count
+            priorBytes -= entry.bytes.count
             guard entry.group != .topology, entry.header.kind == .commands,
                 process.location(of: entry.group, at: entry.index) == nil, let state = process.state(of: entry.group)
             else { continue }
             if state.role == .leader && state.term == entry.term && !state.isVolatile { hasProposed = true }
         }
-        guard hasProposed, earlier >= plan.shard.backlogLimit else { return }
-        fail("memory", "\(process.node) proposes entries while \(earlier) bytes wait for its disk")
+        guard hasProposed, priorBytes >= plan.shard.backlogLimit else { return }
+        fail("memory", "\(process.node) proposes entries while \(priorBytes) bytes wait for its disk")
     }
 }

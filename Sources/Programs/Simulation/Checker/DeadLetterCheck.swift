@@ -22,7 +22,7 @@ struct DeadLetterCheck {
 
     /// Must be called before each metadata change. The broker may drop a dead letter that has no route, as happens
     /// while a lost target queue is replaced.
-    mutating func noteRoutes(in topology: Topology, newestMessage: Int) {
+    mutating func recordUnroutableTargets(in topology: Topology, newestMessage: Int) {
         for target in QueueProfile.deadLetterTargets where !hasRoute(to: target, in: topology) {
             unroutableThrough[target] = UInt64(newestMessage)
         }
@@ -35,14 +35,15 @@ struct DeadLetterCheck {
         }
         for (death, stamp) in model.deadLetters.settled {
             guard let source = topology.queue(group: model.group)?.name else { return nil }
-            let stored = copies[DeadLetter(death: death, source: source), default: 0]
-            let settled = model.deadLetters.settlements[death, default: 0]
+            let storedCount = copies[DeadLetter(death: death, source: source), default: 0]
+            let settledCount = model.deadLetters.settlements[death, default: 0]
             let target = QueueProfile.deadLetterTarget(of: stamp, from: source)
-            if stored < settled, hasRoute(to: target, in: topology),
+            if storedCount < settledCount, hasRoute(to: target, in: topology),
                 stamp.message > unroutableThrough[target, default: 0]
             {
-                return "\(source) has settled \(settled) letters for death \(death.count) of message \(stamp.message), "
-                    + "but \(target) has stored \(stored)"
+                return
+                    "\(source) has settled \(settledCount) letters for death \(death.count) of message \(stamp.message), "
+                    + "but \(target) has stored \(storedCount)"
             }
         }
         return nil

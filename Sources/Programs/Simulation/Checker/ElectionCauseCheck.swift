@@ -13,11 +13,11 @@ struct LeaderTerm {
     /// higher term deposes the leader later.
     var hasRival = false
 
-    mutating func challenged(in term: Term, at now: Instant) {
+    mutating func recordChallenge(in term: Term, at now: Instant) {
         if term > self.term, now <= began + ElectionCauseCheck.stablePeriod { hasRival = true }
     }
 
-    mutating func resigned(_ node: NodeID, in term: Term) {
+    mutating func recordStepDown(_ node: NodeID, in term: Term) {
         if node == process.node && term == self.term { isOver = true }
     }
 }
@@ -58,8 +58,10 @@ final class ElectionCauseCheck: SimulationComponent {
         guard voters.contains(where: { $0.node == leaderTerm.process.node }),
             !voters.contains(where: { simulation.wasDamaged($0.node) })
         else { return }
-        let hearing = voters.count { voter in
-            guard let other = simulation.process(voter.node), voter.store == other.shard.store else { return false }
+        let votersInContact = voters.count { voter in
+            guard let other = simulation.process(voter.node), voter.directoryID == other.shard.directoryID else {
+                return false
+            }
             // A node has no replica of a queue until its metadata contains the queue.
             let hasReplica = other.state(of: group).map { $0.lastIndex > .zero } ?? false
             let verifiedAt = cluster.operatorChecks.verifiedAt[voter.node] ?? .zero
@@ -68,11 +70,11 @@ final class ElectionCauseCheck: SimulationComponent {
                 || (hasReplica && !wasIsolated && simulation.isStable(other, since: start)
                     && network.isStable(voter.node, leaderTerm.process.node, since: start))
         }
-        if hearing > voters.count / 2 {
+        if votersInContact > voters.count / 2 {
             fail(
                 "elections have a cause",
                 "\(process.node) leads \(group) in \(term); \(leaderTerm.process.node) led in \(leaderTerm.term), and "
-                    + "\(hearing) of \(voters.count) were in contact with it throughout")
+                    + "\(votersInContact) of \(voters.count) were in contact with it throughout")
         }
     }
 }

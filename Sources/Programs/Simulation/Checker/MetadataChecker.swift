@@ -15,26 +15,26 @@ final class MetadataChecker: SimulationComponent {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    func unmounted(_ store: StoreID) { everUnmounted.insert(store) }
+    func unmounted(_ directoryID: StoreID) { everUnmounted.insert(directoryID) }
 
     /// Rebuilds the topology from the entries that have survived the loss of a majority.
     func rewind(to entries: ArraySlice<Entry>) {
-        queueChecker.noteRoutes()
+        queueChecker.recordUnroutableTargets()
         topology = Topology()
         for entry in entries { _ = topology.apply(entry) }
         appliedRequests = appliedRequests.filter { $0.value <= topology.lastApplied }
     }
 
     func apply(_ entry: Entry) {
-        queueChecker.noteRoutes()
+        queueChecker.recordUnroutableTargets()
         // Until this feature is enabled, a repeated request may take effect twice.
         let isDeduplicated = topology.isEnabled(.singleRequests)
-        let earlier = plan.shard.healing.after == nil ? nil : topology
-        var moved: [GroupID: QueueRecord] = [:]
+        let topologyBefore = plan.shard.healing.after == nil ? nil : topology
+        var movedQueues: [GroupID: QueueRecord] = [:]
         for applied in topology.apply(entry) {
             let hasChanged = !applied.changes.isEmpty && applied.request != .none
-            for case .storeReplaced(let node, let store) in applied.changes {
-                checkReplacement(of: node, by: store)
+            for case .storeReplaced(let node, let directoryID) in applied.changes {
+                checkReplacement(of: node, by: directoryID)
                 directories.directoryReplaced(of: node)
             }
             for case .queueCreated(let queue) in applied.changes where options.operatorRole != nil {
@@ -44,10 +44,11 @@ final class MetadataChecker: SimulationComponent {
                 checkAutoDeletion(of: queue)
             }
             for case .queueMembersChanged(let queue) in applied.changes {
-                guard let earlier,
-                    let old = moved.updateValue(queue, forKey: queue.group) ?? earlier.queue(group: queue.group)
+                guard let topologyBefore,
+                    let previous = movedQueues.updateValue(queue, forKey: queue.group)
+                        ?? topologyBefore.queue(group: queue.group)
                 else { continue }
-                cluster.healing.check(queue, changedBy: applied.request, from: old.members, in: simulation)
+                cluster.healing.check(queue, changedBy: applied.request, from: previous.members, in: simulation)
             }
             if isDeduplicated && hasChanged { checkAppliedOnce(applied.request, entry.index) }
             simulation.rounds.applied(applied)
@@ -70,7 +71,7 @@ final class MetadataChecker: SimulationComponent {
 
     /// Checks that a queue's rules match its type, once the leader can know the type.
     func checkType(_ model: QueueModel, of group: GroupID) {
-        guard let queue = topology.queue(group: group), queue.followsType,
+        guard let queue = topology.queue(group: group), queue.followsTypeRules,
             let since = enabledAt[topology.hasClassicDefaults(queue) ? .untypedQueueDefaults : .queueTypes],
             model.rulesIndex >= max(since, LogIndex(queue.id)),
             model.rules.isClassic != (queue.hasClassicRules || topology.hasClassicDefaults(queue))
@@ -79,17 +80,18 @@ final class MetadataChecker: SimulationComponent {
     }
 
     private func checkAppliedOnce(_ request: TopologyRequestID, _ index: LogIndex) {
-        if let known = appliedRequests.updateValue(index, forKey: request) {
-            fail("requests once", "\(request) has changed the metadata at \(known) and at \(index)")
+        if let earlierIndex = appliedRequests.updateValue(index, forKey: request) {
+            fail("requests once", "\(request) has changed the metadata at \(earlierIndex) and at \(index)")
         }
     }
 
     /// Checks that the metadata replaces a node's data directory only if that was lost or unmounted.
-    private func checkReplacement(of node: NodeID, by store: StoreID) {
-        guard let old = topology.stores(of: node).dropLast().last?.store, !old.isAwaited, !store.isAwaited,
-            !everUnmounted.contains(old)
+    private func checkReplacement(of node: NodeID, by directoryID: StoreID) {
+        guard let previous = topology.dataDirectories(of: node).dropLast().last?.directoryID, !previous.isAwaited,
+            !directoryID.isAwaited,
+            !everUnmounted.contains(previous)
         else { return }
-        fail("replacement", "\(node) is recorded with \(store), but never lost \(old)")
+        fail("replacement", "\(node) is recorded with \(directoryID), but never lost \(previous)")
     }
 }
 

@@ -12,7 +12,7 @@ final class QueueChecker: SimulationComponent {
         /// The number of deliveries, less those that a client requeued or still held when its connection ended.
         var settleableDeliveries = 0
         var isReceived = false
-        var isReceivedFresh = false
+        var isReceivedAsFirstDelivery = false
         var isWithdrawn = false
         /// Identifies the sequence within which the message must stay in order; nil for a delayed message.
         var orderingKey: OrderingKey?
@@ -26,9 +26,9 @@ final class QueueChecker: SimulationComponent {
     var published: [Published] = []
     /// The copies that were published for each message that a transaction moved.
     private var movedCopies: [UInt64: [UInt64]] = [:]
-    /// Queues that clients have deleted. `deletions` counts the pending deletions with `if-empty`.
+    /// Queues that clients have deleted. `pendingDeletions` counts the pending deletions with `if-empty`.
     private var deletedGroups: Set<GroupID> = []
-    private var deletions: [GroupID: Int] = [:]
+    private var pendingDeletions: [GroupID: Int] = [:]
     private var deadLetters = DeadLetterCheck()
     var takeovers = TakeoverCheck()
     private var publishers: [(group: GroupID, count: UInt64)] = []
@@ -64,8 +64,10 @@ final class QueueChecker: SimulationComponent {
         checkJobEvents(of: model)
         simulation.metadataChecker.checkType(model, of: group)
         if entry.header.timestamp > simulation.clocks.latestTime {
-            let lead = entry.header.timestamp.milliseconds - simulation.clocks.latestTime.milliseconds
-            fail("the cluster's time", "\(entry.index) of \(group) is \(lead) ms ahead of all clocks but one")
+            let millisecondsAhead = entry.header.timestamp.milliseconds - simulation.clocks.latestTime.milliseconds
+            fail(
+                "the cluster's time",
+                "\(entry.index) of \(group) is \(millisecondsAhead) ms ahead of all clocks but one")
         }
         models[group] = model
     }
@@ -85,13 +87,13 @@ final class QueueChecker: SimulationComponent {
             let message = published[index]
             let isGone = topology.queue(group: message.group) == nil || abandoned.contains(message.group)
             guard isGone || surviving.isBroken(message.group) else { continue }
-            guard !isGone, let fate = models[message.group]?.fates[UInt64(index) + 1] else {
+            guard !isGone, let fate = models[message.group]?.outcomes[UInt64(index) + 1] else {
                 published[index].isConfirmed = false
                 // The publisher may still have the message, and send it again.
-                published[index].isReceivedFresh = false
+                published[index].isReceivedAsFirstDelivery = false
                 continue
             }
-            if fate == nil { published[index].isReceivedFresh = false }
+            if fate == nil { published[index].isReceivedAsFirstDelivery = false }
         }
     }
 
@@ -105,9 +107,9 @@ final class QueueChecker: SimulationComponent {
     /// Registers a message for one or more queues. The copies get consecutive numbers, starting with the stamp's.
     func newMessage(_ publisher: UInt64, _ options: PublishOptions, andTo others: [GroupID] = []) -> MessageStamp {
         publishers[Int(publisher) - 1].count += 1
-        let (home, count) = publishers[Int(publisher) - 1]
+        let (firstGroup, count) = publishers[Int(publisher) - 1]
         let stamp = MessageStamp(message: UInt64(published.count) + 1, publisher: publisher, number: count)
-        for group in [home] + others {
+        for group in [firstGroup] + others {
             var message = Published(group: group, stamp: stamp)
             if options.delay == nil {
                 message.orderingKey = OrderingKey(publisher: publisher, priority: options.priority)
@@ -137,7 +139,7 @@ final class QueueChecker: SimulationComponent {
     }
 
     /// Records that the message's transaction was rolled back, so no queue may ever store it.
-    func withdrawn(_ message: UInt64) { published[Int(message) - 1].isWithdrawn = true }
+    func recordRolledBack(_ message: UInt64) { published[Int(message) - 1].isWithdrawn = true }
 
     /// Records a transactional move: the copy must be stored before the original leaves its queue.
     func copied(_ message: UInt64, as copy: UInt64) { movedCopies[message, default: []].append(copy) }
@@ -148,20 +150,22 @@ final class QueueChecker: SimulationComponent {
 
     func deleted(_ group: GroupID) {
         deletedGroups.insert(group)
-        deletions[group] = nil
+        pendingDeletions[group] = nil
     }
 
     /// Records that a client has requested a deletion with `if-empty`.
-    func beginDeletion(of group: GroupID) { deletions[group, default: 0] += 1 }
+    func beginDeletion(of group: GroupID) { pendingDeletions[group, default: 0] += 1 }
 
-    func keptFromDeletion(_ group: GroupID) {
-        if let count = deletions[group] { deletions[group] = count > 1 ? count - 1 : nil }
+    func recordDeletionRefused(_ group: GroupID) {
+        if let count = pendingDeletions[group] { pendingDeletions[group] = count > 1 ? count - 1 : nil }
     }
 
     /// Checks that a queue that was deleted with `if-empty` was empty.
     func checkDeletion(of group: GroupID) {
-        guard !isGone(group), let left = models[group]?.oldestNeeded else { return }
-        fail("conditional deletions", "\(group) was deleted as empty, but held message \(left.stamp.message)")
+        guard !isGone(group), let remainingMessage = models[group]?.oldestRemainingMessage else { return }
+        fail(
+            "conditional deletions", "\(group) was deleted as empty, but held message \(remainingMessage.stamp.message)"
+        )
     }
 
     /// Checks that a queue is gone when a client receives `delete-ok`.
@@ -171,12 +175,12 @@ final class QueueChecker: SimulationComponent {
     }
 
     /// Fails with `event` unless the queue is deleted or being deleted, which excuses a client's error.
-    func expectGone(_ group: GroupID, _ event: String) {
-        if !isGone(group) && deletions[group] == nil { fail("no surprise", event) }
+    func failUnlessDeleted(_ group: GroupID, _ event: String) {
+        if !isGone(group) && pendingDeletions[group] == nil { fail("no surprise", event) }
     }
 
     func returned(of group: GroupID) {
-        expectGone(group, "a message to \(group) was returned, although the queue exists")
+        failUnlessDeleted(group, "a message to \(group) was returned, although the queue exists")
     }
 
     // MARK: Replies to clients
@@ -198,15 +202,15 @@ final class QueueChecker: SimulationComponent {
         }
     }
 
-    func confirmed(_ message: UInt64) { for copy in copies(of: message) { isStored(copy.number) } }
+    func confirmed(_ message: UInt64) { for copy in copies(of: message) { checkConfirmedIsStored(copy.number) } }
 
-    private func isStored(_ message: UInt64) {
+    private func checkConfirmedIsStored(_ message: UInt64) {
         let group = published[Int(message) - 1].group
         if isGone(group) { return }
         confirmedCount += 1
-        guard let fate = models[group]?.fates[message] else {
+        guard let fate = models[group]?.outcomes[message] else {
             // A message to a deleted queue is unroutable, and is confirmed without being stored.
-            if deletions[group] != nil { return }
+            if pendingDeletions[group] != nil { return }
             return fail(
                 "confirm after commit", "message \(message) was confirmed and is not in the committed log of \(group)")
         }
@@ -229,9 +233,13 @@ final class QueueChecker: SimulationComponent {
         }
         let receiver = QueueModel.Receiver(node: process.node, incarnation: process.shard.incarnation)
         let tag = consumer.tagInLog ?? consumer.tag
-        let isAhead = !isRedelivered && models[group]?.noteFirstDelivery(of: message, to: tag, at: receiver) == true
-        if isAhead { simulation.coverage.add(.deliveryAhead) }
-        guard isAhead || models[group]?.wasGiven(message, to: process.node, process.shard.incarnation) ?? false else {
+        let isSpeculative =
+            !isRedelivered && models[group]?.noteFirstDelivery(of: message, to: tag, at: receiver) == true
+        if isSpeculative { simulation.coverage.add(.deliveryAhead) }
+        guard
+            isSpeculative
+                || models[group]?.wasDeliveredTo(message, to: process.node, process.shard.incarnation) ?? false
+        else {
             fail("exclusive assignment", "\(process.node) delivered message \(message), which \(group) never gave it")
             return nil
         }
@@ -252,10 +260,10 @@ final class QueueChecker: SimulationComponent {
         _ message: UInt64, _ stamp: MessageStamp, by process: SimulatedProcess, _ consumer: SimulatedConsumer
     ) {
         let index = Int(message) - 1
-        if published[index].isReceivedFresh {
+        if published[index].isReceivedAsFirstDelivery {
             fail("dedup", "message \(message) was delivered twice without the redelivered flag")
         }
-        published[index].isReceivedFresh = true
+        published[index].isReceivedAsFirstDelivery = true
         guard let orderingKey = published[index].orderingKey else { return }
         if let newest = consumer.newest[orderingKey], newest >= stamp.number {
             fail(
@@ -285,7 +293,7 @@ final class QueueChecker: SimulationComponent {
 
     /// Whether a message has left its queue in any way, or waits there as a dead letter.
     func hasDied(_ message: UInt64, in group: GroupID) -> Bool {
-        guard let fate = models[group]?.fates[message] else { return false }
+        guard let fate = models[group]?.outcomes[message] else { return false }
         guard fate == nil else { return true }
         return models[group]?.live.values.contains { $0.stamp.message == message && $0.death != nil } ?? false
     }
@@ -295,7 +303,7 @@ final class QueueChecker: SimulationComponent {
         for index in published.indices where published[index].isConfirmed && !isGone(published[index].group) {
             let message = published[index]
             let number = UInt64(index) + 1
-            guard let fate = models[message.group]?.fates[number] else {
+            guard let fate = models[message.group]?.outcomes[number] else {
                 fail("no loss", "confirmed message \(number) is gone")
                 return
             }
@@ -323,13 +331,13 @@ final class QueueChecker: SimulationComponent {
     /// Checks that a moved message is in its source queue or in its target.
     private func check(_ message: UInt64, _ copies: [UInt64]) {
         let group = published[Int(message) - 1].group
-        guard !isGone(group), case .settled?? = models[group]?.fates[message] else { return }
-        let isThere = copies.contains { copy in
+        guard !isGone(group), case .settled?? = models[group]?.outcomes[message] else { return }
+        let isInTarget = copies.contains { copy in
             let target = published[Int(copy) - 1].group
-            guard !isGone(target), let fate = models[target]?.fates[copy] else { return isGone(target) }
+            guard !isGone(target), let fate = models[target]?.outcomes[copy] else { return isGone(target) }
             if case .refused? = fate { return false } else { return true }
         }
-        if !isThere { fail("transactions", "message \(message) was moved, and is in neither queue") }
+        if !isInTarget { fail("transactions", "message \(message) was moved, and is in neither queue") }
     }
 
     /// Whether a dead-letter queue has stored the message. Unlike `DeadLetterCheck`, this also covers a dead letter
@@ -337,9 +345,9 @@ final class QueueChecker: SimulationComponent {
     private func hasDeadLetter(_ stamp: MessageStamp) -> Bool {
         deadLetters.hasLostTarget
             || models.contains { group, model in
-                model.getsDeadLetters && (model.fates[stamp.message] != nil || abandoned.contains(group))
+                model.getsDeadLetters && (model.outcomes[stamp.message] != nil || abandoned.contains(group))
             }
     }
 
-    func noteRoutes() { deadLetters.noteRoutes(in: topology, newestMessage: published.count) }
+    func recordUnroutableTargets() { deadLetters.recordUnroutableTargets(in: topology, newestMessage: published.count) }
 }

@@ -20,11 +20,11 @@ struct DiskLog {
     /// The records that await their sync, by shard.
     private var staged: [Int: Ring<(ticket: UInt64, records: [Record])>] = [:]
     /// Groups whose last record is their removal.
-    private var removed: Set<GroupID>
+    private var removedGroups: Set<GroupID>
 
-    init(_ store: RecoveredStore) {
-        removed = Set(store.removedGroups)
-        for group in store.groups {
+    init(_ recoveredDirectory: RecoveredDirectory) {
+        removedGroups = Set(recoveredDirectory.removedGroups)
+        for group in recoveredDirectory.groups {
             for entry in group.entries { terms[group.group, default: [:]][entry.index] = entry.term }
             snapshots[group.group] = group.snapshot?.index
         }
@@ -45,9 +45,9 @@ struct DiskLog {
     /// Returns false for a record of a removed group, because recovery would give it to the group's next replica.
     mutating func admits(_ record: LogRecord) -> Bool {
         switch record {
-        case .groupRemoved(let group, _): removed.insert(group)
-        case .groupCreated(let group, _): removed.remove(group)
-        default: return !removed.contains(record.group)
+        case .groupRemoved(let group, _): removedGroups.insert(group)
+        case .groupCreated(let group, _): removedGroups.remove(group)
+        default: return !removedGroups.contains(record.group)
         }
         return true
     }
@@ -79,7 +79,7 @@ extension RaftChecker {
     func stage(_ process: SimulatedProcess, _ output: ShardOutput) {
         var records: [DiskLog.Record] = []
         for record in output.records {
-            if disks[process.shard.store]?.admits(record) == false {
+            if disks[process.shard.directoryID]?.admits(record) == false {
                 fail(
                     "nothing behind a removal",
                     "\(process.node) writes a record for \(record.group) after removing that group")
@@ -96,17 +96,17 @@ extension RaftChecker {
             default: break
             }
         }
-        if !records.isEmpty { disks[process.shard.store]?.stage(records, ticket: output.ticket) }
+        if !records.isEmpty { disks[process.shard.directoryID]?.stage(records, ticket: output.ticket) }
     }
 
-    func synced(_ ticket: UInt64, on store: StoreID) {
-        disks[store]?.synced(ticket)
-        removedReplicas.synced(ticket, on: store, at: now)
+    func synced(_ ticket: UInt64, on directoryID: StoreID) {
+        disks[directoryID]?.synced(ticket)
+        removedReplicas.synced(ticket, on: directoryID, at: now)
     }
 
     /// Whether the entry that the replica has at `index` is on its disk, by itself or covered by a snapshot.
     func isOnDisk(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) -> Bool {
-        guard let disk = disks[process.shard.store] else { return true }
+        guard let disk = disks[process.shard.directoryID] else { return true }
         guard index > process.base(of: group) else { return disk.covers(group, index) }
         return disk.term(of: group, at: index) == process.term(of: group, at: index)
     }
@@ -117,18 +117,19 @@ extension RaftChecker {
             state.isVoter || reply.index <= state.lastIndex, !isOnDisk(process, group, reply.index)
         else { return }
         let term = process.term(of: group, at: reply.index).map { " of \($0)" } ?? ""
-        let found = disks[process.shard.store]?.term(of: group, at: reply.index).map { "one of \($0)" } ?? "none"
+        let termOnDisk =
+            disks[process.shard.directoryID]?.term(of: group, at: reply.index).map { "one of \($0)" } ?? "none"
         fail(
             "durable ⊇ acknowledged",
-            "\(process.node) acknowledges \(reply.index)\(term) in \(group), and its disk has \(found)")
+            "\(process.node) acknowledges \(reply.index)\(term) in \(group), and its disk has \(termOnDisk)")
     }
 
     /// Checks that entries acknowledged in this term are not truncated. Rolled-back disks are exempt.
     func checkTruncation(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) {
-        guard let state = process.state(of: group), state.mayVote, !rolledBack.contains(process.shard.store)
+        guard let state = process.state(of: group), state.mayVote, !rolledBack.contains(process.shard.directoryID)
         else { return }
-        let name = AcknowledgementKey(group: group, term: state.term, instance: instance(of: group, in: process))
-        if let acknowledged = acknowledgements[name], acknowledged >= index {
+        let key = AcknowledgementKey(group: group, term: state.term, instance: instance(of: group, in: process))
+        if let acknowledged = acknowledgements[key], acknowledged >= index {
             fail(
                 "acknowledged entries stay",
                 "\(process.node) drops \(index) of \(group), acknowledged up to \(acknowledged) in \(state.term)")

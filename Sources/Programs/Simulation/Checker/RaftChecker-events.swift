@@ -25,23 +25,25 @@ extension RaftChecker {
             simulation.trace.log("\(process.node) repaired \(index) of \(group)")
             simulation.totals.repairs += 1
             simulation.coverage.add(.repairedEntry)
-        case .foreignStore(let node, let store):
+        case .foreignStore(let node, let directoryID):
             // A replaced data directory may still have a peer link, and be reinstated in the same tick.
-            let tenures = process.shard.topology.stores(of: node)
-            if tenures.last?.store == store && tenures.count(where: { $0.store == store }) == 1 {
+            let directoryHistory = process.shard.topology.dataDirectories(of: node)
+            if directoryHistory.last?.directoryID == directoryID
+                && directoryHistory.count(where: { $0.directoryID == directoryID }) == 1
+            {
                 fail("formation", "\(process.node) does not recognize the data directory of \(node)")
             }
-        case .storeReplaced(let node, let store):
-            simulation.trace.log("\(process.node) knows \(node) with \(store)")
-        case .wentBack(let node, let store):
-            simulation.trace.log("\(process.node) detects that \(node) lost writes on \(store)")
+        case .storeReplaced(let node, let directoryID):
+            simulation.trace.log("\(process.node) knows \(node) with \(directoryID)")
+        case .wentBack(let node, let directoryID):
+            simulation.trace.log("\(process.node) detects that \(node) lost writes on \(directoryID)")
         case .awaitsSurvivors(let nodes):
             simulation.coverage.add(.awaitedSurvivors)
             simulation.trace.log("\(process.node) waits for \(nodes)")
         case .membersChanged(let group, let index):
             elections.leaderTerms[group]?.movedAt = now
             let members = process.configurations(of: group).last?.descriptor.members ?? []
-            let names = members.map { "\($0.node)/\($0.store) \($0.role)" }.joined(separator: ", ")
+            let names = members.map { "\($0.node)/\($0.directoryID) \($0.role)" }.joined(separator: ", ")
             simulation.trace.log("\(process.node) has new members of \(group) from \(index) on: \(names)")
         case .rejoined(let queues, let time):
             simulation.coverage.add(.rejoin)

@@ -9,16 +9,16 @@ extension RaftChecker {
         lostDirectories.formUnion(stores)
         cluster.operatorChecks.recovered = surviving
         for group in configurations.keys { configurations[group] = configurations[group]?.map { demotingLost($0) } }
-        let broken = committed.keys.sorted().filter { surviving.isBroken($0) }
-        for group in broken {
+        let brokenGroups = committed.keys.sorted().filter { surviving.isBroken($0) }
+        for group in brokenGroups {
             longestLogEnds[group] = surviving.longest(of: group).map { ($0.end.1, $0.end.0) }
             rewind(group, to: surviving.count(of: committed[group] ?? [], in: group))
         }
         // The declarations of these queues were lost, so their group IDs may be reused.
-        let undeclared = Set(committed.keys).union(entries.keys.map(\.group)).filter {
+        let undeclaredGroups = Set(committed.keys).union(entries.keys.map(\.group)).filter {
             $0 != .topology && topology.queue(group: $0) == nil && !topology.isDeleted($0)
         }
-        for group in undeclared {
+        for group in undeclaredGroups {
             committed[group] = nil
             configurations[group] = nil
             appliedEntries[group] = nil
@@ -26,29 +26,30 @@ extension RaftChecker {
             simulation.mqtt?.model.remove(group)
         }
         // Indices and terms that only the lost disks knew may be reused for other entries and leaders.
-        let affected = Set(broken + undeclared)
-        entries = entries.filter { name, _ in !affected.contains(name.group) || surviving.has(name) || isCommitted(name)
+        let affectedGroups = Set(brokenGroups + undeclaredGroups)
+        entries = entries.filter { entryID, _ in
+            !affectedGroups.contains(entryID.group) || surviving.has(entryID) || isCommitted(entryID)
         }
-        unapplied = unapplied.filter { name, _ in !affected.contains(name.group) || surviving.has(name) }
-        leaders = leaders.filter { !affected.contains($0.key.group) }
-        acknowledgements = acknowledgements.filter { !affected.contains($0.key.group) }
+        unapplied = unapplied.filter { entryID, _ in !affectedGroups.contains(entryID.group) || surviving.has(entryID) }
+        leaders = leaders.filter { !affectedGroups.contains($0.key.group) }
+        acknowledgements = acknowledgements.filter { !affectedGroups.contains($0.key.group) }
         uncommitted = []
         elections.leaderTerms = [:]
     }
 
-    private func isCommitted(_ name: EntryID) -> Bool {
-        let index = Int(name.index.rawValue) - 1
-        return committed[name.group].map { index < $0.count && $0[index].term == name.term } ?? false
+    private func isCommitted(_ entryID: EntryID) -> Bool {
+        let index = Int(entryID.index.rawValue) - 1
+        return committed[entryID.group].map { index < $0.count && $0[index].term == entryID.term } ?? false
     }
 
     /// Keeps only the first `count` committed entries of a group, and rebuilds its model from them.
     private func rewind(_ group: GroupID, to count: Int) {
         simulation.trace.log("\(group) continues with \(count) of \(committed[group]?.count ?? 0) committed entries")
-        let left = (committed[group] ?? []).prefix(count).map { entry in
-            // With `seenIn` zero, a leader of any term must have the entry.
-            Committed(term: entry.term, seenIn: .zero, checksum: entry.checksum)
+        let survivingEntries = (committed[group] ?? []).prefix(count).map { entry in
+            // With `commitSeenInTerm` zero, a leader of any term must have the entry.
+            Committed(term: entry.term, commitSeenInTerm: .zero, checksum: entry.checksum)
         }
-        committed[group] = left
+        committed[group] = survivingEntries
         configurations[group] = configurations[group]?.filter { $0.index.rawValue <= UInt64(count) }
         guard let entries = appliedEntries[group], entries.count > count else { return }
         appliedEntries[group] = Array(entries.prefix(count))
@@ -62,12 +63,12 @@ extension RaftChecker {
     func checkFirstLeader(_ process: SimulatedProcess, _ group: GroupID, in term: Term) {
         guard let longest = longestLogEnds.removeValue(forKey: group), longest.index > process.base(of: group)
         else { return }
-        let own = process.term(of: group, at: longest.index)
-        if own != longest.term {
+        let leaderEntryTerm = process.term(of: group, at: longest.index)
+        if leaderEntryTerm != longest.term {
             fail(
                 "longest survivor",
                 "\(process.node) leads \(group) in \(term); another disk has it up to \(longest.index) of "
-                    + "\(longest.term), and it has " + (own.map { "one of \($0)" } ?? "nothing") + " there")
+                    + "\(longest.term), and it has " + (leaderEntryTerm.map { "one of \($0)" } ?? "nothing") + " there")
         }
     }
 }

@@ -6,14 +6,15 @@ import Topology
 // Checks the quorums of elections, commits and membership changes. Members are identified by data directory.
 extension RaftChecker {
     func instance(of group: GroupID, in process: SimulatedProcess) -> ReplicaInstance {
-        let store = process.shard.store
-        return ReplicaInstance(store: store, since: instances[StoredReplica(store: store, group: group)] ?? 0)
+        let directoryID = process.shard.directoryID
+        return ReplicaInstance(
+            directoryID: directoryID, since: instances[StoredReplica(directoryID: directoryID, group: group)] ?? 0)
     }
 
     func acknowledged(_ reply: AppendReply, by process: SimulatedProcess, in group: GroupID) {
         guard reply.isAccepted, reply.mayVote else { return }
-        let name = AcknowledgementKey(group: group, term: reply.term, instance: instance(of: group, in: process))
-        acknowledgements[name] = max(acknowledgements[name] ?? .zero, reply.index)
+        let key = AcknowledgementKey(group: group, term: reply.term, instance: instance(of: group, in: process))
+        acknowledgements[key] = max(acknowledgements[key] ?? .zero, reply.index)
     }
 
     /// Records a late vote or acknowledgement of a removed replica. It counts for that replica, not its successor.
@@ -22,15 +23,15 @@ extension RaftChecker {
         case .voteReply(let reply) where reply.isGranted:
             votes[Ballot(group: item.group, term: reply.term, voter: instance)] = node
         case .appendReply(let reply) where reply.isAccepted && reply.mayVote:
-            let name = AcknowledgementKey(group: item.group, term: reply.term, instance: instance)
-            acknowledgements[name] = max(acknowledgements[name] ?? .zero, reply.index)
+            let key = AcknowledgementKey(group: item.group, term: reply.term, instance: instance)
+            acknowledgements[key] = max(acknowledgements[key] ?? .zero, reply.index)
         default: break
         }
     }
 
     func created(_ group: GroupID, _ bytes: Bytes, _ process: SimulatedProcess) {
         let since = (try? GroupDescriptor(decoding: bytes))?.revision ?? 0
-        instances[StoredReplica(store: process.shard.store, group: group)] = since
+        instances[StoredReplica(directoryID: process.shard.directoryID, group: group)] = since
         // Replaying old metadata at startup may recreate a removed replica with an empty log. Its peers ignore it.
         let instance = instance(of: group, in: process)
         for ballot in votes.keys where ballot.group == group && ballot.voter == instance { votes[ballot] = nil }
@@ -52,14 +53,14 @@ extension RaftChecker {
             ReplicaInstance(member) == instance
         {
             fail("removal", "\(process.node) removes its replica of \(group) while it is a \(member.role)")
-        } else if hasAllCommitted(process.shard.store, group),
+        } else if hasAllCommitted(process.shard.directoryID, group),
             !hasCompleteMajority(group, by: { ReplicaInstance($0) != instance })
         {
             let others = (configurations[group]?.last?.descriptor.members ?? []).filter {
                 ReplicaInstance($0) != instance
             }
             // The group had removed this member before all the others were permanently lost.
-            guard !others.allSatisfy({ lostDirectories.contains($0.store) }) else {
+            guard !others.allSatisfy({ lostDirectories.contains($0.directoryID) }) else {
                 return MajorityLoss(simulation: simulation).abandon(group)
             }
             fail(
@@ -78,9 +79,9 @@ extension RaftChecker {
     func checkElection(_ process: SimulatedProcess, _ state: ReplicaState, in term: Term) {
         guard state.term == term else { return }
         let voters = voters(process, of: state.group)
-        let own = instance(of: state.group, in: process)
+        let ownInstance = instance(of: state.group, in: process)
         let count = voters.count { voter in
-            ReplicaInstance(voter) == own
+            ReplicaInstance(voter) == ownInstance
                 || votes[Ballot(group: state.group, term: term, voter: ReplicaInstance(voter))] == process.node
         }
         if count < voters.count / 2 + 1 {
@@ -95,11 +96,11 @@ extension RaftChecker {
             state.configurationIndex <= state.commit || state.configurationIndex == before.configurationIndex
         else { return }
         let voters = voters(process, of: state.group)
-        let own = instance(of: state.group, in: process)
+        let ownInstance = instance(of: state.group, in: process)
         let holders = voters.filter { voter in
-            if ReplicaInstance(voter) == own { return isOnDisk(process, state.group, state.commit) }
-            let name = AcknowledgementKey(group: state.group, term: state.term, instance: ReplicaInstance(voter))
-            return acknowledgements[name] ?? .zero >= state.commit
+            if ReplicaInstance(voter) == ownInstance { return isOnDisk(process, state.group, state.commit) }
+            let key = AcknowledgementKey(group: state.group, term: state.term, instance: ReplicaInstance(voter))
+            return acknowledgements[key] ?? .zero >= state.commit
         }
         if holders.count < voters.count / 2 + 1 {
             fail(
@@ -118,10 +119,12 @@ extension RaftChecker {
         // A replica whose stored membership is damaged has lost its vote, and may have an outdated configuration.
         guard state.mayVote else { return }
         let group = state.group
-        let all = process.configurations(of: group)
+        let replicaConfigurations = process.configurations(of: group)
         let end = LogIndex(UInt64(committed[group]?.count ?? 0))
-        if all.count(where: { $0.index > end }) > 1 {
-            fail("one change at a time", "\(process.node) has \(all.map(\.index)) in \(group), committed is \(end)")
+        if replicaConfigurations.count(where: { $0.index > end }) > 1 {
+            fail(
+                "one change at a time",
+                "\(process.node) has \(replicaConfigurations.map(\.index)) in \(group), committed is \(end)")
         }
         if state.role == .leader, before?.role == .leader, before?.term == state.term,
             state.configurationIndex > before?.configurationIndex ?? .zero,
@@ -131,16 +134,20 @@ extension RaftChecker {
                 "change after commit",
                 "\(process.node) changes \(group) in \(state.term) before it has committed anything in it")
         }
-        for (earlier, later) in zip(all, all.dropFirst()) {
+        for (earlier, later) in zip(replicaConfigurations, replicaConfigurations.dropFirst()) {
             // A damaged replica that has regained its vote may have missed configurations in between.
-            let between = configurations[group]?.contains { $0.index > earlier.index && $0.index < later.index }
-            if between ?? false && simulation.wasDamaged(process.node) { continue }
+            let hasMissedOne = configurations[group]?.contains { $0.index > earlier.index && $0.index < later.index }
+            if hasMissedOne ?? false && simulation.wasDamaged(process.node) { continue }
             checkStep(earlier, later, in: group)
-            if later == all.last, state.role == .leader, later.index > before?.configurationIndex ?? later.index {
+            if later == replicaConfigurations.last, state.role == .leader,
+                later.index > before?.configurationIndex ?? later.index
+            {
                 checkPromotion(earlier, later, state)
             }
         }
-        for found in all where found.index <= state.commit { note(found, in: group) }
+        for observed in replicaConfigurations where observed.index <= state.commit {
+            recordCommitted(observed, in: group)
+        }
     }
 
     private func checkStep(_ earlier: GroupConfiguration, _ later: GroupConfiguration, in group: GroupID) {
@@ -156,8 +163,8 @@ extension RaftChecker {
     private func checkPromotion(_ earlier: GroupConfiguration, _ later: GroupConfiguration, _ state: ReplicaState) {
         for member in demotingLost(later).descriptor.voters where !earlier.descriptor.voters.contains(member) {
             // Only data directories are compared: a new replica's first replies are attributed to its predecessor.
-            let hasAcknowledged = acknowledgements.contains { name, index in
-                name.group == state.group && name.term == state.term && name.instance.store == member.store
+            let hasAcknowledged = acknowledgements.contains { key, index in
+                key.group == state.group && key.term == state.term && key.instance.directoryID == member.directoryID
                     && index > .zero
             }
             if !hasAcknowledged { fail("promotion", "\(member) of \(state.group) becomes a voter with an empty log") }
@@ -168,46 +175,48 @@ extension RaftChecker {
     /// be compared, because each survivor regards itself as that voter.
     private func isRecovery(_ compared: [GroupConfiguration], in group: GroupID) -> Bool {
         guard group == .topology else { return false }
-        let chosen = compared.map(\.descriptor).filter { $0.revision > 0 }
-        return chosen.contains { $0.voters.count <= 1 }
-            && chosen.flatMap(\.members).contains { lostDirectories.contains($0.store) }
+        let revisedDescriptors = compared.map(\.descriptor).filter { $0.revision > 0 }
+        return revisedDescriptors.contains { $0.voters.count <= 1 }
+            && revisedDescriptors.flatMap(\.members).contains { lostDirectories.contains($0.directoryID) }
     }
 
     /// Demotes permanently lost members to learners, so that recovered and other replicas can be compared.
     func demotingLost(_ configuration: GroupConfiguration) -> GroupConfiguration {
         var next = configuration
         for index in next.descriptor.members.indices
-        where lostDirectories.contains(next.descriptor.members[index].store) {
+        where lostDirectories.contains(next.descriptor.members[index].directoryID) {
             next.descriptor.members[index].role = .learner
         }
         return next
     }
 
-    private func note(_ found: GroupConfiguration, in group: GroupID) {
-        var found = demotingLost(found)
+    private func recordCommitted(_ observed: GroupConfiguration, in group: GroupID) {
+        var observed = demotingLost(observed)
         // In the initial configuration, the revision identifies the replica and so differs between replicas.
-        if found.index == .zero { found.descriptor.revision = 0 }
-        guard let known = configurations[group]?.last(where: { $0.index <= found.index }) else {
-            configurations[group, default: []].append(found)
+        if observed.index == .zero { observed.descriptor.revision = 0 }
+        guard let recorded = configurations[group]?.last(where: { $0.index <= observed.index }) else {
+            configurations[group, default: []].append(observed)
             return
         }
-        if known.index == found.index {
-            if isRecovery([known, found], in: group) {
-                for (position, member) in zip(found.descriptor.members.indices, known.descriptor.members) {
-                    found.descriptor.members[position].role = member.role
+        if recorded.index == observed.index {
+            if isRecovery([recorded, observed], in: group) {
+                for (position, member) in zip(observed.descriptor.members.indices, recorded.descriptor.members) {
+                    observed.descriptor.members[position].role = member.role
                 }
             }
-            if known.descriptor != found.descriptor { fail("equal configurations", "\(group): \(known), \(found)") }
+            if recorded.descriptor != observed.descriptor {
+                fail("equal configurations", "\(group): \(recorded), \(observed)")
+            }
             return
         }
         // Every configuration before the newest one was recorded when it was committed.
-        guard known == configurations[group]?.last else {
-            return fail("equal configurations", "\(group) has \(found), which was never committed")
+        guard recorded == configurations[group]?.last else {
+            return fail("equal configurations", "\(group) has \(observed), which was never committed")
         }
-        configurations[group]?.append(found)
+        configurations[group]?.append(observed)
         simulation.coverage.add(.configurationChange)
-        let learners = known.descriptor.members.filter { $0.role == .learner }
-        if learners.contains(where: { found.descriptor.voters.contains(RaftChecker.ReplicaInstance($0)) }) {
+        let learners = recorded.descriptor.members.filter { $0.role == .learner }
+        if learners.contains(where: { observed.descriptor.voters.contains(RaftChecker.ReplicaInstance($0)) }) {
             simulation.coverage.add(.promotion)
         }
     }
@@ -216,7 +225,7 @@ extension RaftChecker {
     func checkCandidacy(of process: SimulatedProcess, _ group: GroupID, in term: Term) {
         let ballot = Ballot(group: group, term: term, voter: instance(of: group, in: process))
         guard let earlier = candidacies.updateValue(process.startedAt, forKey: ballot), earlier != process.startedAt,
-            term > Term(1), !rolledBack.contains(process.shard.store), !simulation.wasDamaged(process.node),
+            term > Term(1), !rolledBack.contains(process.shard.directoryID), !simulation.wasDamaged(process.node),
             !plan.disks.losesEntries
         else { return }
         fail("one candidacy per term", "\(process.node) asks for votes in \(term) of \(group) again after a restart")
@@ -227,13 +236,13 @@ extension RaftChecker {
             return
         }
         voted(group, term, voter: process, for: process.node)
-        guard let disk = disks[process.shard.store], disk.votedTerms[group] ?? .zero < term else { return }
+        guard let disk = disks[process.shard.directoryID], disk.votedTerms[group] ?? .zero < term else { return }
         fail("durable ⊇ acknowledged", "\(process.node) leads \(group) in \(term) before its own vote is durable")
     }
 }
 
 extension RaftChecker.ReplicaInstance {
-    init(_ member: GroupDescriptor.Member) { self.init(store: member.store, since: member.since) }
+    init(_ member: GroupDescriptor.Member) { self.init(directoryID: member.directoryID, since: member.since) }
 }
 
 extension GroupDescriptor {

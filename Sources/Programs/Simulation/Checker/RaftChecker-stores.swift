@@ -8,17 +8,17 @@ import Topology
 // Checks for data directories that are unmounted, replaced or rolled back, and for the processes on them.
 extension RaftChecker {
     /// Records that a data directory is permanently lost or set aside.
-    func lost(_ store: StoreID) {
-        rolledBack.remove(store)
-        forgetPromises(of: store)
+    func lost(_ directoryID: StoreID) {
+        rolledBack.remove(directoryID)
+        forgetPromises(of: directoryID)
     }
 
-    func noteRollback(_ store: StoreID?) { if let store { rolledBack.insert(store) } }
+    func noteRollback(_ directoryID: StoreID?) { if let directoryID { rolledBack.insert(directoryID) } }
 
     /// Whether the data directory has ever voted or acknowledged an entry in the metadata group.
-    func hasCounted(_ store: StoreID) -> Bool {
-        acknowledgements.keys.contains { $0.group == .topology && $0.instance.store == store }
-            || votes.keys.contains { $0.group == .topology && $0.voter.store == store }
+    func hasVotedOrAcknowledged(_ directoryID: StoreID) -> Bool {
+        acknowledgements.keys.contains { $0.group == .topology && $0.instance.directoryID == directoryID }
+            || votes.keys.contains { $0.group == .topology && $0.voter.directoryID == directoryID }
     }
 
     /// Runs the checks of every tick, and returns whether the Raft checks apply too. They do not apply to a stranded
@@ -34,9 +34,9 @@ extension RaftChecker {
     }
 
     /// Records that directories were rolled back without a witness, so the cluster continues from the surviving logs.
-    func restored(_ stores: [StoreID], _ surviving: SurvivingReplicas) {
-        for store in stores { forgetPromises(of: store) }
-        votes = votes.filter { !stores.contains($0.key.voter.store) }
+    func restored(_ directories: [StoreID], _ surviving: SurvivingReplicas) {
+        for directoryID in directories { forgetPromises(of: directoryID) }
+        votes = votes.filter { !directories.contains($0.key.voter.directoryID) }
         lostMajority([], surviving)
         queueChecker.forgetMessages(lostWith: surviving)
     }
@@ -46,17 +46,17 @@ extension RaftChecker {
     /// Checks the incarnation of a process that has opened a peer link.
     func linked(_ process: SimulatedProcess) {
         // Acknowledgements from before a rollback are void, but those from now on are binding.
-        if rolledBack.remove(process.shard.store) != nil { forgetPromises(of: process.shard.store) }
-        let name = (incarnation: process.shard.incarnation, since: process.startedAt)
-        guard let known = linkedProcesses[process.node], known.incarnation >= name.incarnation else {
-            linkedProcesses[process.node] = name
+        if rolledBack.remove(process.shard.directoryID) != nil { forgetPromises(of: process.shard.directoryID) }
+        let processStart = (incarnation: process.shard.incarnation, since: process.startedAt)
+        guard let recorded = linkedProcesses[process.node], recorded.incarnation >= processStart.incarnation else {
+            linkedProcesses[process.node] = processStart
             return
         }
         // A lower incarnation is harmless, because peers soon refuse it.
-        if known.incarnation == name.incarnation && known.since != name.since {
+        if recorded.incarnation == processStart.incarnation && recorded.since != processStart.since {
             fail(
                 "incarnations",
-                "\(process.node) uses \(name.incarnation), which another of its processes has already used")
+                "\(process.node) uses \(processStart.incarnation), which another of its processes has already used")
         }
     }
 
@@ -73,11 +73,11 @@ extension RaftChecker {
             for worker in leader.workers where shard.number == 0 {
                 restarts[leader.node]?[worker.shard.number, default: []].append(process)
             }
-            guard !leader.shard.stores.isRetired(process.store, of: process.node) else { continue }
+            guard !leader.shard.directories.isRetired(process.directoryID, of: process.node) else { continue }
             for group in shard.replicaGroups {
                 guard let state = shard.replicaState(of: group), state.role == .leader else { continue }
-                let since = instances[StoredReplica(store: process.store, group: group)] ?? 0
-                let instance = ReplicaInstance(store: process.store, since: since)
+                let since = instances[StoredReplica(directoryID: process.directoryID, group: group)] ?? 0
+                let instance = ReplicaInstance(directoryID: process.directoryID, since: since)
                 acknowledgements[AcknowledgementKey(group: group, term: state.term, instance: instance)] = nil
             }
         }
@@ -86,35 +86,37 @@ extension RaftChecker {
     // MARK: Data directories
 
     /// Checks that no group needs a data directory that is permanently refused.
-    func checkRetirement(of store: StoreID, at node: NodeID) {
+    func checkRetirement(of directoryID: StoreID, at node: NodeID) {
         for group in cluster.expectedGroups {
-            guard let member = configurations[group]?.last?.descriptor.member(node), member.store == store,
+            guard let member = configurations[group]?.last?.descriptor.member(node), member.directoryID == directoryID,
                 member.role == .voter
             else { continue }
             let hasCompleteMajority = hasCompleteMajority(group) {
-                $0.node != node && simulation.volume(of: $0.node).store == $0.store
+                $0.node != node && simulation.volume(of: $0.node).directoryID == $0.directoryID
             }
             if !hasCompleteMajority { fail("retirement", "\(node) is refused with its disk, which \(group) needs") }
         }
     }
 
     /// Whether a data directory has the group's last committed entry.
-    func hasAllCommitted(_ store: StoreID, _ group: GroupID) -> Bool {
+    func hasAllCommitted(_ directoryID: StoreID, _ group: GroupID) -> Bool {
         guard let last = committed[group]?.last else { return true }
-        return disks[store]?.has(group, LogIndex(UInt64(committed[group]?.count ?? 0)), of: last.term) ?? false
+        return disks[directoryID]?.has(group, LogIndex(UInt64(committed[group]?.count ?? 0)), of: last.term) ?? false
     }
 
-    /// Whether the members selected by `counts` include a majority that has all committed entries on disk.
-    func hasCompleteMajority(_ group: GroupID, by counts: (GroupDescriptor.Member) -> Bool) -> Bool {
+    /// Whether the members selected by `isCounted` include a majority that has all committed entries on disk.
+    func hasCompleteMajority(_ group: GroupID, by isCounted: (GroupDescriptor.Member) -> Bool) -> Bool {
         guard let last = committed[group]?.last else { return true }
         let index = LogIndex(UInt64(committed[group]?.count ?? 0))
         // A leader uses a new configuration before it is committed.
-        let known = processes.compactMap { $0.configurations(of: group).last }
-        return ([configurations[group]?.last].compactMap(\.self) + known).contains { configuration in
+        let recorded = processes.compactMap { $0.configurations(of: group).last }
+        return ([configurations[group]?.last].compactMap(\.self) + recorded).contains { configuration in
             let voters = configuration.descriptor.members.filter {
-                $0.role == .voter && !lostDirectories.contains($0.store)
+                $0.role == .voter && !lostDirectories.contains($0.directoryID)
             }
-            let count = voters.count { counts($0) && disks[$0.store]?.has(group, index, of: last.term) ?? false }
+            let count = voters.count {
+                isCounted($0) && disks[$0.directoryID]?.has(group, index, of: last.term) ?? false
+            }
             return count > voters.count / 2
         }
     }

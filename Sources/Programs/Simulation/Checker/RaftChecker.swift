@@ -15,7 +15,7 @@ final class RaftChecker: SimulationComponent {
 
     /// One lifetime of a replica in a data directory. Its votes and acknowledgements do not bind a successor.
     struct ReplicaInstance: Hashable {
-        var store: StoreID
+        var directoryID: StoreID
         /// See `QueueReplica.since`.
         var since: UInt64
     }
@@ -51,10 +51,10 @@ final class RaftChecker: SimulationComponent {
     }
 
     struct StoredReplica: Hashable {
-        var store: StoreID
+        var directoryID: StoreID
         var group: GroupID
 
-        func hash(into hasher: inout Hasher) { hasher.combine(store.low ^ group.rawValue) }
+        func hash(into hasher: inout Hasher) { hasher.combine(directoryID.low ^ group.rawValue) }
     }
 
     /// The term and the acknowledgement that a replica has sent to its peers, and must still have after a crash.
@@ -67,7 +67,7 @@ final class RaftChecker: SimulationComponent {
     struct Committed {
         var term: Term
         /// The term of the first replica that knew of the commit. Every leader of a later term must have the entry.
-        var seenIn: Term
+        var commitSeenInTerm: Term
         /// The CRC32C of the whole entry, once some replica has applied it.
         var checksum: UInt32?
     }
@@ -130,17 +130,17 @@ final class RaftChecker: SimulationComponent {
         stage(process, output)
         for record in output.records {
             switch record {
-            case .entry(let entry): appended(process, entry, isCertain: truncated[entry.group] == nil)
+            case .entry(let entry): checkAppendedEntry(process, entry, isCertain: truncated[entry.group] == nil)
             case .truncate(let group, let from):
                 if seen[Replica(node: process.node, group: group)]?.configurationIndex ?? .zero >= from {
                     simulation.coverage.add(.truncatedConfiguration)
                 }
-                lowerPromise(StoredReplica(store: process.shard.store, group: group), below: from)
+                lowerPromise(StoredReplica(directoryID: process.shard.directoryID, group: group), below: from)
             case .groupCreated(let group, let bytes): created(group, bytes, process)
             case .groupRemoved(let group, _):
                 removedReplicas.noteRemoval(
                     instance(of: group, in: process),
-                    StoredReplica(store: process.shard.store, group: group), ticket: output.ticket)
+                    StoredReplica(directoryID: process.shard.directoryID, group: group), ticket: output.ticket)
                 checkRemoval(of: group, process)
                 forget(group, at: process)
             default: break
@@ -149,12 +149,12 @@ final class RaftChecker: SimulationComponent {
         for (to, payload) in output.payloads {
             // The last messages of a removed replica must not be attributed to its successor.
             for item in PeerPayloadItem.items(of: payload) where item.kind == .raft {
-                let replica = StoredReplica(store: process.shard.store, group: item.group)
+                let replica = StoredReplica(directoryID: process.shard.directoryID, group: item.group)
                 if let instance = removedReplicas.sender(replica, at: now), !isFromCurrentReplica(item, of: process) {
                     noteLateReply(item, from: instance, to: to)
                     continue
                 }
-                sent(item, from: process, to: to, truncated: truncated[item.group])
+                checkSentMessage(item, from: process, to: to, truncated: truncated[item.group])
             }
         }
         for event in output.events { observe(event, process) }
@@ -168,13 +168,13 @@ final class RaftChecker: SimulationComponent {
             let replica = Replica(node: process.node, group: group)
             let before = seen.updateValue(state, forKey: replica)
             guard state != before else { continue }
-            advance(process, state, from: before)
-            if let broken = shard.inspector.checkInvariants(of: group) ?? shard.queues.checkInvariants(of: group) {
-                fail("internal state", "\(process.node), \(group): \(broken)")
+            checkStateChange(process, state, from: before)
+            if let violation = shard.inspector.checkInvariants(of: group) ?? shard.queues.checkInvariants(of: group) {
+                fail("internal state", "\(process.node), \(group): \(violation)")
             }
         }
-        if shard.number == 0, let broken = shard.startHistories.checkInvariants() {
-            fail("internal state", "\(process.node): \(broken)")
+        if shard.number == 0, let violation = shard.startHistories.checkInvariants() {
+            fail("internal state", "\(process.node): \(violation)")
         }
         forgetRestarted(at: process, shard)
     }
@@ -189,38 +189,39 @@ final class RaftChecker: SimulationComponent {
     }
 
     private func forget(_ group: GroupID, at process: SimulatedProcess) {
-        promises[StoredReplica(store: process.shard.store, group: group)] = nil
-        instances[StoredReplica(store: process.shard.store, group: group)] = nil
+        promises[StoredReplica(directoryID: process.shard.directoryID, group: group)] = nil
+        instances[StoredReplica(directoryID: process.shard.directoryID, group: group)] = nil
         seen[Replica(node: process.node, group: group)] = nil
     }
 
     // MARK: Raft
 
     /// - Parameter isCertain: whether the preceding entry is unchanged since this one was appended.
-    private func appended(_ process: SimulatedProcess, _ entry: Entry, isCertain: Bool) {
+    private func checkAppendedEntry(_ process: SimulatedProcess, _ entry: Entry, isCertain: Bool) {
         // Entries that arrive with a snapshot may appear in the log after a restart during the transfer. Above the
         // commit index, log matching holds again only when all of them are known to be committed.
         let state = process.state(of: entry.group)
-        let isCounted = state.map { $0.mayVote && $0.isLogVerified || entry.index <= $0.commit.next } ?? false
-        let isOwn = isCounted && process.term(of: entry.group, at: entry.index) == entry.term
-        let previous = isCertain && isOwn ? process.term(of: entry.group, at: entry.index - 1) : nil
-        let name = EntryID(group: entry.group, index: entry.index, term: entry.term)
-        guard let known = entries[name] else {
-            entries[name] = (entry.header.checksum, previous)
-            unapplied[name] = entry
+        let isLogMatchingChecked =
+            state.map { $0.mayVote && $0.isLogVerified || entry.index <= $0.commit.next } ?? false
+        let isInOwnLog = isLogMatchingChecked && process.term(of: entry.group, at: entry.index) == entry.term
+        let previous = isCertain && isInOwnLog ? process.term(of: entry.group, at: entry.index - 1) : nil
+        let key = EntryID(group: entry.group, index: entry.index, term: entry.term)
+        guard let recorded = entries[key] else {
+            entries[key] = (entry.header.checksum, previous)
+            unapplied[key] = entry
             return
         }
-        if known.checksum != entry.header.checksum {
-            fail("log matching", "\(process.node) has another \(name.index) of \(name.term) in \(name.group)")
+        if recorded.checksum != entry.header.checksum {
+            fail("log matching", "\(process.node) has another \(key.index) of \(key.term) in \(key.group)")
         }
         guard let previous else { return }
-        if let expected = known.previous, expected != previous {
+        if let expected = recorded.previous, expected != previous {
             fail(
                 "log matching",
-                "before \(name.index) of \(name.term) in \(name.group) \(process.node) has one of \(previous), "
+                "before \(key.index) of \(key.term) in \(key.group) \(process.node) has one of \(previous), "
                     + "another replica one of \(expected)")
         }
-        entries[name]?.previous = previous
+        entries[key]?.previous = previous
     }
 
     private func lowerPromise(_ replica: StoredReplica, below index: LogIndex) {
@@ -229,42 +230,44 @@ final class RaftChecker: SimulationComponent {
         promises[replica]?.acknowledged = .zero
     }
 
-    private func sent(_ item: PeerPayloadItem, from process: SimulatedProcess, to node: NodeID, truncated: LogIndex?) {
+    private func checkSentMessage(
+        _ item: PeerPayloadItem, from process: SimulatedProcess, to node: NodeID, truncated: LogIndex?
+    ) {
         guard let message = item.raftMessage else {
             return fail("peer protocol", "\(process.node) sent a message that cannot be decoded")
         }
         simulation.trace.log("\(process.node) to \(node), \(item.group): \(message)")
-        let replica = StoredReplica(store: process.shard.store, group: item.group)
-        var revealed = Term.zero
+        let replica = StoredReplica(directoryID: process.shard.directoryID, group: item.group)
+        var revealedTerm = Term.zero
         switch message {
         case .preVote, .preVoteReply: break
         case .vote(let vote):
             // The candidate's own vote binds it only once it leads.
-            revealed = Term(vote.term.rawValue - 1)
+            revealedTerm = Term(vote.term.rawValue - 1)
             checkCandidacy(of: process, item.group, in: vote.term)
-            elections.leaderTerms[item.group]?.challenged(in: vote.term, at: now)
+            elections.leaderTerms[item.group]?.recordChallenge(in: vote.term, at: now)
             if vote.isTransfer { elections.noteTransfer(to: process, item.group, in: vote.term) }
         case .voteReply(let reply):
-            revealed = reply.term
+            revealedTerm = reply.term
             if reply.isGranted { voted(item.group, reply.term, voter: process, for: node) }
-        case .append(let append): revealed = append.term
+        case .append(let append): revealedTerm = append.term
         case .appendReply(let reply):
-            revealed = reply.term
+            revealedTerm = reply.term
             acknowledged(reply, by: process, in: item.group)
-            let isThere = truncated.map { reply.index < $0 } ?? true
-            if isThere { checkAcknowledgement(reply, of: process, in: item.group) }
-            if reply.isAccepted, isThere, reply.index > promises[replica]?.acknowledged ?? .zero,
+            let survivesTruncation = truncated.map { reply.index < $0 } ?? true
+            if survivesTruncation { checkAcknowledgement(reply, of: process, in: item.group) }
+            if reply.isAccepted, survivesTruncation, reply.index > promises[replica]?.acknowledged ?? .zero,
                 let term = process.term(of: item.group, at: reply.index)
             {
                 promises[replica, default: Promise()].acknowledged = reply.index
                 promises[replica, default: Promise()].acknowledgedTerm = term
             }
         case .timeoutNow(let term):
-            revealed = term
+            revealedTerm = term
             elections.leaderTerms[item.group]?.movedAt = now
             simulation.coverage.add(.transfer)
         case .leaderGone(let term):
-            revealed = term
+            revealedTerm = term
             // A replica with an unverified log forces the group into a new term.
             if let latest = elections.leaderTerms[item.group], latest.term < term {
                 elections.leaderTerms[item.group]?.movedAt = now
@@ -272,13 +275,13 @@ final class RaftChecker: SimulationComponent {
         }
         // Messages that waited for a sync while the group was deleted are not binding.
         guard process.state(of: item.group) != nil else { return }
-        if revealed > promises[replica]?.term ?? .zero { promises[replica, default: Promise()].term = revealed }
+        if revealedTerm > promises[replica]?.term ?? .zero { promises[replica, default: Promise()].term = revealedTerm }
     }
 
     func voted(_ group: GroupID, _ term: Term, voter: SimulatedProcess, for candidate: NodeID) {
         let ballot = Ballot(group: group, term: term, voter: instance(of: group, in: voter))
-        if let known = votes[ballot], known != candidate {
-            fail("vote uniqueness", "\(voter.node) voted for \(known) and for \(candidate) in \(term) of \(group)")
+        if let recorded = votes[ballot], recorded != candidate {
+            fail("vote uniqueness", "\(voter.node) voted for \(recorded) and for \(candidate) in \(term) of \(group)")
         }
         votes[ballot] = candidate
     }
@@ -287,25 +290,26 @@ final class RaftChecker: SimulationComponent {
         simulation.totals.elections += 1
         simulation.trace.log("\(process.node) leads \(group) in \(term)")
         elections.checkCause(process, group, term)
-        let name = GroupTerm(group: group, term: term)
-        if let known = leaders[name] {
-            fail("one leader per term", "\(known) and \(process.node) lead \(group) in \(term)")
+        let key = GroupTerm(group: group, term: term)
+        if let recorded = leaders[key] {
+            fail("one leader per term", "\(recorded) and \(process.node) lead \(group) in \(term)")
         }
-        leaders[name] = process.node
+        leaders[key] = process.node
         checkOwnVote(of: process, group, in: term)
         // A group that was deleted in the same tick has no log any more.
         guard let state = process.state(of: group) else { return }
         checkElection(process, state, in: term)
         checkFirstLeader(process, group, in: term)
         let base = Int(process.base(of: group).rawValue)
-        for (position, entry) in (committed[group] ?? []).enumerated() where position >= base && entry.seenIn < term {
+        for (position, entry) in (committed[group] ?? []).enumerated()
+        where position >= base && entry.commitSeenInTerm < term {
             let index = LogIndex(UInt64(position) + 1)
-            let own = process.term(of: group, at: index)
-            guard own == entry.term else {
+            let leaderEntryTerm = process.term(of: group, at: index)
+            guard leaderEntryTerm == entry.term else {
                 fail(
                     "leader completeness",
                     "\(process.node) leads \(group) in \(term) without committed \(index) of \(entry.term); it has "
-                        + (own.map { "\($0)" } ?? "nothing"))
+                        + (leaderEntryTerm.map { "\($0)" } ?? "nothing"))
                 return
             }
         }
@@ -315,7 +319,7 @@ final class RaftChecker: SimulationComponent {
 
     // MARK: Commits
 
-    private func advance(_ process: SimulatedProcess, _ state: ReplicaState, from before: ReplicaState?) {
+    private func checkStateChange(_ process: SimulatedProcess, _ state: ReplicaState, from before: ReplicaState?) {
         let group = state.group
         if let before {
             if state.term < before.term { fail("monotone term", "\(process.node) in \(group)") }
@@ -338,44 +342,44 @@ final class RaftChecker: SimulationComponent {
         if let before {
             checkCommit(process, state, from: before)
             if before.role == .leader, state.role != .leader, state.term == before.term {
-                elections.leaderTerms[group]?.resigned(process.node, in: state.term)
+                elections.leaderTerms[group]?.recordStepDown(process.node, in: state.term)
             }
         }
         if state.applied > state.commit { fail("apply after commit", "\(process.node) in \(group)") }
-        var list: [Committed] = []
-        swap(&list, &committed[group, default: []])
+        var committedEntries: [Committed] = []
+        swap(&committedEntries, &committed[group, default: []])
         let base = process.base(of: group)
-        if base.rawValue > UInt64(list.count) {
-            fail("snapshot", "\(process.node) has one of \(group) at \(base), committed is \(list.count)")
+        if base.rawValue > UInt64(committedEntries.count) {
+            fail("snapshot", "\(process.node) has one of \(group) at \(base), committed is \(committedEntries.count)")
             return
         }
         var index = max(before?.commit ?? .zero, base).next
         while index <= state.commit {
             let term = process.term(of: group, at: index) ?? .zero
             let position = Int(index.rawValue) - 1
-            if position < list.count {
-                if list[position].term != term {
+            if position < committedEntries.count {
+                if committedEntries[position].term != term {
                     fail(
                         "state machine safety",
                         "\(process.node) commits \(index) of \(term) in \(group), committed was that of "
-                            + "\(list[position].term)")
+                            + "\(committedEntries[position].term)")
                 }
             } else {
-                list.append(Committed(term: term, seenIn: state.term))
+                committedEntries.append(Committed(term: term, commitSeenInTerm: state.term))
             }
             index = index.next
         }
         index = max(before?.applied ?? .zero, base).next
         while index <= state.applied && simulation.failure == nil {
             bounds.noteApplied(index, of: group, at: process)
-            applied(process, group, index, &list[Int(index.rawValue) - 1])
+            checkAppliedEntry(process, group, index, &committedEntries[Int(index.rawValue) - 1])
             index = index.next
         }
-        committed[group] = list
+        committed[group] = committedEntries
         checkConfigurations(process, state, from: before)
     }
 
-    private func applied(
+    private func checkAppliedEntry(
         _ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex, _ committed: inout Committed
     ) {
         let checksum: UInt32
@@ -386,15 +390,15 @@ final class RaftChecker: SimulationComponent {
         } else {
             return fail("checker", "\(process.node) applied \(index) of \(group), which cannot be found")
         }
-        if let known = committed.checksum {
-            if known != checksum {
+        if let recorded = committed.checksum {
+            if recorded != checksum {
                 fail("state machine safety", "\(process.node) applied another \(index) of \(group)")
             }
             return
         }
         committed.checksum = checksum
-        let name = EntryID(group: group, index: index, term: committed.term)
-        guard let entry = unapplied.removeValue(forKey: name) else {
+        let key = EntryID(group: group, index: index, term: committed.term)
+        guard let entry = unapplied.removeValue(forKey: key) else {
             return fail("checker", "\(process.node) applied \(index) of \(group), which was never appended")
         }
         if plan.disks.losesEntries { appliedEntries[group, default: []].append(entry) }

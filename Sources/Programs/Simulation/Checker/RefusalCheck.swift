@@ -13,7 +13,7 @@ final class RefusalCheck: SimulationComponent {
         let vhost: String
         let time: Instant
         /// The last entry of the metadata that all loops of the node had applied.
-        let known: LogIndex
+        let metadataIndex: LogIndex
         let hadLease: Bool
     }
 
@@ -37,7 +37,8 @@ final class RefusalCheck: SimulationComponent {
     func sent(_ message: OutgoingMessage, in vhost: String = "/", through process: SimulatedProcess) {
         guard attempts[message.stamp.message] == nil else { return }
         attempts[message.stamp.message] = Attempt(
-            message: message, vhost: vhost, time: now, known: process.broker.oldestApplied, hadLease: hasLease(process))
+            message: message, vhost: vhost, time: now, metadataIndex: process.broker.oldestApplied,
+            hadLease: hasLease(process))
     }
 
     /// Checks a refusal of several messages. At least one of them must have a cause.
@@ -54,7 +55,7 @@ final class RefusalCheck: SimulationComponent {
         if attempts.contains(where: missesSubscriber) { return }
         // A node verifies its metadata before it returns a message as unroutable, and a fault can prevent that.
         if attempts.contains(where: { $0.message.mayBeUnroutable && wasDisturbed($0) }) { return }
-        let routes = attempts.map { "'\($0.message.exchange)' with '\($0.message.routingKey)' at \($0.known)" }
+        let routes = attempts.map { "'\($0.message.exchange)' with '\($0.message.routingKey)' at \($0.metadataIndex)" }
         fail(Self.invariant, "\(process.node) refused \(messages), published to \(routes)")
     }
 
@@ -68,9 +69,9 @@ final class RefusalCheck: SimulationComponent {
 
     /// Whether there was a fault during the attempt, or so shortly before that a node may not have recovered.
     private func wasDisturbed(_ attempt: Attempt) -> Bool {
-        let lead = min(attempt.time.nanoseconds, Interval.seconds(3).nanoseconds)
+        let lookback = min(attempt.time.nanoseconds, Interval.seconds(3).nanoseconds)
         return !simulation.isUndisturbed
-            || !simulation.areLiveNodesStable(since: Instant(nanoseconds: attempt.time.nanoseconds - lead))
+            || !simulation.areLiveNodesStable(since: Instant(nanoseconds: attempt.time.nanoseconds - lookback))
     }
 
     private func hasLease(_ process: SimulatedProcess) -> Bool { process.broker.loops.allSatisfy(\.lease.isHeld) }
@@ -81,12 +82,14 @@ final class RefusalCheck: SimulationComponent {
         }
         // Earlier releases have no leases, and the message may also have waited behind others.
         let voters = cluster.metadataVoters
-        let reached = voters.count { $0 == process.node || network.isStable($0, process.node, since: attempt.time) }
-        return reached <= voters.count / 2
+        let reachableVoters = voters.count {
+            $0 == process.node || network.isStable($0, process.node, since: attempt.time)
+        }
+        return reachableVoters <= voters.count / 2
     }
 
     private func changes(after attempt: Attempt) -> [TopologyChange] {
-        changes.reversed().prefix { $0.index > attempt.known }.map(\.change)
+        changes.reversed().prefix { $0.index > attempt.metadataIndex }.map(\.change)
     }
 
     /// Whether the node did not know of a queue or a binding for the message, or of the deletion of its queue.

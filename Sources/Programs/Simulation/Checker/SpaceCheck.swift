@@ -18,15 +18,15 @@ struct SpaceCheck: SimulationComponent {
 
     /// Raises the disk alarm on all nodes, which must then release nearly all obsolete entries.
     func checkDiskAlarm() {
-        var waiting = processes.filter { !simulation.wasDamaged($0.node) }
+        var uncheckedProcesses = processes.filter { !simulation.wasDamaged($0.node) }
         let limit = plan.shard.obsoleteLogLimit / 64
         simulation.eventually("a disk alarm frees what can be freed", within: .seconds(10)) {
             // The end of an earlier fault may clear the alarm.
-            for process in waiting { process.broker.resources.isDiskLow = true }
+            for process in uncheckedProcesses { process.broker.resources.isDiskLow = true }
             // Credit changes keep adding entries, so each node has to meet the limit only once, at any time.
             let excess = { obsoleteExcess(of: $0, limit: limit) ?? linkedExcess(of: $0) }
-            waiting.removeAll { excess($0) == nil }
-            return waiting.first.map { "\($0.node): \(excess($0) ?? "")" }
+            uncheckedProcesses.removeAll { excess($0) == nil }
+            return uncheckedProcesses.first.map { "\($0.node): \(excess($0) ?? "")" }
         }
     }
 
@@ -39,38 +39,40 @@ struct SpaceCheck: SimulationComponent {
         }
         let files = { (names: [String]) in Set(names.compactMap(process.disk.find)) }
         let isLink = { (name: String) in name.hasSuffix(".shared") }
-        let retired = files(names.filter(isLink)).subtracting(files(names.filter { !isLink($0) }))
-        let kept = retired.reduce(0) { $0 + process.disk.count(of: $1) }
-        let used = process.replicaGroups.reduce(0) {
+        let retiredFiles = files(names.filter(isLink)).subtracting(files(names.filter { !isLink($0) }))
+        let keptBytes = retiredFiles.reduce(0) { $0 + process.disk.count(of: $1) }
+        let streamBytes = process.replicaGroups.reduce(0) {
             $0 + Int(process.shard(of: $1).queues.streamSummary(of: $1)?.diskBytes ?? 0)
         }
-        guard kept * SharingPolicy().percentToKeepInAlarm > used * 100 else { return nil }
-        return "streams of \(used) bytes keep \(kept) bytes of log segments"
+        guard keptBytes * SharingPolicy().minPercentInUseDuringAlarm > streamBytes * 100 else { return nil }
+        return "streams of \(streamBytes) bytes keep \(keptBytes) bytes of log segments"
     }
 
     /// Beyond the node's limit, a group may keep only those obsolete entries that are cheaper than its snapshot.
     private func obsoleteExcess(of process: SimulatedProcess, limit: Int) -> String? {
-        let obsolete = process.replicaGroups.reduce(0) { sum, group in
+        let obsoleteBytes = process.replicaGroups.reduce(0) { sum, group in
             let inspector = process.shard(of: group).inspector
-            let kept = inspector.locations(of: group).reduce(0) { $0 + Int($1.length) }
-            return sum + max(0, kept - inspector.neededBytes(of: group) - inspector.stateSize(of: group) - 512)
+            let keptBytes = inspector.locations(of: group).reduce(0) { $0 + Int($1.length) }
+            return sum + max(0, keptBytes - inspector.neededBytes(of: group) - inspector.stateSize(of: group) - 512)
         }
-        return obsolete > limit ? "\(obsolete) bytes of obsolete entries; the limit is \(limit)" : nil
+        return obsoleteBytes > limit ? "\(obsoleteBytes) bytes of obsolete entries; the limit is \(limit)" : nil
     }
 
     private func excess(of process: SimulatedProcess) -> String? {
         if let excess = obsoleteExcess(of: process, limit: plan.shard.obsoleteLogLimit) { return excess }
-        let accounts = process.log.segmentAccounts
+        let accounts = process.log.segmentUsages
         let segment = process.log.configuration.segmentSize
-        let live = accounts.reduce(0) { $0 + $1.liveBytes }
+        let liveBytes = accounts.reduce(0) { $0 + $1.liveBytes }
         // A log may grow until a snapshot is worthwhile, and then by one entry of the largest size.
         let group = 4 * plan.shard.snapshotThreshold + 3 * Int(plan.largestPadding) + (64 << 10)
         let groups = process.replicaGroups.count + 1
         // Messages over their delivery limit stay until an operator removes them.
-        let needed = process.replicaGroups.reduce(0) { $0 + process.shard(of: $1).inspector.neededBytes(of: $1) }
-        if live - needed > groups * group { return "\(live) live bytes in \(groups) groups that need \(needed)" }
+        let neededBytes = process.replicaGroups.reduce(0) { $0 + process.shard(of: $1).inspector.neededBytes(of: $1) }
+        if liveBytes - neededBytes > groups * group {
+            return "\(liveBytes) live bytes in \(groups) groups that need \(neededBytes)"
+        }
         let size = accounts.reduce(0) { $0 + ($1.isSealed ? $1.size : 0) }
-        if size > 3 * segment + 4 * live { return "\(size) bytes of segments for \(live) live ones" }
+        if size > 3 * segment + 4 * liveBytes { return "\(size) bytes of segments for \(liveBytes) live ones" }
         let files =
             (try? process.disk.list())?.count { StreamFileName($0) == nil && !$0.hasPrefix("known-stores") } ?? 0
         if files > accounts.count + 6 { return "\(files) files for \(accounts.count) segments" }

@@ -7,15 +7,15 @@ import Topology
 struct StatusCheck {
     static let invariant = "running queues serve"
     /// A status may lag behind a fault, and an election takes time.
-    private static let grace = Interval.seconds(5)
+    private static let gracePeriod = Interval.seconds(5)
 
     /// Since when some node has reported each queue as running although it has no leader.
     private var wrongSince: [GroupID: Instant] = [:]
 
     mutating func check(_ simulation: Simulation) {
         let now = simulation.now
-        var wrong: [GroupID: Instant] = [:]
-        defer { wrongSince = wrong }
+        var stillWrongSince: [GroupID: Instant] = [:]
+        defer { wrongSince = stillWrongSince }
         for queue in simulation.topology.groups
         where !queue.isTransient && simulation.cluster.leader(of: queue.group) == nil {
             let reporter = simulation.processes.first { process in
@@ -25,8 +25,8 @@ struct StatusCheck {
             guard let reporter else { continue }
             // The time counts only while the nodes that are up have no fault.
             let since = wrongSince[queue.group].flatMap { simulation.areLiveNodesStable(since: $0) ? $0 : nil } ?? now
-            wrong[queue.group] = since
-            guard now - since > Self.grace + simulation.health.idlePassTime else { continue }
+            stillWrongSince[queue.group] = since
+            guard now - since > Self.gracePeriod + simulation.health.idlePassTime else { continue }
             return simulation.fail(
                 Self.invariant,
                 "\(reporter.node) reports \(queue.name) as running; " + simulation.health.states(of: queue.group))

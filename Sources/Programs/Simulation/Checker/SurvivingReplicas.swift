@@ -25,7 +25,7 @@ struct SurvivingReplicas {
     /// Whether every node runs on an older copy, and no disk is lost.
     private let isRestoredCluster: Bool
 
-    init(_ stores: [(node: NodeID, contents: StoreContents)], lost: Set<NodeID>, hasOlderCopy: Bool = false) {
+    init(_ stores: [(node: NodeID, contents: DirectoryContents)], lost: Set<NodeID>, hasOlderCopy: Bool = false) {
         self.hasOlderCopy = hasOlderCopy
         isRestoredCluster = hasOlderCopy && lost.isEmpty
         survivors = stores.map(\.node)
@@ -35,7 +35,7 @@ struct SurvivingReplicas {
                 for entry in group.retained + group.entries {
                     entries.insert(RaftChecker.EntryID(group: group.group, index: entry.index, term: entry.term))
                 }
-                guard let losses = GroupLosses(group, store: contents.storeID, lost: lost) else { continue }
+                guard let losses = GroupLosses(group, directoryID: contents.directoryID, lost: lost) else { continue }
                 replicas[group.group, default: []].append(SurvivingReplica(node: node, found: group, losses: losses))
             }
         }
@@ -44,7 +44,7 @@ struct SurvivingReplicas {
     /// Whether some replica has lost the majority of its configuration, or no replica has survived. A member that had
     /// not created its replica yet starts with an empty log.
     func isBroken(_ group: GroupID) -> Bool {
-        hasOlderCopy || replicas[group]?.contains { $0.losses.quorumState != .goesOn } ?? (groups[group] == nil)
+        hasOlderCopy || replicas[group]?.contains { $0.losses.quorumState != .keepsQuorum } ?? (groups[group] == nil)
     }
 
     func has(_ name: RaftChecker.EntryID) -> Bool { entries.contains(name) }
@@ -58,10 +58,10 @@ struct SurvivingReplicas {
     func canRecover(_ group: GroupID) -> Bool {
         guard let longest = longest(of: group) else { return false }
         let undamaged = replicas[group]?.filter { $0.losses.quorumState != .isDamaged }.map(\.node) ?? []
-        let available = longest.losses.survivors.count { undamaged.contains($0) }
+        let availableVotes = longest.losses.survivors.count { undamaged.contains($0) }
         // A recovered group needs the votes of all of its survivors.
         return longest.losses.quorumState == .needsRecovery
-            ? available == longest.losses.survivors.count : available > longest.losses.members.count / 2
+            ? availableVotes == longest.losses.survivors.count : availableVotes > longest.losses.members.count / 2
     }
 
     /// The number of committed entries in the longest log. If no replica can lead, any surviving log counts.

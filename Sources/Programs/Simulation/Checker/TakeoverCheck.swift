@@ -7,12 +7,12 @@ import Topology
 
 /// Checks that a single active consumer is not replaced because of a short pause of its node.
 struct TakeoverCheck {
-    private struct View: Hashable {
+    private struct ObserverPeerPair: Hashable {
         var observer: NodeID
         var peer: NodeID
     }
 
-    private var silentSince: [View: Instant] = [:]
+    private var silentSince: [ObserverPeerPair: Instant] = [:]
     /// The last time at which some node had reason to treat each node as failed.
     private var failedAt: [NodeID: Instant] = [:]
     /// The peers that each node considered down at its last tick; nil if all of its peers have to be examined.
@@ -30,14 +30,14 @@ struct TakeoverCheck {
         for peer in peers {
             let isUp = process.shard.isUp(peer)
             if isUp && silentSince.isEmpty { continue }
-            let view = View(observer: process.node, peer: peer)
+            let view = ObserverPeerPair(observer: process.node, peer: peer)
             let since = silentSince[view] ?? process.now
             silentSince[view] = isUp ? nil : since
             if (process.now - since).nanoseconds >= limit || process.shard.hasEnded(peer)
                 || !isUp && !process.shard.topology.isEnabled(.fencedDeletions)
             {
                 failedAt[peer] = process.now
-            } else if case .suspected(let reason) = process.liveness.status(of: peer), reason.isEnd {
+            } else if case .suspected(let reason) = process.liveness.status(of: peer), reason.indicatesExit {
                 failedAt[peer] = process.now
             }
         }

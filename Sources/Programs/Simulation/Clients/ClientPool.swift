@@ -10,13 +10,13 @@ final class ClientPool {
     var simulation: Simulation { process.simulation }
     var random: SeededRandom
     private var connections: [SimulatedConnection] = []
-    private var ownConnections: [SimulatedConnection] = []
+    private var dedicatedConnections: [SimulatedConnection] = []
     private var connectionClients: [any SimulatedConnectionClient] = []
     private var workloads: [QueueWorkload] = []
     private var movers: [QueueMover] = []
     private var adminChannel: SimulatedChannel?
     /// The number of unanswered requests for queue counts.
-    private var openCounts = 0
+    private var pendingCountRequests = 0
     private var ticks: UInt64 = 0
 
     static let temporaryQueue = "passing"
@@ -34,7 +34,7 @@ final class ClientPool {
 
     /// Ends the clients of a crashed process. They still read the bytes that it had sent.
     func crash() {
-        for connection in connections + ownConnections {
+        for connection in connections + dedicatedConnections {
             connection.socket.read()
             connection.leave()
         }
@@ -47,18 +47,18 @@ final class ClientPool {
     }
 
     var isSettled: Bool {
-        openCounts == 0 && adminChannel?.isSettled ?? true && workloads.allSatisfy(\.isSettled)
+        pendingCountRequests == 0 && adminChannel?.isSettled ?? true && workloads.allSatisfy(\.isSettled)
             && movers.allSatisfy(\.isSettled) && connections.allSatisfy(\.isConfirmed)
             && connectionClients.allSatisfy(\.isSettled)
     }
     var unsettled: String {
-        let counts = openCounts > 0 ? ["\(openCounts) counts"] : []
+        let counts = pendingCountRequests > 0 ? ["\(pendingCountRequests) counts"] : []
         let changes = adminChannel?.isSettled ?? true ? [] : ["a change of the metadata"]
-        let held = connections.contains(where: \.socket.isBlocked) ? ["a connection is not read"] : []
+        let blockedNotes = connections.contains(where: \.socket.isBlocked) ? ["a connection is not read"] : []
         let publishers = connections.allSatisfy(\.isConfirmed) ? [] : ["a publisher to a new queue"]
         let closing = connectionClients.allSatisfy(\.isSettled) ? [] : ["a connection does not finish closing"]
-        let own = workloads.filter { !$0.isSettled }.map(\.description)
-        return (held + counts + changes + publishers + closing + own).joined(separator: ", ")
+        let unsettledWorkloads = workloads.filter { !$0.isSettled }.map(\.description)
+        return (blockedNotes + counts + changes + publishers + closing + unsettledWorkloads).joined(separator: ", ")
     }
     var unsettledGroup: GroupID? { workloads.first { !$0.isSettled }?.queue.group }
     var isIdle: Bool {
@@ -87,9 +87,9 @@ final class ClientPool {
     /// A connection that no other client uses; nil before the node serves clients.
     func openConnection(vhost: String = "/") -> SimulatedConnection? {
         guard let socket = openSocket() else { return nil }
-        ownConnections.removeAll { !$0.socket.isConnected }
-        ownConnections.append(SimulatedConnection(socket, vhost: vhost))
-        return ownConnections.last
+        dedicatedConnections.removeAll { !$0.socket.isConnected }
+        dedicatedConnections.append(SimulatedConnection(socket, vhost: vhost))
+        return dedicatedConnections.last
     }
 
     /// A new socket for a client of another protocol; nil before the node serves clients.
@@ -132,13 +132,13 @@ final class ClientPool {
         guard let queue = random.element(of: queues) else { return }
         simulation.countOperation()
         if simulation.plan.isMoved(queue.name) { move(queue) }
-        let present = workloads.filter { $0.isOpen && $0.queue.group == queue.group }
-        if present.count < workloadsPerQueue {
+        let existing = workloads.filter { $0.isOpen && $0.queue.group == queue.group }
+        if existing.count < workloadsPerQueue {
             open(queue)
         } else if random.next(below: 1_000) < simulation.plan.reads {
             readCounts(of: queue)
         } else {
-            random.pick(from: present).operate()
+            random.pick(from: existing).operate()
         }
     }
 
@@ -187,9 +187,9 @@ final class ClientPool {
 
     func readCounts(of queue: QueueRecord) {
         let since = simulation.queueChecker.applied(of: queue.group)
-        openCounts += 1
+        pendingCountRequests += 1
         process.broker.anyLoop().gateway.queues.counts(of: queue) { [unowned self] answer in
-            openCounts -= 1
+            pendingCountRequests -= 1
             guard case .counts(let counts) = answer else { return }
             simulation.queueChecker.read(queue.group, since: since, ready: counts.ready, held: counts.unacknowledged)
         }
@@ -202,8 +202,8 @@ final class ClientPool {
                 move(queue)
                 continue
             }
-            let present = workloads.first { $0.isOpen && $0.queue.group == queue.group }
-            (present ?? open(queue))?.drain()
+            let existing = workloads.first { $0.isOpen && $0.queue.group == queue.group }
+            (existing ?? open(queue))?.drain()
         }
     }
 
@@ -240,12 +240,12 @@ final class ClientPool {
         guard simulation.hasFaults, simulation.options.scenario == nil, random.oneIn(20) else { return }
         // One queue is declared and deleted repeatedly, so that Raft groups are created and removed under faults.
         if topology.queue(ClientPool.temporaryQueue) != nil {
-            adminChannel.ask(.queueDelete(QueueDelete(queue: ClientPool.temporaryQueue)))
+            adminChannel.sendRequest(.queueDelete(QueueDelete(queue: ClientPool.temporaryQueue)))
         } else if process.shard.topologyApplied.rawValue % 2 == 0 {
             declare(ClientPool.temporaryQueue, [:], adminChannel)
         } else {
             // A transient queue has a replica on this node only.
-            adminChannel.ask(.queueDeclare(QueueDeclare(queue: ClientPool.temporaryQueue, autoDelete: true)))
+            adminChannel.sendRequest(.queueDeclare(QueueDeclare(queue: ClientPool.temporaryQueue, autoDelete: true)))
         }
         simulation.countOperation()
     }
@@ -253,9 +253,9 @@ final class ClientPool {
     /// Declares the dead-letter exchange and its queue, before any queue that uses them.
     private func declareDeadLetterQueue(_ adminChannel: SimulatedChannel) {
         let name = QueueProfile.deadLetters
-        adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true)))
+        adminChannel.sendRequest(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true)))
         declare(name, QueueProfile.plain.arguments, adminChannel)
-        adminChannel.ask(.queueBind(QueueBind(queue: name, exchange: name)))
+        adminChannel.sendRequest(.queueBind(QueueBind(queue: name, exchange: name)))
     }
 
     /// Whether this node knows both bindings of `pair`. An unreachable node may route by outdated bindings.
@@ -263,9 +263,9 @@ final class ClientPool {
 
     private func bindPair(_ adminChannel: SimulatedChannel) {
         let name = ClientPool.pair
-        adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true)))
-        adminChannel.ask(.queueBind(QueueBind(queue: "q1", exchange: name)))
-        adminChannel.ask(.queueBind(QueueBind(queue: "q2", exchange: name)))
+        adminChannel.sendRequest(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true)))
+        adminChannel.sendRequest(.queueBind(QueueBind(queue: "q1", exchange: name)))
+        adminChannel.sendRequest(.queueBind(QueueBind(queue: "q2", exchange: name)))
     }
 
     private func declare(_ name: String, _ arguments: FieldTable, _ adminChannel: SimulatedChannel) {
@@ -273,7 +273,7 @@ final class ClientPool {
         if let replicas = simulation.plan.replicaCount(of: name) {
             arguments["x-quorum-initial-group-size"] = .int64(Int64(replicas))
         }
-        adminChannel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
+        adminChannel.sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         simulation.countOperation()
     }
 }

@@ -15,7 +15,7 @@ final class SimulatedAMQPClient: SimulatedClient {
     init(_ channel: SimulatedChannel) {
         self.channel = channel
         channel.onMethod = { [self] in receive($0) }
-        channel.ask(.confirmSelect(ConfirmSelect()))
+        channel.sendRequest(.confirmSelect(ConfirmSelect()))
     }
 
     var isOpen: Bool { channel.isOpen }
@@ -47,30 +47,30 @@ final class SimulatedAMQPClient: SimulatedClient {
 
     func subscribe(_ consumer: SimulatedConsumer, to queue: String) {
         if consumer.isAutoAck { autoAckConsumers.insert(consumer.tag) }
-        channel.ask(.basicQos(BasicQos(prefetchCount: UInt16(consumer.prefetch))))
+        channel.sendRequest(.basicQos(BasicQos(prefetchCount: UInt16(consumer.prefetch))))
         let arguments: FieldTable = consumer.hasPriority ? ["x-priority": .int32(1)] : [:]
         let consume = BasicConsume(
             queue: queue, consumerTag: consumer.tag, noAck: consumer.isAutoAck, exclusive: consumer.isExclusive,
             arguments: arguments)
-        channel.ask(.basicConsume(consume))
+        channel.sendRequest(.basicConsume(consume))
     }
 
     func unsubscribe(_ consumer: SimulatedConsumer) {
-        channel.ask(.basicCancel(BasicCancel(consumerTag: consumer.tag)))
+        channel.sendRequest(.basicCancel(BasicCancel(consumerTag: consumer.tag)))
     }
 
     func settle(_ tag: UInt64, as settlement: ClientSettlement, isCumulative: Bool) -> [UInt64] {
         // `basic.reject` cannot be cumulative.
         let multiple = isCumulative && settlement != .fail
-        let settled = unsettled.filter { $0 == tag || multiple && $0 < tag }
-        unsettled.removeAll(where: settled.contains)
+        let settledTags = unsettled.filter { $0 == tag || multiple && $0 < tag }
+        unsettled.removeAll(where: settledTags.contains)
         switch settlement {
         case .acknowledge: channel.send(.basicAck(BasicAck(deliveryTag: tag, multiple: multiple)))
         case .fail: channel.send(.basicReject(BasicReject(deliveryTag: tag, requeue: true)))
         case .requeue, .discard:
             channel.send(.basicNack(BasicNack(deliveryTag: tag, multiple: multiple, requeue: settlement == .requeue)))
         }
-        return settled
+        return settledTags
     }
 
     func close(_ done: @escaping () -> Void) { channel.close(done) }
@@ -79,7 +79,7 @@ final class SimulatedAMQPClient: SimulatedClient {
 
     /// Asks for one message. `received` is not called if the queue is empty.
     func get(from queue: String, isAutoAck: Bool, _ received: @escaping (IncomingMessage) -> Void) {
-        channel.ask(.basicGet(BasicGet(queue: queue, noAck: isAutoAck))) { [self] incoming in
+        channel.sendRequest(.basicGet(BasicGet(queue: queue, noAck: isAutoAck))) { [self] incoming in
             guard case .basicGetOk(let get) = incoming.method else { return }
             if !isAutoAck { unsettled.append(get.deliveryTag) }
             received(IncomingMessage(tag: get.deliveryTag, isRedelivered: get.redelivered, body: incoming.body))
@@ -87,17 +87,17 @@ final class SimulatedAMQPClient: SimulatedClient {
     }
 
     func setChannelPrefetch(_ count: Int) {
-        channel.ask(.basicQos(BasicQos(prefetchCount: UInt16(count), global: true)))
+        channel.sendRequest(.basicQos(BasicQos(prefetchCount: UInt16(count), global: true)))
     }
 
-    func purge(_ queue: String) { channel.ask(.queuePurge(QueuePurge(queue: queue))) }
+    func purge(_ queue: String) { channel.sendRequest(.queuePurge(QueuePurge(queue: queue))) }
 
     // MARK: Receiving
 
     private func receive(_ incoming: ReceivedMethod) {
         switch incoming.method {
-        case .basicAck(let ack): answer(ack.deliveryTag, multiple: ack.multiple, isStored: true)
-        case .basicNack(let nack): answer(nack.deliveryTag, multiple: nack.multiple, isStored: false)
+        case .basicAck(let ack): handleConfirm(ack.deliveryTag, multiple: ack.multiple, isStored: true)
+        case .basicNack(let nack): handleConfirm(nack.deliveryTag, multiple: nack.multiple, isStored: false)
         case .basicReturn: onEvent(.returned)
         case .basicDeliver(let deliver):
             if !autoAckConsumers.contains(deliver.consumerTag) { unsettled.append(deliver.deliveryTag) }
@@ -117,7 +117,7 @@ final class SimulatedAMQPClient: SimulatedClient {
         }
     }
 
-    private func answer(_ tag: UInt64, multiple: Bool, isStored: Bool) {
+    private func handleConfirm(_ tag: UInt64, multiple: Bool, isStored: Bool) {
         func isAnswered(_ publish: (tag: UInt64, message: UInt64)) -> Bool {
             publish.tag == tag || multiple && publish.tag < tag
         }

@@ -14,9 +14,9 @@ final class SimulatedChannel {
     let number: UInt16
     private(set) var isOpen = true
     /// The unanswered requests, in order.
-    private var requests = Ring<(asked: Method, answer: (ReceivedMethod) -> Void)>()
+    private var requests = Ring<(request: Method, answer: (ReceivedMethod) -> Void)>()
     /// The method whose content frames are still arriving, and the size of its body.
-    private var pending: (incoming: ReceivedMethod, size: Int)?
+    private var pendingContent: (incoming: ReceivedMethod, size: Int)?
     private var body = ByteWriter()
     /// Whether a publisher other than a `QueueWorkload` is waiting for confirms.
     var isAwaitingConfirms = false
@@ -31,14 +31,14 @@ final class SimulatedChannel {
     var process: SimulatedProcess { connection.process }
     var vhost: String { connection.vhost }
     var isSettled: Bool { requests.isEmpty }
-    var pendingRequest: String? { requests.first?.asked.name }
+    var pendingRequest: String? { requests.first?.request.name }
 
     func send(_ method: Method) {
         if isOpen { connection.send(method, channel: number) }
     }
 
     /// Sends a request. `answer` is never called if the channel ends first.
-    func ask(_ method: Method, _ answer: @escaping (ReceivedMethod) -> Void = { _ in }) {
+    func sendRequest(_ method: Method, _ answer: @escaping (ReceivedMethod) -> Void = { _ in }) {
         guard isOpen else { return }
         requests.append((method, answer))
         send(method)
@@ -55,7 +55,7 @@ final class SimulatedChannel {
 
     /// Closes the channel gracefully. Everything that the broker sends before `close-ok` is still received.
     func close(_ done: @escaping () -> Void) {
-        ask(.channelClose(ChannelClose(replyCode: 200, replyText: "", classID: 0, methodID: 0))) { [self] _ in
+        sendRequest(.channelClose(ChannelClose(replyCode: 200, replyText: "", classID: 0, methodID: 0))) { [self] _ in
             end()
             done()
         }
@@ -77,9 +77,9 @@ final class SimulatedChannel {
         case .header:
             let header = try ContentHeader(payload: payload)
             let properties = try BasicProperties(decoding: header.properties)
-            pending?.incoming.headers = properties.headers
-            pending?.incoming.replyTo = properties.replyTo
-            pending?.size = Int(header.bodySize)
+            pendingContent?.incoming.headers = properties.headers
+            pendingContent?.incoming.replyTo = properties.replyTo
+            pendingContent?.size = Int(header.bodySize)
             finishContent()
         case .body:
             body.write(payload)
@@ -89,25 +89,25 @@ final class SimulatedChannel {
     }
 
     private func finishContent() {
-        guard var incoming = pending?.incoming, body.count == pending?.size else { return }
-        pending = nil
+        guard var incoming = pendingContent?.incoming, body.count == pendingContent?.size else { return }
+        pendingContent = nil
         incoming.body = body.take()
-        report(incoming)
+        dispatch(incoming)
     }
 
     private func receive(_ incoming: ReceivedMethod) {
         switch incoming.method {
-        case .basicDeliver, .basicGetOk, .basicReturn: pending = (incoming, -1)
+        case .basicDeliver, .basicGetOk, .basicReturn: pendingContent = (incoming, -1)
         case .channelClose:
             let handler = onMethod
             send(.channelCloseOk(ChannelCloseOk()))
             end()
             handler(incoming)
-        default: report(incoming)
+        default: dispatch(incoming)
         }
     }
 
-    private func report(_ incoming: ReceivedMethod) {
+    private func dispatch(_ incoming: ReceivedMethod) {
         switch incoming.method {
         case .basicDeliver, .basicReturn, .basicAck, .basicNack, .basicCancel: onMethod(incoming)
         default: requests.popFirst()?.answer(incoming)

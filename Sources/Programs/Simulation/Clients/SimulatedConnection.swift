@@ -50,7 +50,7 @@ final class SimulatedConnection {
         lastChannel += 1
         let channel = SimulatedChannel(self, number: lastChannel)
         channels.append(channel)
-        channel.ask(.channelOpen(ChannelOpen()))
+        channel.sendRequest(.channelOpen(ChannelOpen()))
         return channel
     }
 

@@ -47,14 +47,14 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
         random = SeededRandom(seed: seed)
         gateway = adapter.gatewayConnection
         socket.onRead = { [weak self] in self?.decode($0) }
-        let offered = STOMPVersion.allCases.prefix(1 + Int(random.next(below: 3)))
-        parser.version = offered.last ?? .v1_0
-        let accepted = version == .v1_0 ? nil : offered.map(\.rawValue).joined(separator: ",")
+        let offeredVersions = STOMPVersion.allCases.prefix(1 + Int(random.next(below: 3)))
+        parser.version = offeredVersions.last ?? .v1_0
+        let acceptVersionHeader = version == .v1_0 ? nil : offeredVersions.map(\.rawValue).joined(separator: ",")
         let heartbeat = version != .v1_0 && random.oneIn(2) ? "0,1000" : nil
         send(
             .connect,
             [
-                ("accept-version", accepted), ("host", "/"), ("login", "guest"), ("passcode", "guest"),
+                ("accept-version", acceptVersionHeader), ("host", "/"), ("login", "guest"), ("passcode", "guest"),
                 ("heart-beat", heartbeat),
             ])
     }
@@ -132,19 +132,19 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
             state = .disconnecting(done: done)
             return request(.disconnect, [])
         }
-        leave()
+        closeSocket()
         done()
     }
 
     /// Reads what the broker has written, because it may have settled those deliveries, and closes the socket.
-    private func leave() {
+    private func closeSocket() {
         socket.read()
         state = .ended
         socket.disconnect()
     }
 
     func crash() {
-        leave()
+        closeSocket()
         gateway.adapter?.shutDown("the process has died")
         gateway.disconnected()
     }

@@ -24,13 +24,13 @@ final class SimulatedSocket: ConnectionTransport {
     var onClose: () -> Void = {}
 
     /// The number of unread bytes at which the broker is told to stop writing.
-    private static let window = 1 << 10
+    private static let writeHighWater = 1 << 10
 
     init(_ process: SimulatedProcess, readDelay: Interval) {
         self.process = process
-        let chosen = process.broker.anyLoop()
-        loop = chosen.gateway
-        executor = chosen.executor
+        let chosenLoop = process.broker.anyLoop()
+        loop = chosenLoop.gateway
+        executor = chosenLoop.executor
         self.readDelay = readDelay
     }
 
@@ -45,9 +45,9 @@ final class SimulatedSocket: ConnectionTransport {
     @discardableResult func connect<Adapter: ProtocolAdapter>(to kind: Adapter.Type, port: Int) -> Adapter? {
         let endpoints = ConnectionEndpoints(
             peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: port, isLoopback: true)
-        let accepted = loop.accept(kind, transport: self, endpoints: endpoints)
-        adapter = accepted
-        return accepted
+        let acceptedAdapter = loop.accept(kind, transport: self, endpoints: endpoints)
+        adapter = acceptedAdapter
+        return acceptedAdapter
     }
 
     func disconnect() {
@@ -81,8 +81,8 @@ final class SimulatedSocket: ConnectionTransport {
         guard executor.isRunning else { return executor.run { [weak self] in self?.flush() } }
         let bytes = output.take()
         process.broker.resources.noteRead(of: bytes.count)
-        let taken = bytes.withUnsafeBytes { adapter.receive($0) }
-        if taken != bytes.count {
+        let consumedCount = bytes.withUnsafeBytes { adapter.receive($0) }
+        if consumedCount != bytes.count {
             process.simulation.fail("frames", "\(process.node) did not consume a complete frame")
         }
         process.setNeedsFlush()
@@ -113,7 +113,7 @@ final class SimulatedSocket: ConnectionTransport {
     }
 
     var waitingBytes: Int { input.count }
-    var isWritable: Bool { input.count < SimulatedSocket.window }
+    var isWritable: Bool { input.count < SimulatedSocket.writeHighWater }
 
     func setReading(_ isOn: Bool) {
         isBrokerReading = isOn

@@ -12,7 +12,7 @@ final class Scheduler {
     /// The work of an event. A process's action runs only while the process is alive and its thread is not paused.
     private struct Action {
         var process: SimulatedProcess?
-        var strand = SimulatedProcess.Strand.loop
+        var threadKind = SimulatedProcess.ThreadKind.loop
         var run: () -> Void
     }
 
@@ -29,9 +29,9 @@ final class Scheduler {
     func at(_ time: Instant, _ action: @escaping () -> Void) { add(Action(run: action), at: time) }
 
     func at(
-        _ time: Instant, _ strand: SimulatedProcess.Strand, of process: SimulatedProcess,
+        _ time: Instant, _ threadKind: SimulatedProcess.ThreadKind, of process: SimulatedProcess,
         _ action: @escaping () -> Void
-    ) { add(Action(process: process, strand: strand, run: action), at: time) }
+    ) { add(Action(process: process, threadKind: threadKind, run: action), at: time) }
 
     private func add(_ action: Action, at time: Instant) {
         sequence += 1
@@ -64,14 +64,14 @@ final class Scheduler {
         let last = heap.removeLast()
         if !heap.isEmpty {
             heap[0] = last
-            sink()
+            siftDown()
         }
         now = Instant(nanoseconds: first.time)
         count += 1
         let action = actions[first.slot].take()
         freeSlots.append(first.slot)
         guard let action else { return true }
-        if let process = action.process { process.enter(action.strand, action.run) } else { action.run() }
+        if let process = action.process { process.enter(action.threadKind, action.run) } else { action.run() }
         return true
     }
 
@@ -85,16 +85,16 @@ final class Scheduler {
         (heap[a].time, heap[a].sequence) < (heap[b].time, heap[b].sequence)
     }
 
-    private func sink() {
+    private func siftDown() {
         var parent = 0
         while true {
-            var least = parent
-            for child in 2 * parent + 1...2 * parent + 2 where child < heap.count && precedes(child, least) {
-                least = child
+            var earliest = parent
+            for child in 2 * parent + 1...2 * parent + 2 where child < heap.count && precedes(child, earliest) {
+                earliest = child
             }
-            if least == parent { return }
-            heap.swapAt(parent, least)
-            parent = least
+            if earliest == parent { return }
+            heap.swapAt(parent, earliest)
+            parent = earliest
         }
     }
 }

@@ -49,14 +49,14 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     func create(_ name: String) throws(DiskFailure) -> File {
         try countChange("create")
         guard names[name] == nil else { throw .system(errno: 17, operation: "create", file: name) }
-        guard space > 0 else { throw .noSpace }
+        guard freeBytes > 0 else { throw .noSpace }
         files.append(VirtualFile())
         change(.created(name, files.count - 1))
         return File(number: files.count - 1)
     }
 
     func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool {
-        guard count - files[file.number].bytes.count <= space else { throw .noSpace }
+        guard count - files[file.number].bytes.count <= freeBytes else { throw .noSpace }
         files[file.number].prepare(0..<count)
         return true
     }
@@ -84,10 +84,10 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         guard count > 0 else { return }
         try countChange("write")
         if skipsEqualWrites, matchesCache(file, at: offset, parts) { return }
-        guard offset + count - files[file.number].bytes.count <= space else {
+        guard offset + count - files[file.number].bytes.count <= freeBytes else {
             // What fits is written, as a file system does it.
-            let fitting = files[file.number].bytes.count + space - offset
-            let bytes = parts.flatMap { $0.toArray() }.prefix(max(0, fitting))
+            let fittingCount = files[file.number].bytes.count + freeBytes - offset
+            let bytes = parts.flatMap { $0.toArray() }.prefix(max(0, fittingCount))
             if !bytes.isEmpty { put([Bytes(Array(bytes))], count: bytes.count, in: file, at: offset) }
             throw .noSpace
         }
@@ -136,7 +136,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     func link(_ name: String, as newName: String) throws(DiskFailure) {
         try countChange("link")
         guard names[newName] == nil else { throw .system(errno: 17, operation: "link", file: newName) }
-        guard space > 0 else { throw .noSpace }
+        guard freeBytes > 0 else { throw .noSpace }
         change(.created(newName, try open(name).number))
     }
 
@@ -165,7 +165,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
             onPowerLoss()
         }
         guard !isOff else { throw .system(errno: 5, operation: operation, file: "") }
-        if let left = changesLeft { changesLeft = left - 1 }
+        if let remaining = changesLeft { changesLeft = remaining - 1 }
     }
 
     private func change(_ change: DirectoryChange) {
@@ -185,7 +185,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         }
     }
 
-    private var space: Int {
+    private var freeBytes: Int {
         guard let capacity else { return .max }
         return max(0, capacity - Set(names.values).reduce(0) { $0 + files[$1].bytes.count })
     }
@@ -219,7 +219,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         return copy
     }
 
-    var isFull: Bool { space == 0 }
+    var isFull: Bool { freeBytes == 0 }
 
     func fill(leaving count: Int) {
         capacity = Set(names.values).reduce(count) { $0 + files[$1].bytes.count }
@@ -247,14 +247,14 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         var loss = Loss()
         for number in files.indices { loss.sectors += files[number].crash(&random) }
         // A journal makes directory changes durable in order.
-        let kept = changes.isEmpty ? 0 : Int(random.next(below: UInt64(changes.count) + 1))
-        loss.directoryChanges = changes.count - kept
-        for change in changes[..<kept] { VirtualDisk.apply(change, to: &durableNames) }
+        let survivingChangeCount = changes.isEmpty ? 0 : Int(random.next(below: UInt64(changes.count) + 1))
+        loss.directoryChanges = changes.count - survivingChangeCount
+        for change in changes[..<survivingChangeCount] { VirtualDisk.apply(change, to: &durableNames) }
         names = durableNames
         changes = []
         // Files without a directory entry are freed.
-        let named = Set(names.values)
-        for number in files.indices where !named.contains(number) { files[number] = VirtualFile() }
+        let linkedFiles = Set(names.values)
+        for number in files.indices where !linkedFiles.contains(number) { files[number] = VirtualFile() }
         return loss
     }
 
@@ -271,9 +271,9 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     }
 
     /// Overwrites bytes in the page cache and on the medium, without growing the file.
-    func overwrite(_ bytes: [UInt8], on file: File, at offset: Int, except spared: Range<Int>? = nil) {
+    func overwrite(_ bytes: [UInt8], on file: File, at offset: Int, except sparedRange: Range<Int>? = nil) {
         for (position, byte) in zip(offset..., bytes) where position < files[file.number].bytes.count {
-            if spared?.contains(position) ?? false { continue }
+            if sparedRange?.contains(position) ?? false { continue }
             files[file.number].bytes[position] = byte
         }
     }
@@ -298,13 +298,13 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     }
 
     /// Runs `body` without transient read errors or power failure, for inspections from outside the cluster.
-    func observed<T>(_ body: () -> T) -> T {
-        let left = readErrorsLeft
+    func withoutTransientFaults<T>(_ body: () -> T) -> T {
+        let remaining = readErrorsLeft
         let wasOff = isOff
         readErrorsLeft = 0
         isOff = false
         defer {
-            readErrorsLeft = left
+            readErrorsLeft = remaining
             isOff = wasOff
         }
         return body()

@@ -4,9 +4,9 @@ import Primitives
 struct VirtualFile {
     private struct DirtySector {
         /// The sector's durable contents, which are shorter if the file ended within it.
-        var before: [UInt8]
+        var durableBytes: [UInt8]
         /// After a failed sync the sector counts as clean, so no later sync writes it.
-        var isForgotten = false
+        var isMarkedCleanUnsynced = false
     }
 
     var bytes: [UInt8] = []
@@ -36,17 +36,17 @@ struct VirtualFile {
             // The device remaps a bad sector when it is written.
             if !unreadable.isEmpty { unreadable.remove(number) }
             guard dirty[number] == nil else {
-                dirty[number]?.isForgotten = false
+                dirty[number]?.isMarkedCleanUnsynced = false
                 continue
             }
             let end = min(number * size + size, durableLength)
-            dirty[number] = DirtySector(before: number * size < end ? Array(bytes[number * size..<end]) : [])
+            dirty[number] = DirtySector(durableBytes: number * size < end ? Array(bytes[number * size..<end]) : [])
         }
     }
 
     mutating func sync() {
-        if dirty.values.contains(where: \.isForgotten) {
-            dirty = dirty.filter { $0.value.isForgotten }
+        if dirty.values.contains(where: \.isMarkedCleanUnsynced) {
+            dirty = dirty.filter { $0.value.isMarkedCleanUnsynced }
         } else {
             dirty.removeAll(keepingCapacity: true)
         }
@@ -55,43 +55,43 @@ struct VirtualFile {
 
     /// As on Linux, pages whose sync failed count as clean and stay readable, but are lost at the next power failure.
     mutating func failSync() {
-        for number in dirty.keys { dirty[number]?.isForgotten = true }
+        for number in dirty.keys { dirty[number]?.isMarkedCleanUnsynced = true }
     }
 
     mutating func unsync(_ range: Range<Int>) {
-        for number in VirtualFile.sectors(range) { dirty[number] = DirtySector(before: []) }
+        for number in VirtualFile.sectors(range) { dirty[number] = DirtySector(durableBytes: []) }
     }
 
     /// Simulates a power failure, and returns how many sectors were lost or torn.
     mutating func crash(_ random: inout SeededRandom) -> Int {
         guard !dirty.isEmpty || durableLength != bytes.count else { return 0 }
         let size = VirtualDisk.sector
-        var lost = 0
-        var longest = durableLength
+        var lostSectors = 0
+        var survivingLength = durableLength
         for number in dirty.keys.sorted() {
             let start = number * size
             let end = min(start + size, bytes.count)
             guard start < end, let sector = dirty[number] else { continue }
-            let kept: Int
+            let keptBytes: Int
             switch random.next(below: 3) {
-            case _ where sector.isForgotten: kept = 0
-            case 0: kept = 0
-            case 1: kept = end - start
-            default: kept = Int(random.next(below: UInt64(end - start) + 1))
+            case _ where sector.isMarkedCleanUnsynced: keptBytes = 0
+            case 0: keptBytes = 0
+            case 1: keptBytes = end - start
+            default: keptBytes = Int(random.next(below: UInt64(end - start) + 1))
             }
-            if kept < end - start { lost += 1 }
-            for index in start + kept..<end {
-                bytes[index] = index - start < sector.before.count ? sector.before[index - start] : 0
+            if keptBytes < end - start { lostSectors += 1 }
+            for index in start + keptBytes..<end {
+                bytes[index] = index - start < sector.durableBytes.count ? sector.durableBytes[index - start] : 0
             }
-            if kept > 0 { longest = max(longest, start + kept) }
+            if keptBytes > 0 { survivingLength = max(survivingLength, start + keptBytes) }
         }
         // The length is stored separately, so it may lie anywhere between the surviving data and the cached end.
-        let excess = bytes.count - longest
+        let excess = bytes.count - survivingLength
         if excess > 0 && random.oneIn(2) {
             bytes.removeLast(random.oneIn(2) ? excess : Int(random.next(below: UInt64(excess) + 1)))
         }
         dirty = [:]
         durableLength = bytes.count
-        return lost
+        return lostSectors
     }
 }

@@ -14,7 +14,7 @@ final class VirtualNetwork {
     /// The number of active faults that prevent data connections, for each pair of nodes.
     private var dataLinkPartitions: [Int]
     private var slowness: [UInt64]
-    private var disturbances: [Instant]
+    private var disturbedUntil: [Instant]
     private var random: SeededRandom
 
     init(_ simulation: Simulation, size: Int, random: SeededRandom) {
@@ -25,7 +25,7 @@ final class VirtualNetwork {
         cuts = Array(repeating: 0, count: size * size)
         dataLinkPartitions = cuts
         slowness = Array(repeating: 1, count: size * size)
-        disturbances = Array(repeating: .zero, count: size * size)
+        disturbedUntil = Array(repeating: .zero, count: size * size)
     }
 
     private func pairIndex(_ from: NodeID, _ to: NodeID) -> Int {
@@ -182,7 +182,7 @@ final class VirtualNetwork {
     func reset(_ a: NodeID, _ b: NodeID) {
         guard let link = peerLinks[pair(a, b)], !link.isBroken else { return }
         let isReset = random.oneIn(2)
-        abandon(link)
+        markBroken(link)
         for end in 0...1 { notify(link, end, isReset: isReset) }
     }
 
@@ -217,7 +217,7 @@ final class VirtualNetwork {
         }
     }
 
-    private func abandon(_ link: VirtualPeerLink) {
+    private func markBroken(_ link: VirtualPeerLink) {
         link.isBroken = true
         for end in 0...1 {
             link.deliversLeftovers[end] = random.oneIn(2)
@@ -228,7 +228,7 @@ final class VirtualNetwork {
     /// Closes one end of a peer link, and notifies the other end once it is reachable.
     func close(_ link: VirtualPeerLink, by end: Int) {
         link.ends[end].peerLinkDown(link)
-        if !link.isBroken { abandon(link) }
+        if !link.isBroken { markBroken(link) }
         notify(link, 1 - end, isReset: false)
     }
 
@@ -257,7 +257,7 @@ final class VirtualNetwork {
         for other in 1...UInt16(size) where NodeID(other) != process.node {
             guard let link = peerLinks[pair(process.node, NodeID(other))], link.ends.contains(where: { $0 === process })
             else { continue }
-            if !link.isBroken { abandon(link) }
+            if !link.isBroken { markBroken(link) }
             let end = 1 - link.end(of: process)
             link.isClosed[1 - end] = true
             if !isPowerLoss { notify(link, end, isReset: true) }
@@ -275,7 +275,7 @@ final class VirtualNetwork {
     private func disturbed(_ a: NodeID, _ b: NodeID) {
         let heartbeat = simulation.process(a)?.heartbeats.outbound[b]?.lastArrival ?? .zero
         let message = peerLinks[pair(a, b)]?.lastArrival.max() ?? .zero
-        disturbances[pair(a, b)] = max(disturbances[pair(a, b)], simulation.now, heartbeat, message)
+        disturbedUntil[pair(a, b)] = max(disturbedUntil[pair(a, b)], simulation.now, heartbeat, message)
     }
 
     /// Whether two nodes have been connected since `start`, without a network fault between them.
@@ -283,7 +283,7 @@ final class VirtualNetwork {
         guard let link = peerLinks[pair(a, b)], link.isUsable, link.isUp[0], link.isUp[1], !isCut(a, b), !isCut(b, a),
             slowness[pairIndex(a, b)] == 1, slowness[pairIndex(b, a)] == 1
         else { return false }
-        return link.began <= start && disturbances[pair(a, b)] <= start
+        return link.began <= start && disturbedUntil[pair(a, b)] <= start
     }
 
     func heal(_ from: NodeID, _ to: NodeID) {

@@ -4,9 +4,9 @@ import Primitives
 /// A node's removable disk, with the simulator's knowledge of its contents.
 struct Volume {
     var disk = VirtualDisk()
-    var atlas = FaultAtlas()
+    var atlas = FaultAtlas()  // Where the log's frames are on the disk, and which of them are damaged.
     /// The ID of the data directory; nil before the first start.
-    var store: StoreID?
+    var directoryID: StoreID?
     var incarnation = Incarnation(0)
     var wasDamaged = false
     /// Whether the log has lost records that cannot be identified.
@@ -15,7 +15,7 @@ struct Volume {
     var damagedIdentities: Set<VirtualDisk.File> = []
     /// The lowest incarnation for the next start, which a server keeps in `NextStart`.
     var minimumIncarnation = Incarnation(1)
-    /// Whether the files were copied from another disk, which a server detects by its `DirectoryStamp`.
+    /// Whether the files were copied from another disk, which a server detects by its `CopyDetectionStamp`.
     var isCopy = false
     /// Whether `warren recover` has run since the last start.
     var isTrusted = false

@@ -4,11 +4,11 @@ import Replication
 /// The nodes' wall clocks, and the bound that they put on the timestamps of entries.
 final class WallClocks {
     /// The start of the simulation, in milliseconds since 1970.
-    private static let begin: UInt64 = 1_800_000_000_000
+    private static let startTime: UInt64 = 1_800_000_000_000
     /// The most milliseconds by which a clock may be behind.
     static let slowness: UInt64 = 3_600_000
     /// The time of the slowest possible clock at the start.
-    static let epoch = begin - slowness
+    static let epoch = startTime - slowness
 
     private let scheduler: Scheduler
     /// How far each node's clock is ahead of the slowest possible clock.
@@ -49,10 +49,10 @@ final class WallClocks {
     func trustClock(of node: NodeID) { trustedSkew = max(trustedSkew, skews[Int(node.rawValue) - 1]) }
 
     private func noteSkews() {
-        var reported = skews
+        var reportedSkews = skews
         for (node, skew) in previousSkews {
-            reported[Int(node.rawValue) - 1] = max(reported[Int(node.rawValue) - 1], skew)
+            reportedSkews[Int(node.rawValue) - 1] = max(reportedSkews[Int(node.rawValue) - 1], skew)
         }
-        trustedSkew = max(trustedSkew, reported.sorted().dropLast().last ?? .max)
+        trustedSkew = max(trustedSkew, reportedSkews.sorted().dropLast().last ?? .max)
     }
 }

@@ -19,17 +19,17 @@ final class DirectoryFaults: SimulationComponent {
     private(set) var unmounted: [NodeID: Volume] = [:]
     var copies: [NodeID: OldCopy] = [:]
     /// The nodes that run on a rolled-back disk and have not been refused or admitted since.
-    var undetected: Set<NodeID> = []
+    var undetectedRollbacks: Set<NodeID> = []
     var rolledBack: Set<StoreID> = []
     /// The node whose unmounted disk must return, because another node's disk was lost meanwhile.
-    private var mustReturn: NodeID?
+    private var nodeAwaitingDiskReturn: NodeID?
     /// The only node that saw a restored directory's later writes, after the other nodes have continued without it.
     var strandedWitness: NodeID?
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     /// Whether no rollback is unresolved, and no unmounted disk must return.
-    var isSettled: Bool { undetected.isEmpty && mustReturn == nil && strandedWitness == nil }
+    var isSettled: Bool { undetectedRollbacks.isEmpty && nodeAwaitingDiskReturn == nil && strandedWitness == nil }
     var volumes: [Volume] { unmounted.keys.sorted().compactMap { unmounted[$0] } }
 
     func forget(_ node: NodeID) {
@@ -63,10 +63,10 @@ final class DirectoryFaults: SimulationComponent {
     func replaceDisk(of node: NodeID) {
         simulation.crash(node, isPowerLoss: true)
         simulation.trace.note(node, "loses its disk", 0, 0)
-        let store = simulation.volume(of: node).store
+        let directoryID = simulation.volume(of: node).directoryID
         simulation.discardDisk(of: node, for: Volume())
         forget(node)
-        if let store { simulation.raftChecker.lost(store) }
+        if let directoryID { simulation.raftChecker.lost(directoryID) }
         replaceUndetectedDisks()
         if plan.clocks.mayBeSlow && random.oneIn(2) { slowClock(of: node) }
         simulation.coverage.add(.diskLoss)
@@ -77,7 +77,7 @@ final class DirectoryFaults: SimulationComponent {
     /// Unmounts the damaged node's disk, and starts the node on an empty one. Another node may pause meanwhile.
     private func unmountDisk() {
         let node = faults.damagedNode
-        guard tracksDirectories, simulation.lostNode == nil, isSettled, simulation.volume(of: node).store != nil,
+        guard tracksDirectories, simulation.lostNode == nil, isSettled, simulation.volume(of: node).directoryID != nil,
             health.canSpare([node])
         else { return }
         if random.oneIn(2) { process(anyNode)?.pause(for: randomTime(.milliseconds(100), .seconds(2))) }
@@ -106,18 +106,20 @@ final class DirectoryFaults: SimulationComponent {
             let old = unmounted[node], !old.wasDamaged
         else { return }
         scheduler.after(.zero) { [unowned self] in
-            guard let store = old.store, let other = pick(nodes.filter { mayLose($0, node, on: store) }) else { return }
+            guard let directoryID = old.directoryID,
+                let other = pick(nodes.filter { mayLose($0, node, on: directoryID) })
+            else { return }
             simulation.crash(other, isPowerLoss: false)
-            simulation.keptDown.insert(other)
+            simulation.nodesKeptDown.insert(other)
             // Until all nodes have noticed the crash, a leader may still remove the unmounted member.
             simulation.wait(for: .seconds(1)) { [unowned self] in
                 !processes.contains { $0.shard.isUp(other) }
             } then: { [unowned self] isNoticed in
-                simulation.keptDown.remove(other)
-                guard isNoticed, mayLose(other, node, on: store) else { return }
+                simulation.nodesKeptDown.remove(other)
+                guard isNoticed, mayLose(other, node, on: directoryID) else { return }
                 replaceDisk(of: other)
                 faults.damagedNode = other
-                mustReturn = node
+                nodeAwaitingDiskReturn = node
                 // Every vote is needed now, and a crash during a snapshot transfer would suspend one.
                 faults.pausedUntil = now + .seconds(4)
                 simulation.coverage.add(.secondLoss)
@@ -126,25 +128,25 @@ final class DirectoryFaults: SimulationComponent {
         }
     }
 
-    /// Whether the disk of `lost` may be destroyed while the directory `store` of `node` is unmounted.
-    private func mayLose(_ lost: NodeID, _ node: NodeID, on store: StoreID) -> Bool {
-        hasFaults && isSettled && lost != node && unmounted[node]?.store == store
-            && isMajorityLeft(without: lost, node, on: store)
+    /// Whether the disk of `lost` may be destroyed while the directory `directoryID` of `node` is unmounted.
+    private func mayLose(_ lost: NodeID, _ node: NodeID, on directoryID: StoreID) -> Bool {
+        hasFaults && isSettled && lost != node && unmounted[node]?.directoryID == directoryID
+            && isMajorityLeft(without: lost, node, on: directoryID)
     }
 
-    /// Whether every group has a majority without the disk of `lost`, once `node` has mounted `store` again.
-    private func isMajorityLeft(without lost: NodeID, _ node: NodeID, on store: StoreID) -> Bool {
-        let left = processes.filter { $0.node != lost }
+    /// Whether every group has a majority without the disk of `lost`, once `node` has mounted `directoryID` again.
+    private func isMajorityLeft(without lost: NodeID, _ node: NodeID, on directoryID: StoreID) -> Bool {
+        let remainingProcesses = processes.filter { $0.node != lost }
         return cluster.expectedGroups.allSatisfy { group in
             // The newest configuration may be truncated, so the previous one counts too. The lost node may also have
             // sent a membership change already.
             processes.flatMap { $0.configurations(of: group).suffix(2) }.allSatisfy { configuration in
                 let voters = configuration.descriptor.members.filter { $0.role == .voter }
-                guard voters.allSatisfy({ $0.node != node || $0.store == store }) else { return false }
+                guard voters.allSatisfy({ $0.node != node || $0.directoryID == directoryID }) else { return false }
                 let count = voters.count { voter in
                     guard voter.node != node else { return true }
-                    guard let shard = left.first(where: { $0.node == voter.node })?.shard(of: group),
-                        voter.store == shard.store,
+                    guard let shard = remainingProcesses.first(where: { $0.node == voter.node })?.shard(of: group),
+                        voter.directoryID == shard.directoryID,
                         let state = shard.replicaState(of: group)
                     else { return false }
                     return state.mayVote && state.isLogVerified
@@ -155,16 +157,16 @@ final class DirectoryFaults: SimulationComponent {
     }
 
     func returnNeededDisk() {
-        guard let node = mustReturn else { return }
-        mustReturn = nil
+        guard let node = nodeAwaitingDiskReturn else { return }
+        nodeAwaitingDiskReturn = nil
         exchangeDisks(of: node)
     }
 
     /// Mounts whichever of a node's two disks a leaderless group needs. Different groups may need different ones.
-    func mountMissedDisks() {
+    func mountNeededDisks() {
         for _ in 1...4 {
             simulation.advance(to: now + .seconds(4))
-            guard simulation.failure == nil, let node = unmounted.keys.sorted().first(where: isDiskMissed) else {
+            guard simulation.failure == nil, let node = unmounted.keys.sorted().first(where: isDiskNeeded) else {
                 return
             }
             exchangeDisks(of: node)
@@ -172,12 +174,12 @@ final class DirectoryFaults: SimulationComponent {
     }
 
     /// Whether a leaderless group has the node's unmounted disk as a member.
-    private func isDiskMissed(of node: NodeID) -> Bool {
-        guard let store = unmounted[node]?.store else { return false }
+    private func isDiskNeeded(of node: NodeID) -> Bool {
+        guard let directoryID = unmounted[node]?.directoryID else { return false }
         return cluster.expectedGroups.contains { group in
             cluster.leader(of: group) == nil
                 && processes.contains { process in
-                    process.configurations(of: group).last?.descriptor.member(node)?.store == store
+                    process.configurations(of: group).last?.descriptor.member(node)?.directoryID == directoryID
                 }
         }
     }
@@ -185,7 +187,7 @@ final class DirectoryFaults: SimulationComponent {
     /// Restarts a node on its replacement directory after peers refused the old one permanently, as an operator would.
     func replaceRefused(_ process: SimulatedProcess) {
         let node = process.node
-        simulation.raftChecker.checkRetirement(of: process.shard.store, at: node)
+        simulation.raftChecker.checkRetirement(of: process.shard.directoryID, at: node)
         simulation.crash(node, isPowerLoss: false)
         simulation.trace.note(node, "given up", 0, 0)
         simulation.coverage.add(.retiredStore)
@@ -208,53 +210,56 @@ final class DirectoryFaults: SimulationComponent {
     /// Rolls a disk back to its older copy, and on five nodes sometimes a second one. The other nodes must be a
     /// majority with all entries, and must know of later writes to those disks.
     private func rollBack() {
-        var victims = [faults.damagedNode]
+        var rolledBackNodes = [faults.damagedNode]
         if simulation.size > 3 && random.oneIn(2),
             let other = pick(copies.keys.sorted().filter { $0 != faults.damagedNode })
         {
-            victims.append(other)
+            rolledBackNodes.append(other)
         } else if simulation.size > 3, let other = pick(nodes.filter { $0 != faults.damagedNode }) {
             copyDisk(of: other)
         }
         guard simulation.lostNode == nil, isSettled, unmounted.isEmpty, health.missingVoter == nil,
-            health.canSpare(victims), victims.allSatisfy({ wouldBeDetected($0, among: victims) })
+            health.canSpare(rolledBackNodes),
+            rolledBackNodes.allSatisfy({ wouldBeDetected($0, among: rolledBackNodes) })
         else { return }
-        for node in victims {
+        for node in rolledBackNodes {
             guard let copy = copies.removeValue(forKey: node) else { continue }
             simulation.crash(node, isPowerLoss: true)
             simulation.trace.note(node, "put back", copy.mark.frame, 0)
-            simulation.raftChecker.noteRollback(copy.volume.store)
-            if let store = copy.volume.store { rolledBack.insert(store) }
+            simulation.raftChecker.noteRollback(copy.volume.directoryID)
+            if let directoryID = copy.volume.directoryID { rolledBack.insert(directoryID) }
             simulation.discardDisk(of: node, for: copy.volume)
             simulation.coverage.add(.olderCopy)
         }
-        undetected = Set(victims)
-        for node in victims { simulation.start(node) }
+        undetectedRollbacks = Set(rolledBackNodes)
+        for node in rolledBackNodes { simulation.start(node) }
     }
 
     /// Whether all other nodes would refuse the node if it started on its older copy.
-    private func wouldBeDetected(_ node: NodeID, among victims: [NodeID]) -> Bool {
-        guard let copy = copies[node], let store = copy.volume.store, store == simulation.volume(of: node).store else {
+    private func wouldBeDetected(_ node: NodeID, among rolledBackNodes: [NodeID]) -> Bool {
+        guard let copy = copies[node], let directoryID = copy.volume.directoryID,
+            directoryID == simulation.volume(of: node).directoryID
+        else {
             copies[node] = nil
             return false
         }
         // While the node's clock is behind its last incarnation, the next start would reuse an incarnation.
         guard let next = simulation.incarnations.unused(for: node) else { return false }
-        let identity = PeerIdentity(node: node, store: store, incarnation: next)
+        let identity = PeerIdentity(node: node, directoryID: directoryID, incarnation: next)
         return nodes.allSatisfy { other in
-            guard !victims.contains(other) else { return true }
+            guard !rolledBackNodes.contains(other) else { return true }
             process(other)?.driver.peers.noteFrames(of: identity)
             // The peer may restart before it meets the node, so its stored evidence must suffice too.
-            var memory = DirectoryHighWaterMarks()
-            memory.restore(PeerLogPositions.read(from: simulation.disk(of: other).durableCopy()))
-            return memory.hasRolledBack(identity, found: copy.mark)
+            var storedMarks = DirectoryHighWaterMarks()
+            storedMarks.restore(PeerLogPositions.read(from: simulation.disk(of: other).durableCopy()))
+            return storedMarks.hasRolledBack(identity, positionAtStartup: copy.mark)
                 && process(other)?.shard.rollbacks.wouldDetectRollback(identity, finding: copy.mark) ?? false
         }
     }
 
     /// Replaces the rolled-back disks that no peer has refused yet. The evidence may be lost with a peer's disk.
     private func replaceUndetectedDisks() {
-        while let node = undetected.min() {
+        while let node = undetectedRollbacks.min() {
             replaceDisk(of: node)
             restart(node)
         }
@@ -266,7 +271,7 @@ final class DirectoryFaults: SimulationComponent {
         if strandedWitness == node {
             strandedWitness = nil
             simulation.coverage.add(.strandedWitness)
-        } else if !rolledBack.contains(process.shard.store) && !simulation.wasDamaged(node) {
+        } else if !rolledBack.contains(process.shard.directoryID) && !simulation.wasDamaged(node) {
             return fail("older copies", "\(node) has to set aside a directory that was never rolled back")
         }
         simulation.crash(node, isPowerLoss: false)
@@ -275,16 +280,16 @@ final class DirectoryFaults: SimulationComponent {
         next.minimumIncarnation = Incarnation(process.shard.incarnation.rawValue + 1)
         simulation.discardDisk(of: node, for: next)
         forget(node)
-        simulation.raftChecker.lost(process.shard.store)
+        simulation.raftChecker.lost(process.shard.directoryID)
         simulation.coverage.add(.setAside)
         restart(node)
     }
 
     /// Restarts a node with an incarnation above the one that its peers know.
-    func startAgain(_ process: SimulatedProcess, after known: Incarnation) {
+    func startAgain(_ process: SimulatedProcess, after knownIncarnation: Incarnation) {
         let node = process.node
         simulation.crash(node, isPowerLoss: false)
-        let next = known.randomSuccessor(using: &random)
+        let next = knownIncarnation.randomSuccessor(using: &random)
         simulation.setVolume(of: node) { $0.minimumIncarnation = next }
         simulation.coverage.add(.staleIncarnation)
         restart(node)
@@ -299,8 +304,8 @@ final class DirectoryFaults: SimulationComponent {
     /// Starts a process on its own disk under another node's ID, as if the configuration listed the nodes in another
     /// order. A server must refuse that before it sends anything.
     private func startWithWrongNodeID(_ node: NodeID) {
-        guard let other = pick(nodes.filter { $0 != node }), let store = simulation.volume(of: node).store,
-            tracksDirectories, simulation.raftChecker.hasCounted(store),
+        guard let other = pick(nodes.filter { $0 != node }), let directoryID = simulation.volume(of: node).directoryID,
+            tracksDirectories, simulation.raftChecker.hasVotedOrAcknowledged(directoryID),
             // A damaged disk may have lost its node ID, and then waits to learn it from its peers.
             !simulation.wasDamaged(node)
         else { return }
@@ -310,10 +315,10 @@ final class DirectoryFaults: SimulationComponent {
             node: other, peers: nodes.filter { $0 != other }, recovered: recovered, configuration: plan.shard,
             services: [QueueService.self, MQTTStoreService.self], seed: random.next(), now: now)
         // A rolled-back copy may predate the cluster's admission of the disk, and then has no owner.
-        if shard.stores.localDirectoryOwner != node
-            && (shard.stores.localDirectoryOwner != nil || !rolledBack.contains(store))
+        if shard.directories.localDirectoryOwner != node
+            && (shard.directories.localDirectoryOwner != nil || !rolledBack.contains(directoryID))
         {
-            let owner = shard.stores.localDirectoryOwner.map { "\($0)'s" } ?? "nobody's"
+            let owner = shard.directories.localDirectoryOwner.map { "\($0)'s" } ?? "nobody's"
             fail("store owner", "\(node) may start as \(other): its disk is recorded as belonging to \(owner)")
         }
         log.close()

@@ -17,8 +17,8 @@ struct DiskDamage: SimulationComponent {
 
     /// Silently damages one structure on the disk, chosen by the plan's weights.
     func damageAnything() {
-        let sum = plan.damageWeights.reduce(0, +)
-        var draw = random.next(below: max(sum, 1))
+        let totalWeight = plan.damageWeights.reduce(0, +)
+        var draw = random.next(below: max(totalWeight, 1))
         for (weight, damage) in zip(
             plan.damageWeights, [damageFooter, damageHeader, damageIdentity, damageEntry, damageFrame])
         {
@@ -36,8 +36,8 @@ struct DiskDamage: SimulationComponent {
 
     private func damageHeader() {
         let atlas = simulation.atlas(of: node)
-        let choice = atlas.segments.indices.filter { !atlas.segments[$0].isHeaderDamaged }
-        guard let position = pick(choice) else { return }
+        let candidates = atlas.segments.indices.filter { !atlas.segments[$0].isHeaderDamaged }
+        guard let position = pick(candidates) else { return }
         simulation.setAtlas(of: node) { $0.damageHeader(of: position) }
         let start = random.oneIn(2) ? 0 : 4_096
         corrupt(FaultAtlas.name(of: atlas.segments[position].number), start..<start + 512)
@@ -56,16 +56,17 @@ struct DiskDamage: SimulationComponent {
     private func damageEntry() {
         guard let process = simulation.process(node) else { return }
         let atlas = simulation.atlas(of: node)
-        var choice: [(EntryLocation, FaultAtlas.FrameSite)] = []
+        var candidates: [(EntryLocation, FaultAtlas.FrameLocation)] = []
         for group in process.replicaGroups {
             for location in process.shard(of: group).inspector.locations(of: group) {
-                guard let site = atlas.site(of: Int(location.offset), in: location.segment), atlas.mayDamage(site)
+                guard let frameLocation = atlas.frameLocation(of: Int(location.offset), in: location.segment),
+                    atlas.mayDamage(frameLocation)
                 else { continue }
-                choice.append((location, site))
+                candidates.append((location, frameLocation))
             }
         }
-        guard let (location, site) = pick(choice) else { return }
-        simulation.setAtlas(of: node) { $0.damageFrame(site) }
+        guard let (location, frameLocation) = pick(candidates) else { return }
+        simulation.setAtlas(of: node) { $0.damageFrame(frameLocation) }
         let start = Int(location.offset)
         corrupt(FaultAtlas.name(of: location.segment), start..<start + Int(location.length))
     }
@@ -79,9 +80,9 @@ struct DiskDamage: SimulationComponent {
 
     private func damageFrame() {
         let atlas = simulation.atlas(of: node)
-        guard let site = pick(atlas.frames) else { return }
-        simulation.setAtlas(of: node) { $0.damageFrame(site) }
-        corrupt(FaultAtlas.name(of: atlas.segments[site.segment].number), atlas.range(of: site))
+        guard let frameLocation = pick(atlas.frames) else { return }
+        simulation.setAtlas(of: node) { $0.damageFrame(frameLocation) }
+        corrupt(FaultAtlas.name(of: atlas.segments[frameLocation.segment].number), atlas.range(of: frameLocation))
     }
 
     /// Damages part of a range that lies within one log frame, footer or header copy.
@@ -117,12 +118,13 @@ struct DiskDamage: SimulationComponent {
     /// because a crash before that would make the damage look like a torn write.
     func misdirect(_ write: Misdirection, next: Range<Int>?) {
         let atlas = simulation.atlas(of: node)
-        guard node == faults.damagedNode, let site = atlas.site(of: write.range.lowerBound, in: write.segment),
-            atlas.mayDamage(site), disk.find(FaultAtlas.name(of: write.segment)) == write.file
+        guard node == faults.damagedNode,
+            let frameLocation = atlas.frameLocation(of: write.range.lowerBound, in: write.segment),
+            atlas.mayDamage(frameLocation), disk.find(FaultAtlas.name(of: write.segment)) == write.file
         else { return }
         let bytes = disk.contents(write.file, write.range)
         simulation.setVolume(of: node) { $0.wasDamaged = true }
-        simulation.setAtlas(of: node) { $0.damageFrame(site) }
+        simulation.setAtlas(of: node) { $0.damageFrame(frameLocation) }
         disk.overwrite(write.before, on: write.file, at: write.range.lowerBound)
         simulation.coverage.add(.misdirectedWrite)
         simulation.trace.note(node, "misdirected", UInt64(write.segment), UInt64(write.range.lowerBound))
@@ -147,8 +149,10 @@ struct DiskDamage: SimulationComponent {
             hasFaults, node == faults.damagedNode, random.oneIn(8)
         else { return }
         let atlas = simulation.atlas(of: node)
-        let used = atlas.segments.filter { !$0.frames.isEmpty && disk.find(FaultAtlas.name(of: $0.number)) != nil }
-        guard let segment = pick(used) else { return }
+        let usedSegments = atlas.segments.filter {
+            !$0.frames.isEmpty && disk.find(FaultAtlas.name(of: $0.number)) != nil
+        }
+        guard let segment = pick(usedSegments) else { return }
         let name = FaultAtlas.name(of: segment.number)
         simulation.setVolume(of: node) {
             $0.hasLostRecords = true
@@ -166,11 +170,11 @@ struct DiskDamage: SimulationComponent {
         disk.skipsEqualWrites = plant == .pageCacheTrusted
         disk.skipsDirectorySyncs = plant == .directoryNotSynced
         guard plant == .damageCut, let segment = simulation.atlas(of: node).segments.last,
-            let bad = segment.frames.first(where: { $0.isDamaged }),
+            let damagedFrame = segment.frames.first(where: { $0.isDamaged }),
             let file = disk.find(FaultAtlas.name(of: segment.number))
         else { return }
-        let count = disk.count(of: file) - bad.range.lowerBound
-        disk.overwrite([UInt8](repeating: 0, count: count), on: file, at: bad.range.lowerBound)
+        let count = disk.count(of: file) - damagedFrame.range.lowerBound
+        disk.overwrite([UInt8](repeating: 0, count: count), on: file, at: damagedFrame.range.lowerBound)
     }
 
     // MARK: Repair
@@ -178,8 +182,8 @@ struct DiskDamage: SimulationComponent {
     /// Whether a start would find every record on the disk.
     var isRepaired: Bool {
         guard let process = simulation.process(node), process.writer.isIdle else { return false }
-        return disk.observed {
-            guard let contents = try? StoreInspection(disk: disk).contents() else { return false }
+        return disk.withoutTransientFaults {
+            guard let contents = try? DirectoryInspection(disk: disk).contents() else { return false }
             var reader = EntryReader(disk: disk)
             return contents.groups.allSatisfy { group in
                 let recovered = group.recovered

@@ -19,7 +19,7 @@ struct FaultAtlas {
         var hasDamagedFrames: Bool { frames.contains { $0.isDamaged } }
     }
 
-    struct FrameSite: Hashable {
+    struct FrameLocation: Hashable {
         var segment: Int
         var frame: Int
     }
@@ -46,33 +46,37 @@ struct FaultAtlas {
 
     mutating func retired(_ segment: UInt32) { segments.removeAll { $0.number == segment } }
 
-    func site(of offset: Int, in segment: UInt32) -> FrameSite? {
+    func frameLocation(of offset: Int, in segment: UInt32) -> FrameLocation? {
         guard let position = segments.firstIndex(where: { $0.number == segment }),
             let frame = segments[position].frames.firstIndex(where: { $0.range.contains(offset) })
         else { return nil }
-        return FrameSite(segment: position, frame: frame)
+        return FrameLocation(segment: position, frame: frame)
     }
 
-    func range(of site: FrameSite) -> Range<Int> { segments[site.segment].frames[site.frame].range }
+    func range(of frameLocation: FrameLocation) -> Range<Int> {
+        segments[frameLocation.segment].frames[frameLocation.frame].range
+    }
 
     // MARK: Limits on damage
 
     /// Whether every record can still be identified if this whole log frame is damaged.
-    func mayDamage(_ site: FrameSite) -> Bool {
-        let segment = segments[site.segment]
+    func mayDamage(_ frameLocation: FrameLocation) -> Bool {
+        let segment = segments[frameLocation.segment]
         guard !segment.isFooterDamaged else { return false }
         // The footer identifies every record in the segment.
         if segment.footer != nil { return true }
-        if segment.frames[site.frame].isDamaged { return site.frame + 1 < segment.frames.count }
-        guard site.frame + 1 < segment.frames.count, !segment.frames[site.frame + 1].isDamaged else { return false }
-        if site.frame > 0 { return !segment.frames[site.frame - 1].isDamaged }
+        if segment.frames[frameLocation.frame].isDamaged { return frameLocation.frame + 1 < segment.frames.count }
+        guard frameLocation.frame + 1 < segment.frames.count, !segment.frames[frameLocation.frame + 1].isDamaged else {
+            return false
+        }
+        if frameLocation.frame > 0 { return !segment.frames[frameLocation.frame - 1].isDamaged }
         // The first frame holds the sync marker of the previous segment's last frame.
-        return site.segment == 0 || !segments[site.segment - 1].isFooterDamaged
+        return frameLocation.segment == 0 || !segments[frameLocation.segment - 1].isFooterDamaged
     }
 
-    var frames: [FrameSite] {
+    var frames: [FrameLocation] {
         segments.indices.flatMap { position in
-            segments[position].frames.indices.map { FrameSite(segment: position, frame: $0) }.filter(mayDamage)
+            segments[position].frames.indices.map { FrameLocation(segment: position, frame: $0) }.filter(mayDamage)
         }
     }
 
@@ -89,7 +93,9 @@ struct FaultAtlas {
     /// The segments with an intact footer. All of their frames may be damaged.
     var sealed: [Int] { segments.indices.filter { segments[$0].footer != nil && !segments[$0].isFooterDamaged } }
 
-    mutating func damageFrame(_ site: FrameSite) { segments[site.segment].frames[site.frame].isDamaged = true }
+    mutating func damageFrame(_ frameLocation: FrameLocation) {
+        segments[frameLocation.segment].frames[frameLocation.frame].isDamaged = true
+    }
     mutating func damageFrames(of position: Int, in range: Range<Int>) {
         for frame in segments[position].frames.indices
         where segments[position].frames[frame].range.overlaps(range) {

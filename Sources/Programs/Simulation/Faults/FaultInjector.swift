@@ -13,8 +13,8 @@ final class FaultInjector: SimulationComponent {
     var damagedNode = NodeID(1)
     var pausedUntil = Instant.zero
     /// The number of new leaders that still get a fault in this series, and the earliest start of the next series.
-    private var leadersLeft: UInt64 = 0
-    private var nextSeries = Instant.zero
+    private var leaderFaultsLeft: UInt64 = 0
+    private var nextSeriesAt = Instant.zero
 
     init(_ simulation: Simulation) {
         self.simulation = simulation
@@ -34,10 +34,10 @@ final class FaultInjector: SimulationComponent {
         every(plan.loopStall) { [unowned self] in
             guard let process = process(anyNode) else { return }
             let time = randomTime(.milliseconds(20), .seconds(4))
-            guard let alone = pick(Array(process.broker.executors.dropFirst())), !random.oneIn(3) else {
+            guard let stalledLoop = pick(Array(process.broker.executors.dropFirst())), !random.oneIn(3) else {
                 return process.stall(for: time)
             }
-            process.stallAlone(alone, for: time)
+            process.stallAlone(stalledLoop, for: time)
         }
         every(plan.partition) { [unowned self] in partition() }
         every(plan.linkReset) { [unowned self] in
@@ -98,9 +98,10 @@ final class FaultInjector: SimulationComponent {
         }
         every(plan.clocks.jump) { [unowned self] in
             simulation.coverage.add(.clockJump)
-            let lead = random.next(below: plan.clocks.largestSkew)
+            let skewMilliseconds = random.next(below: plan.clocks.largestSkew)
             let isBehind = plan.clocks.mayBeSlow && random.oneIn(4)
-            simulation.clocks.skew(anyNode, to: isBehind ? lead % WallClocks.slowness : WallClocks.slowness + lead)
+            simulation.clocks.skew(
+                anyNode, to: isBehind ? skewMilliseconds % WallClocks.slowness : WallClocks.slowness + skewMilliseconds)
         }
         restartDownNodes()
     }
@@ -110,8 +111,8 @@ final class FaultInjector: SimulationComponent {
 
     /// Transfers one of the process's leaderships, and cancels the transfer after 300 ms.
     private func transfer(from process: SimulatedProcess, to target: NodeID) {
-        let led = process.replicaGroups.filter { process.state(of: $0)?.role == .leader }
-        guard let group = pick(led) else { return }
+        let ledGroups = process.replicaGroups.filter { process.state(of: $0)?.role == .leader }
+        guard let group = pick(ledGroups) else { return }
         process.shard.workers.run(for: group) { $0.inspector.transfer(group, to: target) }
         process.setNeedsFlush()
         process.loop(after: .milliseconds(300)) {
@@ -159,7 +160,7 @@ final class FaultInjector: SimulationComponent {
     }
 
     /// Drops all outgoing traffic of a node, and crashes it soon after.
-    private func mute(_ node: NodeID) {
+    private func muteThenCrash(_ node: NodeID) {
         let others = nodes.filter { $0 != node }
         for other in others { network.cut(node, other) }
         scheduler.after(Interval(nanoseconds: random.next(below: 1 << (18 + random.next(below: 8))))) {
@@ -223,11 +224,11 @@ final class FaultInjector: SimulationComponent {
 
     func isolate(_ node: NodeID, isOneWay: Bool) {
         let others = nodes.filter { $0 != node }
-        let isDeaf = random.oneIn(2)
+        let cutsInbound = random.oneIn(2)
         var directions: [(NodeID, NodeID)] = []
         for other in others {
-            if !isOneWay || isDeaf { directions.append((other, node)) }
-            if !isOneWay || !isDeaf { directions.append((node, other)) }
+            if !isOneWay || cutsInbound { directions.append((other, node)) }
+            if !isOneWay || !cutsInbound { directions.append((node, other)) }
         }
         cut(directions)
     }
@@ -255,18 +256,18 @@ final class FaultInjector: SimulationComponent {
     func leaderAdvanced(_ process: SimulatedProcess, isFirstCommit: Bool) {
         if plant == .changeBeforeBarrier && !isFirstCommit { membership.removeAnyMember(at: process) }
         guard isActive, plan.newLeaderFaultOdds > 0 else { return }
-        if leadersLeft == 0 {
-            guard now >= nextSeries, random.oneIn(plan.newLeaderFaultOdds) else { return }
+        if leaderFaultsLeft == 0 {
+            guard now >= nextSeriesAt, random.oneIn(plan.newLeaderFaultOdds) else { return }
             // Several leaders in a row get a fault, and then the cluster has time to recover.
-            leadersLeft = 1 + random.next(below: plan.divergesLogs ? 12 : 6)
+            leaderFaultsLeft = 1 + random.next(below: plan.divergesLogs ? 12 : 6)
         }
         // Muting new leaders makes logs diverge. Killing one at its first commit tests that the commit survives.
         guard random.oneIn(2) || (plan.divergesLogs && isFirstCommit) else { return }
-        leadersLeft -= 1
-        if leadersLeft == 0 { nextSeries = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }
-        if !isFirstCommit && (plan.divergesLogs || random.oneIn(2)) { return mute(process.node) }
-        let spread: UInt64 = plan.divergesLogs ? 8 : isFirstCommit ? 12 : 18
-        let wait = Interval(nanoseconds: random.next(below: 1 << (8 + random.next(below: spread))))
+        leaderFaultsLeft -= 1
+        if leaderFaultsLeft == 0 { nextSeriesAt = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }
+        if !isFirstCommit && (plan.divergesLogs || random.oneIn(2)) { return muteThenCrash(process.node) }
+        let exponentRange: UInt64 = plan.divergesLogs ? 8 : isFirstCommit ? 12 : 18
+        let wait = Interval(nanoseconds: random.next(below: 1 << (8 + random.next(below: exponentRange))))
         scheduler.after(wait) { [unowned self] in
             guard hasFaults, process.isAlive else { return }
             if isFirstCommit {

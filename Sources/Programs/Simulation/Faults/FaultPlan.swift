@@ -127,18 +127,18 @@ struct FaultPlan {
     }
 
     init(_ random: inout SeededRandom, plant: PlantedBug?) {
-        func maybe(_ chance: UInt64, _ low: UInt64, _ high: UInt64) -> Interval? {
+        func optionalInterval(_ chance: UInt64, _ low: UInt64, _ high: UInt64) -> Interval? {
             let value = Interval.milliseconds(low + random.next(below: high - low))
             return random.next(below: 100) < chance ? value : nil
         }
-        crash = maybe(65, 1_500, 15_000)
-        crashAll = maybe(30, 8_000, 30_000)
-        pause = maybe(45, 2_000, 15_000)
-        loopStall = maybe(25, 3_000, 15_000)
-        partition = maybe(55, 1_500, 12_000)
-        linkReset = maybe(50, 300, 8_000)
-        slowDisk = maybe(40, 2_000, 12_000)
-        slowLink = maybe(40, 2_000, 12_000)
+        crash = optionalInterval(65, 1_500, 15_000)
+        crashAll = optionalInterval(30, 8_000, 30_000)
+        pause = optionalInterval(45, 2_000, 15_000)
+        loopStall = optionalInterval(25, 3_000, 15_000)
+        partition = optionalInterval(55, 1_500, 12_000)
+        linkReset = optionalInterval(50, 300, 8_000)
+        slowDisk = optionalInterval(40, 2_000, 12_000)
+        slowLink = optionalInterval(40, 2_000, 12_000)
         if random.oneIn(2) { newLeaderFaultOdds = 1 + random.next(below: 4) }
         divergesLogs = newLeaderFaultOdds > 0 && random.oneIn(2)
         if random.oneIn(3) { rawLoss = 1 + random.next(below: 60) }
@@ -159,40 +159,40 @@ struct FaultPlan {
         if random.oneIn(2) { shard.readBackLimit = 4 << (10 + random.next(below: 8)) }
         shard.snapshotThreshold = 2 << (10 + random.next(below: 6))
         shard.obsoleteLogLimit = 4 * shard.snapshotThreshold
-        damage = maybe(50, 50, 3_000)
+        damage = optionalInterval(50, 50, 3_000)
         hasUnreadableSectors = random.oneIn(2)
         if damage != nil && random.oneIn(2) { misdirection = 50 << random.next(below: 6) }
-        readErrors = maybe(40, 50, 3_000)
-        syncFailure = maybe(30, 3_000, 20_000)
-        diskStall = maybe(30, 3_000, 15_000)
+        readErrors = optionalInterval(40, 50, 3_000)
+        syncFailure = optionalInterval(30, 3_000, 20_000)
+        diskStall = optionalInterval(30, 3_000, 15_000)
         queues = 1 + Int(random.next(below: 4))
         if random.oneIn(4) { largestPadding = 16 << (10 + random.next(below: 3)) }
         if random.oneIn(2) { shard.inlineStateLimit = 0 }
         damageWeights = (0..<5).map { _ in random.next(below: 10) }
-        powerLoss = maybe(40, 1_000, 8_000)
-        fullDisk = maybe(40, 2_000, 12_000)
+        powerLoss = optionalInterval(40, 1_000, 8_000)
+        fullDisk = optionalInterval(40, 2_000, 12_000)
         if random.oneIn(3) { shard.backlogLimit = 4_096 << random.next(below: 8) }
-        diskLoss = maybe(40, 1_000, 10_000)
-        memberRemoval = maybe(40, 200, 4_000)
+        diskLoss = optionalInterval(40, 1_000, 10_000)
+        memberRemoval = optionalInterval(40, 200, 4_000)
         burst = 1 + random.next(below: 12)
         operation = Interval(nanoseconds: operation.nanoseconds * (burst + 1) / 2)
-        stop = maybe(40, 2_000, 12_000)
-        transfer = maybe(40, 100, 3_000)
+        stop = optionalInterval(40, 2_000, 12_000)
+        transfer = optionalInterval(40, 100, 3_000)
         if random.oneIn(3) { reads = 300 }
-        clocks.jump = maybe(60, 500, 10_000)
+        clocks.jump = optionalInterval(60, 500, 10_000)
         if random.oneIn(3) { clocks.largestSkew = 400 * 86_400_000 }
         if random.oneIn(4) {
             nodes = 5
             hasSmallGroups = !random.oneIn(3)
             hasLargeGroups = !hasSmallGroups || random.oneIn(2)
-            move = maybe(60, 200, 8_000)
-            readmission = maybe(50, 1_000, 8_000)
+            move = optionalInterval(60, 200, 8_000)
+            readmission = optionalInterval(50, 1_000, 8_000)
         }
         clocks.mayBeSlow = random.oneIn(3)
-        wrongNodeID = maybe(20, 2_000, 15_000)
-        dataLinkPartition = maybe(30, 1_000, 10_000)
-        maintenance = maybe(15, 5_000, 25_000)
-        rounds = maybe(50, 50, 500)
+        wrongNodeID = optionalInterval(20, 2_000, 15_000)
+        dataLinkPartition = optionalInterval(30, 1_000, 10_000)
+        maintenance = optionalInterval(15, 5_000, 25_000)
+        rounds = optionalInterval(50, 50, 500)
         if random.oneIn(3) { shard.reconciliationLimit = 1 + Int(random.next(below: 3)) }
         let disks = DiskFaults(&random)
         if plant == nil {
@@ -206,8 +206,8 @@ struct FaultPlan {
             rounds = nil
             clocks.mayBeSlow = false
         }
-        freshQueues = maybe(50, 20, 500)
-        policies = maybe(40, 20, 500)
+        freshQueues = optionalInterval(50, 20, 500)
+        policies = optionalInterval(40, 20, 500)
         hasPair = queues > 1 && random.oneIn(3)
         hasMoves = queues > 1 && random.oneIn(3)
         // Acknowledged changes may be lost with a majority of the disks.

@@ -70,26 +70,26 @@ struct LastingCuts: SimulationComponent {
 
     /// Publishes one message through each node.
     private func probe(_ queue: ScriptedQueue, mayBlock: Bool) throws {
-        var waiting = Set(processes.map(\.node))
+        var unconfirmedNodes = Set(processes.map(\.node))
         var connections: [NodeID: SimulatedConnection] = [:]
         let deadline = now + Self.probeTime + health.idlePassTime
-        while !waiting.isEmpty && now < deadline {
+        while !unconfirmedNodes.isEmpty && now < deadline {
             // A node that is still starting refuses connections, so its client tries again.
             for process in processes where connections[process.node] == nil {
                 process.loop(after: .zero) { [node = process.node] in
                     guard connections[node] == nil else { return }
                     connections[node] = process.clients.openConnection()
                     guard let channel = connections[node]?.openChannel() else { return }
-                    queue.publisher(on: channel) { _ in waiting.remove(node) }(MessageStamp.size)
+                    queue.publisher(on: channel) { _ in unconfirmedNodes.remove(node) }(MessageStamp.size)
                 }
             }
             try script.sleep(.milliseconds(50))
-            let blocked = waiting.filter { mayBlock && connections[$0]?.isBlocked == true }
-            simulation.coverage.add(.blockedProbe, UInt64(blocked.count))
-            waiting.subtract(blocked)
+            let blockedNodes = unconfirmedNodes.filter { mayBlock && connections[$0]?.isBlocked == true }
+            simulation.coverage.add(.blockedProbe, UInt64(blockedNodes.count))
+            unconfirmedNodes.subtract(blockedNodes)
         }
         try script.require(
-            waiting.isEmpty, invariant: Self.invariant,
-            "\(waiting.sorted()) neither confirm nor block; " + health.states(of: queue.group))
+            unconfirmedNodes.isEmpty, invariant: Self.invariant,
+            "\(unconfirmedNodes.sorted()) neither confirm nor block; " + health.states(of: queue.group))
     }
 }

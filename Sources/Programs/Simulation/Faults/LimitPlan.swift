@@ -34,8 +34,8 @@ struct LimitPlan {
     }
 
     func broker(on node: NodeID) -> BrokerConfiguration {
-        var own = configuration
-        own.resourceLimits.memory = memory[node] ?? .max
-        return own
+        var nodeConfiguration = configuration
+        nodeConfiguration.resourceLimits.memory = memory[node] ?? .max
+        return nodeConfiguration
     }
 }

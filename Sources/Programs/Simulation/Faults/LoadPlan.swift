@@ -41,7 +41,7 @@ extension FaultPlan {
             diskLoss = nil
             disks = DiskFaults()
         }
-        if options.plant != .fixedStallLimit { shard.fit(failureTimeout: options.liveness.minimumSilence) }
+        if options.plant != .fixedStallLimit { shard.fit(failureTimeout: options.liveness.minimumFailureTimeout) }
         // With long leases, a partitioned node still holds its lease when the others have noticed the partition.
         if options.plant == .boundBeforeFence || options.plant == .declaredBeforeFence {
             shard.fit(failureTimeout: .seconds(1))

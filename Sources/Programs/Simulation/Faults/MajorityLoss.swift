@@ -26,12 +26,12 @@ struct MajorityLoss: SimulationComponent {
         }
         process.loop(after: .zero) { faults.membership.removeMember(first, from: group, at: process) }
         simulation.wait(for: .seconds(1), step: .microseconds(100)) {
-            !votes(first, in: group, as: second)
+            !isVoter(first, in: group, as: second)
         } then: { _ in
             let others = nodes.filter { $0 != second }
             for other in others { network.cut(other, second) }
             simulation.wait(for: .seconds(1)) {
-                votes(first, in: group, as: process.node) && votes(first, in: group, as: first)
+                isVoter(first, in: group, as: process.node) && isVoter(first, in: group, as: first)
             } then: { _ in
                 scheduler.after(randomTime(.microseconds(100), .milliseconds(200))) {
                     loseAll(except: [first, second])
@@ -45,7 +45,7 @@ struct MajorityLoss: SimulationComponent {
         faults.membership.ledGroups(of: process).filter { cluster.members(of: $0).count == simulation.size }
     }
 
-    private func votes(_ member: NodeID, in group: GroupID, as other: NodeID) -> Bool {
+    private func isVoter(_ member: NodeID, in group: GroupID, as other: NodeID) -> Bool {
         process(other)?.configurations(of: group).last?.descriptor.member(member)?.role == .voter
     }
 
@@ -54,31 +54,31 @@ struct MajorityLoss: SimulationComponent {
         faults.pausedUntil = now
         for node in nodes { simulation.crash(node, isPowerLoss: true) }
         let lost = Set(nodes).subtracting(survivors)
-        var stores: [(node: NodeID, contents: StoreContents)] = []
+        var dataDirectories: [(node: NodeID, contents: DirectoryContents)] = []
         for node in survivors.sorted() {
             simulation.disk(of: node).recover()
-            guard let contents = try? StoreInspection(disk: simulation.disk(of: node)).contents() else { return }
-            stores.append((node, contents))
+            guard let contents = try? DirectoryInspection(disk: simulation.disk(of: node)).contents() else { return }
+            dataDirectories.append((node, contents))
         }
-        let surviving = SurvivingReplicas(stores, lost: lost)
+        let surviving = SurvivingReplicas(dataDirectories, lost: lost)
         // If the survivors cannot recover the metadata, the loss is cancelled.
         guard surviving.canRecover(.topology) else { return }
         simulation.trace.note(survivors[0], "majority lost", UInt64(lost.count), 0)
         simulation.coverage.add(.majorityLoss)
-        let gone = lost.sorted().compactMap { simulation.volume(of: $0).store }
+        let lostStores = lost.sorted().compactMap { simulation.volume(of: $0).directoryID }
         for node in lost.sorted() {
             directories.replaceDisk(of: node)
-            simulation.keptDown.insert(node)
-            scheduler.after(randomTime(.milliseconds(10), .seconds(5))) { simulation.keptDown.remove(node) }
+            simulation.nodesKeptDown.insert(node)
+            scheduler.after(randomTime(.milliseconds(10), .seconds(5))) { simulation.nodesKeptDown.remove(node) }
         }
-        let order = RecoveryOrder.lost(lost, startsEpoch: topology.isEnabled(.epochs))
+        let order = ForcedRecovery.lost(lost, startsEpoch: topology.isEnabled(.epochs))
         for node in survivors.sorted() { recover(node, by: order) }
-        simulation.raftChecker.lostMajority(gone, surviving)
+        simulation.raftChecker.lostMajority(lostStores, surviving)
         simulation.rounds.restart()
         queueChecker.abandoned.formUnion(
             topology.groups.filter { !$0.isTransient && !survives($0, of: surviving) }.map(\.group))
         queueChecker.forgetMessages(lostWith: surviving)
-        deleteOrphans()
+        deleteAbandonedQueues()
         abandonQueues(declaredAfter: topology.groups.map(\.id).max() ?? 0, until: now + .seconds(20))
     }
 
@@ -86,7 +86,9 @@ struct MajorityLoss: SimulationComponent {
     private func abandonQueues(declaredAfter last: UInt64, until end: Instant) {
         for queue in topology.groups
         where queue.id > last && !queue.isTransient && !queueChecker.abandoned.contains(queue.group) {
-            let lost = queue.holders.count { topology.stores(of: $0).dropFirst().contains { $0.since >= queue.id } }
+            let lost = queue.holders.count {
+                topology.dataDirectories(of: $0).dropFirst().contains { $0.since >= queue.id }
+            }
             if 2 * lost >= queue.holders.count, cluster.leader(of: queue.group) == nil { abandon(queue.group) }
         }
         guard now < end else { return }
@@ -94,7 +96,7 @@ struct MajorityLoss: SimulationComponent {
     }
 
     /// Runs `warren recover` on the disk of a stopped node.
-    func recover(_ node: NodeID, by order: RecoveryOrder) {
+    func recover(_ node: NodeID, by order: ForcedRecovery) {
         var entropy = SeededRandom(seed: random.next())
         simulation.setVolume(of: node) { ($0.isCopy, $0.isTrusted) = (false, true) }
         do throws(LogStoreFailure) {
@@ -117,18 +119,18 @@ struct MajorityLoss: SimulationComponent {
 
     func abandon(_ group: GroupID) {
         queueChecker.abandoned.insert(group)
-        deleteOrphans()
+        deleteAbandonedQueues()
     }
 
     /// Deletes the queues that can never have a leader again, as an operator would. Their clients redeclare them.
-    private func deleteOrphans() {
-        let left = queueChecker.abandoned.sorted().compactMap { topology.queue(group: $0) }
-        guard !left.isEmpty, simulation.failure == nil else { return }
+    private func deleteAbandonedQueues() {
+        let abandonedQueues = queueChecker.abandoned.sorted().compactMap { topology.queue(group: $0) }
+        guard !abandonedQueues.isEmpty, simulation.failure == nil else { return }
         if let process = cluster.leader(of: .topology).flatMap({ process($0) }) {
-            for queue in left {
+            for queue in abandonedQueues {
                 _ = process.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id))
             }
         }
-        scheduler.after(.milliseconds(500)) { deleteOrphans() }
+        scheduler.after(.milliseconds(500)) { deleteAbandonedQueues() }
     }
 }

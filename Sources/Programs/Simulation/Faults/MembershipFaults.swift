@@ -29,8 +29,8 @@ final class MembershipFaults: SimulationComponent {
     func removeAnyMember(at process: SimulatedProcess) {
         process.loop(after: .zero) { [unowned self] in
             let member = plan.damage == nil ? anyNode : faults.damagedNode
-            let led = ledGroups(of: process).filter { cluster.members(of: $0).contains(member) }
-            guard hasFaults, let group = pick(led), health.canSpare([member], in: group) else { return }
+            let candidateGroups = ledGroups(of: process).filter { cluster.members(of: $0).contains(member) }
+            guard hasFaults, let group = pick(candidateGroups), health.canSpare([member], in: group) else { return }
             removeMember(member, from: group, at: process)
         }
     }
@@ -50,7 +50,7 @@ final class MembershipFaults: SimulationComponent {
 
     /// Whether the process has missed the removal of another member of one of its groups. Its health checks then count
     /// on that voter, but only the simulator removes a voter without adding a successor first.
-    func hasMissedItsRemoval(_ member: SimulatedProcess) -> Bool {
+    func hasMissedMemberRemoval(_ member: SimulatedProcess) -> Bool {
         memberRemovals.contains { group, memberRemoval in
             let isInForce = processes.contains { $0.configurations(of: group).last == memberRemoval }
             return isInForce && memberRemoval.descriptor.member(member.node) != nil
@@ -88,22 +88,24 @@ final class MembershipFaults: SimulationComponent {
     /// Removes a queue's replica from a node and adds it again, while that node is cut off from the metadata leader.
     /// The node therefore keeps running the removed replica.
     private func readmit() {
-        guard cluster.hasAdmittedAll, let metadata = cluster.leader(of: .topology), let process = process(metadata),
+        guard cluster.hasAdmittedAll, let metadataLeader = cluster.leader(of: .topology),
+            let process = process(metadataLeader),
             let queue = pick(topology.queues(vhost: "/").filter { isReadmittable($0) }),
             let leader = cluster.leader(of: queue.group),
-            let node = pick(queue.members.filter { $0 != metadata && $0 != leader }),
-            let standIn = pick(nodes.filter { !queue.members.contains($0) }), health.canSpare([node], in: queue.group)
+            let node = pick(queue.members.filter { $0 != metadataLeader && $0 != leader }),
+            let substitute = pick(nodes.filter { !queue.members.contains($0) }),
+            health.canSpare([node], in: queue.group)
         else { return }
-        let others = (queue.members.filter { $0 != node } + [standIn]).sorted()
+        let interimMembers = (queue.members.filter { $0 != node } + [substitute]).sorted()
         simulation.trace.note(node, "readmitted", queue.id, 0)
-        network.cut(metadata, node)
-        network.cut(node, metadata)
+        network.cut(metadataLeader, node)
+        network.cut(node, metadataLeader)
         func heal() {
             guard hasFaults else { return }
-            network.heal(metadata, node)
-            network.heal(node, metadata)
+            network.heal(metadataLeader, node)
+            network.heal(node, metadataLeader)
         }
-        _ = process.propose(.setQueueMembers(queue.id, others, preferredLeader: leader))
+        _ = process.propose(.setQueueMembers(queue.id, interimMembers, preferredLeader: leader))
         simulation.wait(for: .seconds(3)) { [unowned self] in
             topology.queue(group: queue.group)?.replica(on: node) == nil
         } then: { [unowned self] isGone in

@@ -6,21 +6,21 @@ import Topology
 /// connections between nodes that still exchange heartbeats, which the health checks are most likely to misjudge.
 final class OperatorActions: SimulationComponent {
     unowned let simulation: Simulation
-    private var renewals: UInt64 = 0
+    private var replacedDiskCount: UInt64 = 0
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     func begin() {
         faults.every(plan.dataLinkPartition) { [self] in
             let node = anyNode
-            partitionDataLinks(node, someOthers(than: node), for: randomTime(.milliseconds(50), .seconds(6)))
+            partitionDataLinks(node, randomPeers(than: node), for: randomTime(.milliseconds(50), .seconds(6)))
         }
-        faults.every(plan.maintenance) { [self] in maintain() }
-        faults.every(plan.disks.renewal) { [self] in renewNextDisk() }
+        faults.every(plan.maintenance) { [self] in runMaintenance() }
+        faults.every(plan.disks.renewal) { [self] in replaceNextDisk() }
     }
 
     /// Picks one other node, or all of them, as when a node has the wrong port or certificate.
-    private func someOthers(than node: NodeID) -> [NodeID] {
+    private func randomPeers(than node: NodeID) -> [NodeID] {
         let others = nodes.filter { $0 != node }
         return random.oneIn(2) ? others : [random.pick(from: others)]
     }
@@ -41,31 +41,31 @@ final class OperatorActions: SimulationComponent {
 
     /// Returns the groups that would lose their majority if the node stopped, as `check quorum` does.
     private func groupsThatNeed(_ process: SimulatedProcess) -> [GroupID] {
-        var apart: [NodeID: Set<NodeID>] = [:]
+        var unlinkedPeers: [NodeID: Set<NodeID>] = [:]
         for first in processes {
             for other in processes where first !== other {
                 let areLinked = first.shard.isLinked(other.node) || other.shard.isLinked(first.node)
                 let areHealthy = [first, other].allSatisfy {
                     $0.shard.readiness.votelessReplicas + $0.shard.readiness.lateReplicas == 0
                 }
-                if !areLinked || !areHealthy { apart[first.node, default: []].insert(other.node) }
+                if !areLinked || !areHealthy { unlinkedPeers[first.node, default: []].insert(other.node) }
             }
         }
-        return process.shard.readiness.groupsThatNeedThisNode(apart: apart)
+        return process.shard.readiness.groupsThatNeedThisNode(apart: unlinkedPeers)
     }
 
     // MARK: Rolling disk replacement
 
     /// Replaces the next node's disk, once the previous node is ready and no quorum needs the next one.
-    private func renewNextDisk() {
-        let node = NodeID(UInt16(renewals % UInt64(simulation.size)) + 1)
-        let previous = NodeID(UInt16((renewals + UInt64(simulation.size) - 1) % UInt64(simulation.size)) + 1)
+    private func replaceNextDisk() {
+        let node = NodeID(UInt16(replacedDiskCount % UInt64(simulation.size)) + 1)
+        let previous = NodeID(UInt16((replacedDiskCount + UInt64(simulation.size) - 1) % UInt64(simulation.size)) + 1)
         guard topology.lastApplied > .zero, let process = simulation.process(node),
-            renewals == 0 || simulation.process(previous)?.isReady == true,
-            !faults.membership.hasMissedItsRemoval(process),
-            groupsThatNeed(process).isEmpty, isComplete(but: renewals == 0 ? [node] : [node, previous])
+            replacedDiskCount == 0 || simulation.process(previous)?.isReady == true,
+            !faults.membership.hasMissedMemberRemoval(process),
+            groupsThatNeed(process).isEmpty, isComplete(but: replacedDiskCount == 0 ? [node] : [node, previous])
         else { return }
-        renewals += 1
+        replacedDiskCount += 1
         simulation.coverage.add(.replacedDisk)
         directories.replaceDisk(of: node)
     }
@@ -75,8 +75,8 @@ final class OperatorActions: SimulationComponent {
         cluster.expectedGroups.allSatisfy { group in
             let others = cluster.members(of: group).filter { !exempt.contains($0) }
             return processes.allSatisfy { process in
-                guard let known = process.configurations(of: group).last?.descriptor else { return true }
-                return others.allSatisfy { known.member($0) != nil }
+                guard let descriptorOnProcess = process.configurations(of: group).last?.descriptor else { return true }
+                return others.allSatisfy { descriptorOnProcess.member($0) != nil }
             }
         }
     }
@@ -85,12 +85,12 @@ final class OperatorActions: SimulationComponent {
 
     /// Stops a node if `check quorum` allows it, while other nodes may have heartbeats but no peer link. No other fault
     /// happens meanwhile, so every queue must have a leader within seconds.
-    private func maintain() {
+    private func runMaintenance() {
         guard faults.pausedUntil <= now else { return }
         // Faults that have already begun end within six seconds.
         faults.pausedUntil = now + .seconds(13)
         let partitioned = anyNode
-        if !random.oneIn(3) { partitionDataLinks(partitioned, someOthers(than: partitioned), for: .seconds(12)) }
+        if !random.oneIn(3) { partitionDataLinks(partitioned, randomPeers(than: partitioned), for: .seconds(12)) }
         scheduler.after(.seconds(7)) { [self] in
             // A voter with an unverified log cannot help to elect a leader, and no health check reports that.
             guard hasFaults, health.canSpare([]), isStable(since: now), health.leaderlessGroup == nil,
@@ -114,21 +114,21 @@ final class OperatorActions: SimulationComponent {
 
     private func stopForMaintenance(_ node: NodeID) {
         simulation.crash(node, isPowerLoss: random.oneIn(2))
-        simulation.keptDown.insert(node)
+        simulation.nodesKeptDown.insert(node)
         simulation.trace.note(node, "maintained", 0, 0)
         let stoppedAt = now
         let crashesBefore = simulation.totals.crashes
         simulation.wait(for: .seconds(4), step: .milliseconds(20)) { [self] in
             health.leaderlessGroup == nil
-        } then: { [self] isLed in
+        } then: { [self] hasLeaders in
             guard hasFaults else { return }
-            if !isLed, simulation.totals.crashes == crashesBefore, isStable(since: stoppedAt) {
+            if !hasLeaders, simulation.totals.crashes == crashesBefore, isStable(since: stoppedAt) {
                 fail(
                     "check quorum",
                     "\(node) was reported safe to stop, but 4 s after it stopped \(health.leaderlessGroup ?? "")")
             }
             simulation.coverage.add(.maintenance)
-            simulation.keptDown.remove(node)
+            simulation.nodesKeptDown.remove(node)
             simulation.start(node)
         }
     }

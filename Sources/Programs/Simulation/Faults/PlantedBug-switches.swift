@@ -10,7 +10,7 @@ import Raft
 import Replication
 import StreamLog
 
-// The switches in the server's code that each bug sets, and the workloads that it needs.
+// Maps each planted bug to the switch that enables it in the server's code. `PlantedBug.swift` describes each bug.
 extension PlantedBug {
     var raftBug: RaftBug? {
         switch self {

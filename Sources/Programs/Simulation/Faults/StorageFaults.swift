@@ -63,10 +63,14 @@ struct StorageFaults: SimulationComponent {
             guard cluster.members(of: group).contains(node) else { return true }
             guard let state = process.state(of: group), state.mayVote, state.isLogVerified else { return false }
             return cluster.members(of: group).allSatisfy { member in
-                guard let known = self.process(member)?.configurations(of: group).last?.descriptor else { return false }
-                guard let own = known.member(node), own.store == process.shard.store else { return false }
-                let voters = known.members.count { $0.role == .voter }
-                return own.role == .voter || cluster.hasLearners(group) && voters >= cluster.voterCount(of: group)
+                guard let memberView = self.process(member)?.configurations(of: group).last?.descriptor else {
+                    return false
+                }
+                guard let ownMember = memberView.member(node), ownMember.directoryID == process.shard.directoryID else {
+                    return false
+                }
+                let voters = memberView.members.count { $0.role == .voter }
+                return ownMember.role == .voter || cluster.hasLearners(group) && voters >= cluster.voterCount(of: group)
             }
         }
     }
@@ -102,7 +106,7 @@ struct StorageFaults: SimulationComponent {
     }
 }
 
-extension RecoveredStore {
+extension RecoveredDirectory {
     /// For a planted bug: hides that recovery found lost records.
     mutating func forgetLoss() {
         guard !mayVote else { return }

@@ -18,13 +18,13 @@ struct UnwitnessedRollback: SimulationComponent {
 
     func begin() {
         guard simulation.size == 3, topology.isEnabled(.storeHistories), now + .seconds(25) < simulation.end,
-            directories.isSettled, simulation.keptDown.isEmpty, health.missingVoter == nil, health.canSpare([])
+            directories.isSettled, simulation.nodesKeptDown.isEmpty, health.missingVoter == nil, health.canSpare([])
         else { return }
         let order = nodes.shuffled(using: &random)
         let roles = Roles(witness: order[0], restored: order[1], absent: order[2])
         faults.pausedUntil = simulation.end
         simulation.crash(roles.absent, isPowerLoss: true)
-        simulation.keptDown.insert(roles.absent)
+        simulation.nodesKeptDown.insert(roles.absent)
         scheduler.after(randomTime(.milliseconds(10), .seconds(1))) {
             directories.copyDisk(of: roles.restored)
             // Each restart brings elections that the restored directory will have forgotten.
@@ -33,20 +33,21 @@ struct UnwitnessedRollback: SimulationComponent {
         }
     }
 
-    private func restartSome(of choice: [NodeID]) {
+    private func restartSome(of candidates: [NodeID]) {
         for round in 0..<random.next(below: 4) {
             scheduler.after(.milliseconds(500) * round) {
-                if hasFaults, let node = pick(choice) { simulation.crash(node, isPowerLoss: random.oneIn(2)) }
+                if hasFaults, let node = pick(candidates) { simulation.crash(node, isPowerLoss: random.oneIn(2)) }
             }
         }
     }
 
     private func restore(_ roles: Roles) {
         for node in nodes { simulation.crash(node, isPowerLoss: true) }
-        simulation.keptDown.remove(roles.absent)
-        guard let copy = directories.copies.removeValue(forKey: roles.restored), let store = copy.volume.store,
+        simulation.nodesKeptDown.remove(roles.absent)
+        guard let copy = directories.copies.removeValue(forKey: roles.restored),
+            let directoryID = copy.volume.directoryID,
             simulation.incarnations.unused(for: roles.restored) != nil,
-            hasEvidence(roles.witness, against: copy, of: store),
+            hasEvidence(roles.witness, against: copy, of: directoryID),
             let absent = contents(of: simulation.disk(of: roles.absent)), let restored = contents(of: copy.volume.disk)
         else {
             faults.pausedUntil = now
@@ -54,11 +55,12 @@ struct UnwitnessedRollback: SimulationComponent {
         }
         simulation.trace.note(roles.restored, "restored without a witness", copy.mark.frame, 0)
         simulation.discardDisk(of: roles.restored, for: copy.volume)
-        directories.rolledBack.insert(store)
+        directories.rolledBack.insert(directoryID)
         directories.strandedWitness = roles.witness
-        simulation.keptDown.insert(roles.witness)
+        simulation.nodesKeptDown.insert(roles.witness)
         let stores = [(node: roles.restored, contents: restored), (node: roles.absent, contents: absent)]
-        simulation.raftChecker.restored([store], SurvivingReplicas(stores, lost: [roles.witness], hasOlderCopy: true))
+        simulation.raftChecker.restored(
+            [directoryID], SurvivingReplicas(stores, lost: [roles.witness], hasOlderCopy: true))
         simulation.rounds.restart()
         let committed = simulation.raftChecker.committed[.topology]?.count ?? 0
         simulation.wait(for: .seconds(15)) {
@@ -67,12 +69,12 @@ struct UnwitnessedRollback: SimulationComponent {
         } then: { isServing in
             guard isServing else { return fail("liveness", "a restored node and another do not serve") }
             restartSome(of: [roles.restored, roles.absent])
-            scheduler.after(randomTime(.milliseconds(1), .seconds(2))) { bringBack(roles.witness) }
+            scheduler.after(randomTime(.milliseconds(1), .seconds(2))) { restartWitness(roles.witness) }
         }
     }
 
-    private func bringBack(_ witness: NodeID) {
-        simulation.keptDown.remove(witness)
+    private func restartWitness(_ witness: NodeID) {
+        simulation.nodesKeptDown.remove(witness)
         simulation.wait(for: .seconds(60), step: .milliseconds(20)) {
             directories.strandedWitness == nil && health.missingVoter == nil && processes.count == simulation.size
         } then: { _ in
@@ -81,16 +83,19 @@ struct UnwitnessedRollback: SimulationComponent {
     }
 
     /// Whether the witness has recorded later writes to the directory than the copy holds.
-    private func hasEvidence(_ witness: NodeID, against copy: DirectoryFaults.OldCopy, of store: StoreID) -> Bool {
+    private func hasEvidence(_ witness: NodeID, against copy: DirectoryFaults.OldCopy, of directoryID: StoreID) -> Bool
+    {
         // With this bug, nodes do not exchange the lists of their directories' starts, so no evidence is recorded.
         if plant == .historiesMerged { return true }
         let metadata = contents(of: simulation.disk(of: witness))?.groups.first { $0.recovered.group == .topology }
-        let stored = metadata?.recovered.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }
-        return stored?.startHistories?[store].contains { $0.isFollowed && $0.frame > copy.mark.frame } ?? false
+        let replicaMetadata = metadata?.recovered.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }
+        return replicaMetadata?.startHistories?[directoryID].contains {
+            $0.hasLaterEntries && $0.frame > copy.mark.frame
+        } ?? false
     }
 
-    private func contents(of disk: VirtualDisk) -> StoreContents? {
+    private func contents(of disk: VirtualDisk) -> DirectoryContents? {
         disk.recover()
-        return try? StoreInspection(disk: disk).contents()
+        return try? DirectoryInspection(disk: disk).contents()
     }
 }

@@ -9,22 +9,22 @@ final class ConfirmedPublishes {
 
     init(on channel: SimulatedChannel, onConfirmed: @escaping (UInt64) -> Void) {
         self.channel = channel
-        channel.ask(.confirmSelect(ConfirmSelect()))
+        channel.sendRequest(.confirmSelect(ConfirmSelect()))
         channel.onMethod = { [self] incoming in
             switch incoming.method {
-            case .basicAck(let ack): take(ack.deliveryTag, multiple: ack.multiple).forEach(onConfirmed)
-            case .basicNack(let nack): _ = take(nack.deliveryTag, multiple: nack.multiple)
+            case .basicAck(let ack): removeAnswered(ack.deliveryTag, multiple: ack.multiple).forEach(onConfirmed)
+            case .basicNack(let nack): _ = removeAnswered(nack.deliveryTag, multiple: nack.multiple)
             default: break
             }
         }
     }
 
-    func publishing(_ number: UInt64) {
+    func recordPublish(_ number: UInt64) {
         lastTag += 1
         unanswered[lastTag] = number
     }
 
-    private func take(_ tag: UInt64, multiple: Bool) -> [UInt64] {
+    private func removeAnswered(_ tag: UInt64, multiple: Bool) -> [UInt64] {
         let tags = multiple ? unanswered.keys.filter { $0 <= tag }.sorted() : [tag]
         return tags.compactMap { unanswered.removeValue(forKey: $0) }
     }

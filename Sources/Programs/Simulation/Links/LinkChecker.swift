@@ -82,7 +82,7 @@ final class LinkChecker {
             queue.machine.planted.activeBug = plant.queueBug(of: NodeID(1))
         }
         var effects: [QueueEffect] = []
-        let before = queue.stored.count
+        let storedBefore = queue.stored.count
         let published = queue.machine.traffic.published
         queue.machine.apply(entry, into: &effects)
         for (id, number) in queue.machine.traffic.published > published ? messages(of: entry, in: queue.machine) : [] {
@@ -93,13 +93,18 @@ final class LinkChecker {
         if name == route.source && isEnabled { checkAcknowledgements(of: &queue, route) }
         queues[entry.group] = queue
         guard name != route.source, isEnabled else { return true }
-        simulation.coverage.add(.linkMessage, UInt64(queue.stored.count - before))
+        simulation.coverage.add(.linkMessage, UInt64(queue.stored.count - storedBefore))
         simulation.coverage.add(.linkRepeat, UInt64(repeats(in: entry)))
-        if route.readsStream { simulation.coverage.add(.linkStreamRecord, UInt64(queue.stored.count - before)) }
-        if route.component == .upstream { simulation.coverage.add(.linkFederated, UInt64(queue.stored.count - before)) }
-        let sent = expected(by: route)
-        for index in before..<queue.stored.count where route.isExact {
-            guard index >= sent.count || sent[sent.startIndex + index] != queue.stored[index] else { continue }
+        if route.readsStream { simulation.coverage.add(.linkStreamRecord, UInt64(queue.stored.count - storedBefore)) }
+        if route.component == .upstream {
+            simulation.coverage.add(.linkFederated, UInt64(queue.stored.count - storedBefore))
+        }
+        let expectedMessages = expected(by: route)
+        for index in storedBefore..<queue.stored.count where route.isExact {
+            guard
+                index >= expectedMessages.count
+                    || expectedMessages[expectedMessages.startIndex + index] != queue.stored[index]
+            else { continue }
             let isRepeated = queue.stored[..<index].contains(queue.stored[index])
             simulation.fail(
                 isRepeated ? "links move once" : "links keep order",
@@ -114,9 +119,9 @@ final class LinkChecker {
             return
         }
         let remaining = Set(source.machine.liveMessages())
-        let gone = source.live.filter { !remaining.contains($0.key) }
-        for id in gone.keys { source.live[id] = nil }
-        for number in gone.values.sorted() {
+        let departedMessages = source.live.filter { !remaining.contains($0.key) }
+        for id in departedMessages.keys { source.live[id] = nil }
+        for number in departedMessages.values.sorted() {
             source.acknowledged[number, default: 0] += 1
             for target in route.targets where queue(target)?.copies[number] ?? 0 < source.acknowledged[number] ?? 0 {
                 simulation.fail("links lose nothing", "message \(number) left \(route.source) before \(target) had it")
@@ -163,13 +168,15 @@ final class LinkChecker {
             guard let machine = queue(route.source)?.machine else { return "\(route.source) has no entries" }
             if route.readsStream, isEnabled {
                 guard starts[route.name] != nil else { return "\(route.name) has never run" }
-                if let lost = shortfall(of: route.targets[0], route).filter({ $0.value > 0 }).keys.min() {
-                    return "\(route.targets[0]) lacks message \(lost)"
+                if let missingMessage = shortfall(of: route.targets[0], route).filter({ $0.value > 0 }).keys.min() {
+                    return "\(route.targets[0]) lacks message \(missingMessage)"
                 }
             }
             let ready = machine.messagesReady
-            let held = machine.messagesUnacknowledged
-            if ready + held > 0 { return "\(route.source) has \(ready) ready and \(held) unacknowledged messages" }
+            let unacknowledgedCount = machine.messagesUnacknowledged
+            if ready + unacknowledgedCount > 0 {
+                return "\(route.source) has \(ready) ready and \(unacknowledgedCount) unacknowledged messages"
+            }
         }
         return nil
     }
@@ -188,8 +195,8 @@ final class LinkChecker {
             for target in route.targets {
                 let missing = shortfall(of: target, route)
                 simulation.coverage.add(.linkDuplicate, UInt64(missing.values.reduce(0) { $0 + max(0, -$1) }))
-                guard let lost = missing.filter({ $0.value > 0 }).keys.min() else { continue }
-                simulation.fail("links lose nothing", "\(target) lacks message \(lost) of \(route.source)")
+                guard let missingMessage = missing.filter({ $0.value > 0 }).keys.min() else { continue }
+                simulation.fail("links lose nothing", "\(target) lacks message \(missingMessage) of \(route.source)")
             }
         }
     }

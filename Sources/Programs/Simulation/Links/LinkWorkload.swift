@@ -37,7 +37,7 @@ final class LinkWorkload {
 
     func start() {
         every(.milliseconds(200)) { [unowned self] in declare(on: $0) }
-        every(.milliseconds(1_500)) { [unowned self] in if simulation.hasFaults { interfere(on: $0) } }
+        every(.milliseconds(1_500)) { [unowned self] in if simulation.hasFaults { injectLinkFault(on: $0) } }
         for route in routes {
             every(.milliseconds(60)) { [unowned self] in publish(to: route, on: $0) }
             for target in route.targets { every(.milliseconds(100)) { [unowned self] in consume(target, on: $0) } }
@@ -71,7 +71,7 @@ final class LinkWorkload {
         for route in routes {
             let methods = declarations(for: route, in: topology)
             if !methods.isEmpty, let channel = process.clients.openChannel() {
-                for method in methods { channel.ask(method) }
+                for method in methods { channel.sendRequest(method) }
                 channel.close {}
             }
             let status = process.broker.loop.linkSupervisor?.statuses.first { $0.id == route.id }
@@ -82,19 +82,19 @@ final class LinkWorkload {
             {
                 process.broker.propose(.putPolicy(policy)) { _ in }
             }
-            let stored = topology.linkParameter(route.component, vhost: route.id.vhost, name: route.name)
-            guard stored == nil || (stored?.isPaused == true && random.oneIn(4)) else { continue }
+            let storedLink = topology.linkParameter(route.component, vhost: route.id.vhost, name: route.name)
+            guard storedLink == nil || (storedLink?.isPaused == true && random.oneIn(4)) else { continue }
             let definition = route.definition(nodes: simulation.nodes, prefetch: prefetch)
-            if route.isStatic && stored == nil {
+            if route.isStatic && storedLink == nil {
                 guard topology.isEnabled(.staticShovels) else { continue }
                 StaticShovelInstaller([route.name: definition], keepsRemoved: false, on: process.broker.loop)
                 continue
             }
             let link = LinkParameter(
                 route.component, vhost: route.id.vhost, name: route.name,
-                value: stored?.value ?? definition,
-                token: stored?.token ?? random.next())
-            process.broker.propose(link.put(replacing: stored)) { _ in }
+                value: storedLink?.value ?? definition,
+                token: storedLink?.token ?? random.next())
+            process.broker.propose(link.put(replacing: storedLink)) { _ in }
         }
     }
 
@@ -120,8 +120,10 @@ final class LinkWorkload {
             methods.append(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         }
         for (exchange, queues) in route.exchanges {
-            let bound = topology.bindings(source: exchange, vhost: "/").map(\.destination)
-            guard topology.exchange(exchange, vhost: "/") == nil || !queues.allSatisfy({ bound.contains(.queue($0)) })
+            let boundDestinations = topology.bindings(source: exchange, vhost: "/").map(\.destination)
+            guard
+                topology.exchange(exchange, vhost: "/") == nil
+                    || !queues.allSatisfy({ boundDestinations.contains(.queue($0)) })
             else { continue }
             methods.append(.exchangeDeclare(ExchangeDeclare(exchange: exchange, type: "fanout", durable: true)))
             methods += queues.map { .queueBind(QueueBind(queue: $0, exchange: exchange)) }
@@ -131,7 +133,7 @@ final class LinkWorkload {
 
     // MARK: Faults
 
-    private func interfere(on process: SimulatedProcess) {
+    private func injectLinkFault(on process: SimulatedProcess) {
         sockets.removeAll { !$0.isOpen }
         let route = random.pick(from: routes)
         switch random.next(below: 7) {
@@ -141,14 +143,14 @@ final class LinkWorkload {
             process.broker.propose(.setParameter(name: "cluster_name", name)) { _ in }
         case 1:
             guard
-                let stored = process.shard.topology.linkParameter(
+                let storedLink = process.shard.topology.linkParameter(
                     route.component, vhost: route.id.vhost, name: route.name)
             else {
                 return
             }
-            var paused = stored
-            paused.isPaused = true
-            process.broker.propose(paused.put(replacing: stored)) { _ in }
+            var pausedLink = storedLink
+            pausedLink.isPaused = true
+            process.broker.propose(pausedLink.put(replacing: storedLink)) { _ in }
         default:
             for socket in sockets where random.oneIn(3) {
                 socket.cut(silence: random.oneIn(2) ? .zero : .milliseconds(random.next(below: 1_500)))
@@ -188,7 +190,7 @@ final class LinkWorkload {
             lastMessage += 1
             // Identical messages must not be mistaken for duplicates.
             let number = !route.isExact && random.oneIn(4) ? 1 + random.next(below: 2) : lastMessage
-            if isFederated { confirms?.publishing(number) }
+            if isFederated { confirms?.recordPublish(number) }
             let stamp = MessageStamp(message: number, publisher: 0, number: 0)
             // Priorities make the source redeliver in another order than it delivered.
             var properties = BasicProperties()
@@ -209,11 +211,11 @@ final class LinkWorkload {
         if isWaiting { return toggleConsumer(of: queue, on: channel) }
         guard random.oneIn(3) else {
             // Single gets keep the target near its limit, so that space appears between two batches of a shovel.
-            for _ in 0..<12 { channel.ask(.basicGet(BasicGet(queue: queue, noAck: true))) }
+            for _ in 0..<12 { channel.sendRequest(.basicGet(BasicGet(queue: queue, noAck: true))) }
             return
         }
         subscribe(to: queue, on: channel)
-        channel.ask(.basicCancel(BasicCancel(consumerTag: "c")))
+        channel.sendRequest(.basicCancel(BasicCancel(consumerTag: "c")))
     }
 
     /// Keeps a consumer waiting most of the time.
@@ -223,7 +225,7 @@ final class LinkWorkload {
             subscribe(to: queue, on: channel)
         } else if random.oneIn(4) {
             waitingConsumer = nil
-            channel.ask(.basicCancel(BasicCancel(consumerTag: "c")))
+            channel.sendRequest(.basicCancel(BasicCancel(consumerTag: "c")))
         }
     }
 
@@ -232,6 +234,6 @@ final class LinkWorkload {
             guard case .basicDeliver(let delivery) = incoming.method else { return }
             channel.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag)))
         }
-        channel.ask(.basicConsume(BasicConsume(queue: queue, consumerTag: "c")))
+        channel.sendRequest(.basicConsume(BasicConsume(queue: queue, consumerTag: "c")))
     }
 }

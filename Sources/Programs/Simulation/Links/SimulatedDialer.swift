@@ -37,7 +37,7 @@ final class SimulatedLinkSocket: LinkSocket {
     /// Whether all data is dropped in both directions, without notice to either side.
     private var isSilent = false
     private var isReading = true
-    private var unread: [Bytes] = []
+    private var unreadChunks: [Bytes] = []
 
     init(from origin: SimulatedProcess, isForeign: Bool, delay: Interval, for delegate: any LinkSocketDelegate) {
         self.origin = origin
@@ -56,7 +56,7 @@ final class SimulatedLinkSocket: LinkSocket {
                 socket.connect(to: ClientConnection.self, port: 5_672) != nil
             else { return fail("connection refused") }
             server = socket
-            socket.onRead = { [weak self] in self?.arrive(Bytes(copying: $0)) }
+            socket.onRead = { [weak self] in self?.receiveFromServer(Bytes(copying: $0)) }
             socket.onClose = { [weak self] in
                 self?.server.take()?.read()
                 if self?.isSilent == false { self?.fail("connection closed") }
@@ -65,17 +65,17 @@ final class SimulatedLinkSocket: LinkSocket {
         }
     }
 
-    private func arrive(_ bytes: Bytes) {
+    private func receiveFromServer(_ bytes: Bytes) {
         guard !isSilent else { return }
         origin?.loop(after: delay) { [self] in
-            unread.append(bytes)
+            unreadChunks.append(bytes)
             deliver()
         }
     }
 
     private func deliver() {
-        while isReading && !unread.isEmpty {
-            let bytes = unread.removeFirst()
+        while isReading && !unreadChunks.isEmpty {
+            let bytes = unreadChunks.removeFirst()
             // A read may end anywhere within a frame.
             for part in [bytes[0..<bytes.count / 3], bytes[bytes.count / 3..<bytes.count]] where !part.isEmpty {
                 part.withUnsafeBytes { delegate?.socketReceived($0) }
@@ -90,11 +90,13 @@ final class SimulatedLinkSocket: LinkSocket {
     // MARK: LinkSocket
 
     func write(_ bytes: UnsafeRawBufferPointer) {
-        var sent = Array(bytes)
-        if isForeign, let word = sent.firstRange(of: LinkFrame.capability.utf8) { sent[word.lowerBound] = 0x5F }
-        peer?.loop(after: delay) { [self, sent] in
+        var outgoingBytes = Array(bytes)
+        if isForeign, let capabilityRange = outgoingBytes.firstRange(of: LinkFrame.capability.utf8) {
+            outgoingBytes[capabilityRange.lowerBound] = 0x5F
+        }
+        peer?.loop(after: delay) { [self, outgoingBytes] in
             guard !isSilent, let server else { return }
-            server.output.write(sent)
+            server.output.write(outgoingBytes)
             server.flush()
         }
     }

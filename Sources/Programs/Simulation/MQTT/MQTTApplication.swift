@@ -39,22 +39,22 @@ final class MQTTApplication {
     private var random: SeededRandom
     private(set) var connection: SimulatedMQTTConnection?
     /// The connections that the client has left without closing them.
-    private var abandoned: [SimulatedMQTTConnection] = []
+    private var abandonedConnections: [SimulatedMQTTConnection] = []
     /// The number of the present connection.
-    private var attempt: UInt64 = 0
+    private var connectionNumber: UInt64 = 0
     private var hasSession = false
     private(set) var isSubscribed = false
     private var awaitsNews = false
     private var hasSentSubscribe = false
     /// The node to which a scenario has moved the client.
-    private var home: NodeID?
+    private var assignedNode: NodeID?
     private var sleepsUntil = Instant.zero
     /// How often the session had expired when the last CONNACK packet arrived.
     private var expiries = 0
     private var outgoing: [Outgoing] = []
     private var lastPacketID: UInt16 = 0
     /// The QoS 2 deliveries without PUBREL.
-    private var unreleased: Set<UInt16> = []
+    private var unreleasedPacketIDs: Set<UInt16> = []
 
     init(_ profile: WorkloadProfile, _ workload: MQTTWorkload, _ simulation: Simulation, seed: UInt64) {
         self.profile = profile
@@ -82,12 +82,12 @@ final class MQTTApplication {
             guard let connection else { return connect() }
             guard connection.isAccepted || simulation.now - connection.openedAt < .seconds(2) else { return drop() }
             connection.process.loop(after: .zero) { [unowned self] in
-                guard connection === self.connection, !mayDrop(connection, rarity: 4) else { return }
+                guard connection === self.connection, !mayDrop(connection, oddsFactor: 4) else { return }
                 for _ in 0...random.next(below: 3) { publish() }
                 subscribeToNews(on: connection)
                 if simulation.isDraining { subscribe() }
-                let isVisitor = profile.racesUpdates || profile.expires
-                if isVisitor && isSubscribed && !simulation.isDraining && random.oneIn(8) { drop() }
+                let disconnectsOften = profile.racesUpdates || profile.expires
+                if disconnectsOften && isSubscribed && !simulation.isDraining && random.oneIn(8) { drop() }
             }
         }
     }
@@ -95,7 +95,7 @@ final class MQTTApplication {
     // MARK: Connections
 
     func move(to node: NodeID) {
-        home = node
+        assignedNode = node
         drop()
     }
 
@@ -103,18 +103,21 @@ final class MQTTApplication {
         let processes = simulation.processes
         guard !processes.isEmpty, !profile.hasWill || workload.areSessionsSubscribed else { return }
         guard simulation.now >= sleepsUntil else { return }
-        let neighbour = profile.racesUpdates ? workload.steadyConnection?.process : home.flatMap(simulation.process)
-        let process = neighbour ?? random.pick(from: processes)
+        let preferredProcess =
+            profile.racesUpdates ? workload.steadyConnection?.process : assignedNode.flatMap(simulation.process)
+        let process = preferredProcess ?? random.pick(from: processes)
         process.loop(after: .zero) { [unowned self, unowned process] in
             // A session's version may change from one connection to the next.
             let version = profile.expires ? .v5 : MQTTVersion.allCases[Int(random.next(below: 3))]
             guard connection == nil, let socket = process.clients.openSocket(),
-                let new = SimulatedMQTTConnection(socket, version, seed: random.next())
+                let created = SimulatedMQTTConnection(socket, version, seed: random.next())
             else { return }
-            connection = new
-            attempt += 1
-            new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try receive(packet, on: new) }
-            new.onClose = { [unowned self] in drop() }
+            connection = created
+            connectionNumber += 1
+            created.onPacket = { [unowned self, unowned created] packet throws(MQTTError) in
+                try receive(packet, on: created)
+            }
+            created.onClose = { [unowned self] in drop() }
             var request = Connect(version, clientID: profile.name)
             // The other persistent sessions must get every message, even if the clocks jump by a year.
             request.sessionExpiry =
@@ -122,22 +125,22 @@ final class MQTTApplication {
             request.cleanStart = !profile.isPersistent
             request.receiveMaximum = random.oneIn(2) ? .max : UInt16(1 + random.next(below: 8))
             if profile.hasWill {
-                request.will = Will(message("wills/\(profile.name)", attempt, .exactlyOnce))
-                checker.registeredWill(attempt, of: profile.name)
+                request.will = Will(message("wills/\(profile.name)", connectionNumber, .exactlyOnce))
+                checker.registeredWill(connectionNumber, of: profile.name)
             }
-            new.send { $0.writeConnect(request) }
+            created.send { $0.writeConnect(request) }
         }
     }
 
     /// Drops the connection at random, and returns whether it did.
-    private func mayDrop(_ connection: SimulatedMQTTConnection, rarity: UInt64 = 1) -> Bool {
-        guard !simulation.isDraining, !profile.isSteady, random.oneIn(workload.stepsPerLoss * rarity) else {
+    private func mayDrop(_ connection: SimulatedMQTTConnection, oddsFactor: UInt64 = 1) -> Bool {
+        guard !simulation.isDraining, !profile.isSteady, random.oneIn(workload.stepsPerLoss * oddsFactor) else {
             return false
         }
         simulation.coverage.add(.mqttConnectionLost)
         let isOrderly = connection.isAccepted && random.oneIn(4)
         if isOrderly { connection.send { $0.writeDisconnect(.success, connection.version) } }
-        if profile.hasWill && isOrderly { checker.cancelledWill(attempt, of: profile.name) }
+        if profile.hasWill && isOrderly { checker.cancelledWill(connectionNumber, of: profile.name) }
         drop(closes: isOrderly || random.oneIn(2))
         if random.oneIn(2) { connect() }
         return true
@@ -145,19 +148,19 @@ final class MQTTApplication {
 
     private func drop(closes: Bool = true) {
         log("drops its connection")
-        guard let lost = connection.take() else { return }
-        lost.giveUp(closes: closes)
+        guard let lostConnection = connection.take() else { return }
+        lostConnection.giveUp(closes: closes)
         awaitsNews = false
         hasSentSubscribe = false
         if profile.expires {
             isSubscribed = false
             sleepsUntil = simulation.now + .milliseconds(random.next(below: 1_500))
         }
-        abandoned = abandoned.filter(\.socket.isConnected) + [lost]
-        if profile.hasWill && lost.isAccepted { checker.endedWithWill(attempt, of: profile.name) }
+        abandonedConnections = abandonedConnections.filter(\.socket.isConnected) + [lostConnection]
+        if profile.hasWill && lostConnection.isAccepted { checker.endedWithWill(connectionNumber, of: profile.name) }
         guard !profile.isPersistent else { return }
         outgoing = []
-        unreleased = []
+        unreleasedPacketIDs = []
         isSubscribed = false
         checker.sessionEnded(profile.name)
     }
@@ -165,8 +168,8 @@ final class MQTTApplication {
     func crashed(_ process: SimulatedProcess) {
         if let connection, connection.process === process { connection.socket.read() }
         if connection?.process === process { drop(closes: false) }
-        for connection in abandoned where connection.process === process { connection.socket.disconnect() }
-        abandoned.removeAll { $0.process === process }
+        for connection in abandonedConnections where connection.process === process { connection.socket.disconnect() }
+        abandonedConnections.removeAll { $0.process === process }
     }
 
     /// Every node has to learn of each new subscription before the next message for it.
@@ -195,13 +198,13 @@ final class MQTTApplication {
             !simulation.isDraining, workload.areSessionsSubscribed
         else { return }
         repeat { lastPacketID = lastPacketID % 32 + 1 } while outgoing.contains { $0.packetID == lastPacketID }
-        let own = profile.hasTopicPerConnection ? "\(profile.name)/\(attempt)" : profile.name
-        let topic = profile.followsNews ? "news/\(workload.lastNewsTopic)" : own
-        let number = checker.published(on: topic, connection: profile.hasWill ? attempt : nil)
-        let new = Outgoing(packetID: lastPacketID, topic: topic, number: number)
+        let ownTopic = profile.hasTopicPerConnection ? "\(profile.name)/\(connectionNumber)" : profile.name
+        let topic = profile.followsNews ? "news/\(workload.lastNewsTopic)" : ownTopic
+        let number = checker.published(on: topic, connection: profile.hasWill ? connectionNumber : nil)
+        let created = Outgoing(packetID: lastPacketID, topic: topic, number: number)
         if profile.hasTopicPerConnection { workload.retainedValueIsChanging() }
-        outgoing.append(new)
-        send(new, on: connection, isDuplicate: false)
+        outgoing.append(created)
+        send(created, on: connection, isDuplicate: false)
         _ = mayDrop(connection)
     }
 
@@ -226,30 +229,31 @@ final class MQTTApplication {
         guard !mayDrop(connection) else { return }
         if packet.type == .connack || packet.type == .suback { log("gets \(packet.type.name)") }
         switch packet.type {
-        case .connack: accepted(try Connack(packet, connection.version), connection)
+        case .connack: handleConnack(try Connack(packet, connection.version), connection)
         case .suback:
             guard try Suback(packet, connection.version).codes.allSatisfy({ !$0.isError }) else { return drop() }
             if awaitsNews {
                 workload.lastNewsTopic += 1
-            } else if !profile.expires || expiries == workload.model.commuterExpiry.expiries {
+            } else if !profile.expires || expiries == workload.model.expiringClientExpiry.expiries {
                 checker.subscribed(profile)
             }
             isSubscribed = true
             awaitsNews = false
             workload.publishSoon()
-        case .publish: received(try Publish(packet, connection.version, isFromServer: true), connection)
+        case .publish: handlePublish(try Publish(packet, connection.version, isFromServer: true), connection)
         case .pubrel:
             let packetID = try Acknowledgement(packet, connection.version).packetID
-            unreleased.remove(packetID)
+            unreleasedPacketIDs.remove(packetID)
             if !mayDrop(connection) { acknowledge(.pubcomp, packetID, on: connection) }
-        case .puback, .pubrec, .pubcomp: answered(try Acknowledgement(packet, connection.version), connection)
+        case .puback, .pubrec, .pubcomp:
+            handleAcknowledgement(try Acknowledgement(packet, connection.version), connection)
         case .disconnect: drop()
         default: throw .violation("unexpected \(packet.type.name)")
         }
         if connection === self.connection { _ = mayDrop(connection) }
     }
 
-    private func accepted(_ answer: Connack, _ connection: SimulatedMQTTConnection) {
+    private func handleConnack(_ answer: Connack, _ connection: SimulatedMQTTConnection) {
         guard answer.code == 0 else { return drop() }
         connection.isAccepted = true
         // MQTT 3.1 has no Session Present flag.
@@ -257,9 +261,9 @@ final class MQTTApplication {
             checker.connected(profile, hadSession: hasSession, isPresent: answer.isSessionPresent)
         }
         hasSession = profile.isPersistent
-        expiries = workload.model.commuterExpiry.expiries
+        expiries = workload.model.expiringClientExpiry.expiries
         if profile.expires && answer.isSessionPresent { checker.resumedExpiringSession() }
-        checker.expectClosed(abandoned.map(\.socket), of: profile.name)
+        checker.expectClosed(abandonedConnections.map(\.socket), of: profile.name)
         if !outgoing.isEmpty { simulation.coverage.add(.mqttResent) }
         for item in outgoing { send(item, on: connection, isDuplicate: true) }
         if !profile.racesUpdates { subscribe() }
@@ -288,7 +292,7 @@ final class MQTTApplication {
         connection.send { $0.writeSubscribe(.subscribe, 1_000, subscriptions, connection.version) }
     }
 
-    private func answered(_ answer: Acknowledgement, _ connection: SimulatedMQTTConnection) {
+    private func handleAcknowledgement(_ answer: Acknowledgement, _ connection: SimulatedMQTTConnection) {
         guard let index = outgoing.firstIndex(where: { $0.packetID == answer.packetID }) else {
             return simulation.fail("MQTT packets", "\(profile.name) got an unexpected \(answer.type.name)")
         }
@@ -304,14 +308,14 @@ final class MQTTApplication {
         if !mayDrop(connection) { acknowledge(.pubrel, answer.packetID, on: connection) }
     }
 
-    private func received(_ packet: Publish, _ connection: SimulatedMQTTConnection) {
+    private func handlePublish(_ packet: Publish, _ connection: SimulatedMQTTConnection) {
         let delivery = MQTTChecker.Delivery(
             topic: String(decoding: packet.topic, as: UTF8.self),
             number: UInt64(String(decoding: packet.payload.prefix { $0 != 32 }, as: UTF8.self)) ?? 0, qos: packet.qos,
             packetID: packet.packetID, isDuplicate: packet.isDuplicate, isRetained: packet.retain)
         log("receives \(delivery.topic) \(delivery.number) as \(delivery.packetID)")
         checker.arrived(delivery, at: profile)
-        if packet.qos != .exactlyOnce || unreleased.insert(packet.packetID).inserted {
+        if packet.qos != .exactlyOnce || unreleasedPacketIDs.insert(packet.packetID).inserted {
             checker.delivered(delivery, to: profile, isConnected: connection.socket.isConnected)
         }
         guard packet.qos != .atMostOnce, !mayDrop(connection) else { return }

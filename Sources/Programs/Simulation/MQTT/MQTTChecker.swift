@@ -26,18 +26,18 @@ final class MQTTChecker {
         var received: Set<Message> = []
         var expected: Set<Message> = []
         var packetIDs: [Message: UInt16] = [:]
-        var highest: [String: UInt64] = [:]
+        var highestReceived: [String: UInt64] = [:]
         /// The subscriber must get the messages from this `Publication.position` on.
         var expectedFrom = UInt64.max
         var wasStableAtSubscribe = false
         /// The expected messages that no fault can have delayed, so that no later message may overtake them.
-        var urgent: Set<Message> = []
+        var mustNotBeOvertaken: Set<Message> = []
         /// The retained messages that had been acknowledged when the client subscribed.
         var retained: [String: UInt64] = [:]
         /// The newest received message of each topic, retained or not.
         var values: [String: UInt64] = [:]
         /// The received retained messages, until a newer message of their topic follows.
-        var replayed: [String: UInt64] = [:]
+        var receivedRetained: [String: UInt64] = [:]
         /// The latest connection from which a message has arrived, for each publisher with a will.
         var connections: [String: UInt64] = [:]
     }
@@ -77,8 +77,8 @@ final class MQTTChecker {
         guard !isOnePeerLinkCut else { return true }
         guard simulation.isUndisturbed else { return false }
         let since = Instant(nanoseconds: simulation.now.nanoseconds - Interval.seconds(1).nanoseconds)
-        return simulation.processes.allSatisfy { one in
-            one.peers.allSatisfy { simulation.network.isStable(one.node, $0, since: since) }
+        return simulation.processes.allSatisfy { process in
+            process.peers.allSatisfy { simulation.network.isStable(process.node, $0, since: since) }
         }
     }
 
@@ -91,7 +91,7 @@ final class MQTTChecker {
         profile.subscriptions.first { $0.filter.hasPrefix("$share/") }?.filter ?? profile.name
     }
 
-    private func wants(_ subscriber: Subscriber, _ topic: String) -> Bool {
+    private func matches(_ subscriber: Subscriber, _ topic: String) -> Bool {
         subscriber.filters.contains { filter in
             Topic.pattern(of: Bytes(filter)).withUnsafeBytes { filter in
                 Bytes(topic).withUnsafeBytes { Topic.matches(filter, $0) }
@@ -141,14 +141,14 @@ final class MQTTChecker {
         guard var subscriber = subscribers[profile.name] else { return }
         subscriber.expectedFrom = published
         if !isStable { subscriber.wasStableAtSubscribe = false }
-        subscriber.retained = subscriber.retained.filter { wants(subscriber, $0.key) }
+        subscriber.retained = subscriber.retained.filter { matches(subscriber, $0.key) }
         subscribers[profile.name] = subscriber
     }
 
     func sessionEnded(_ name: String) { subscribers[name] = nil }
 
     func resumedExpiringSession() {
-        if subscribers[MQTTWorkload.commuter]?.expected.isEmpty == false {
+        if subscribers[MQTTWorkload.expiringClientID]?.expected.isEmpty == false {
             simulation.coverage.add(.mqttKeptUntilExpiry)
         }
     }
@@ -181,11 +181,14 @@ final class MQTTChecker {
     private func expect(_ message: Message, isUrgent: Bool) {
         guard let position = publications[message]?.position else { return }
         let names = subscribers.filter {
-            position >= $0.value.expectedFrom && wants($0.value, message.topic) && !$0.value.received.contains(message)
+            position >= $0.value.expectedFrom && matches($0.value, message.topic)
+                && !$0.value.received.contains(message)
         }
         for name in Array(names.keys) {
             subscribers[name]?.expected.insert(message)
-            if isUrgent && subscribers[name]?.wasStableAtSubscribe == true { subscribers[name]?.urgent.insert(message) }
+            if isUrgent && subscribers[name]?.wasStableAtSubscribe == true {
+                subscribers[name]?.mustNotBeOvertaken.insert(message)
+            }
         }
     }
 
@@ -193,11 +196,12 @@ final class MQTTChecker {
     func arrived(_ delivery: Delivery, at profile: MQTTApplication.WorkloadProfile) {
         guard profile.isPersistent, key(profile) == profile.name, delivery.qos == .exactlyOnce else { return }
         let message = Message(topic: delivery.topic, number: delivery.number)
-        let earlier = subscribers[profile.name, default: Subscriber()].packetIDs.updateValue(
+        let earlierPacketID = subscribers[profile.name, default: Subscriber()].packetIDs.updateValue(
             delivery.packetID, forKey: message)
-        guard let earlier, delivery.isDuplicate, earlier != delivery.packetID else { return }
+        guard let earlierPacketID, delivery.isDuplicate, earlierPacketID != delivery.packetID else { return }
         fail(
-            "MQTT packet identifiers", "\(profile.name) got \(message) as \(earlier), and again as \(delivery.packetID)"
+            "MQTT packet identifiers",
+            "\(profile.name) got \(message) as \(earlierPacketID), and again as \(delivery.packetID)"
         )
     }
 
@@ -208,18 +212,20 @@ final class MQTTChecker {
         var subscriber = subscribers.removeValue(forKey: name) ?? Subscriber()
         defer { subscribers[name] = subscriber }
         simulation.coverage.add(delivery.topic.hasPrefix("wills/") ? .mqttWill : .mqttDelivery)
-        let least = subscriber.retained.removeValue(forKey: message.topic) ?? 0
+        let minimumRetained = subscriber.retained.removeValue(forKey: message.topic) ?? 0
         subscriber.values[message.topic] = max(subscriber.values[message.topic] ?? 0, message.number)
         if profile.racesUpdates { followRetained(message, isRetained: delivery.isRetained, name, &subscriber) }
         guard !delivery.isRetained else {
             simulation.coverage.add(.mqttRetained)
-            if message.number < least { fail("MQTT retained messages", "\(name) got \(message) instead of \(least)") }
+            if message.number < minimumRetained {
+                fail("MQTT retained messages", "\(name) got \(message) instead of \(minimumRetained)")
+            }
             return
         }
         subscriber.expected.remove(message)
         let isNew = subscriber.received.insert(message).inserted
         if cancelledWills[message] == true { fail("MQTT wills", "\(message) was published after a DISCONNECT packet") }
-        subscriber.urgent.remove(message)
+        subscriber.mustNotBeOvertaken.remove(message)
         if isNew { checkOrderOfWill(message, name, &subscriber) }
         if !subscriber.isPersistent && !message.topic.hasPrefix("wills/") {
             checkForGap(before: message, name, subscriber, isConnected: isConnected)
@@ -227,16 +233,19 @@ final class MQTTChecker {
         guard delivery.qos == .exactlyOnce else { return }
         guard isNew else { return fail("MQTT QoS 2", "\(name) got \(message) twice") }
         guard !message.topic.hasPrefix("wills/") else { return }
-        if let highest = subscriber.highest.updateValue(message.number, forKey: message.topic), highest > message.number
+        if let highestReceived = subscriber.highestReceived.updateValue(message.number, forKey: message.topic),
+            highestReceived > message.number
         {
-            fail("MQTT order", "\(name) got \(message) after \(highest)")
+            fail("MQTT order", "\(name) got \(message) after \(highestReceived)")
         }
     }
 
     /// Checks for skipped messages. During a fault, the disconnection that permits a gap may follow later messages.
     private func checkForGap(before message: Message, _ name: String, _ subscriber: Subscriber, isConnected: Bool) {
         let skipped = subscriber.expected.filter { $0.topic == message.topic && $0 < message }
-        guard let first = skipped.min(), !skipped.isDisjoint(with: subscriber.urgent) || isConnected && isStable else {
+        guard let first = skipped.min(),
+            !skipped.isDisjoint(with: subscriber.mustNotBeOvertaken) || isConnected && isStable
+        else {
             return
         }
         fail("MQTT subscriptions", "\(name) did not get \(first), which was published after its SUBACK")
@@ -248,13 +257,14 @@ final class MQTTChecker {
     /// value if the publisher had stopped there.
     private func followRetained(_ message: Message, isRetained: Bool, _ name: String, _ subscriber: inout Subscriber) {
         guard !isRetained else {
-            subscriber.replayed[message.topic] = message.number
+            subscriber.receivedRetained[message.topic] = message.number
             return
         }
-        guard let replayed = subscriber.replayed[message.topic], message.number > replayed else { return }
-        subscriber.replayed[message.topic] = nil
+        guard let receivedRetained = subscriber.receivedRetained[message.topic], message.number > receivedRetained
+        else { return }
+        subscriber.receivedRetained[message.topic] = nil
         simulation.coverage.add(.mqttRetainedReplaced)
-        let next = Message(topic: message.topic, number: replayed + 1)
+        let next = Message(topic: message.topic, number: receivedRetained + 1)
         guard message != next else { return }
         publications[next]?.skippedBy = name
         checkNotSkipped(next)
@@ -310,10 +320,10 @@ final class MQTTChecker {
                 return ("MQTT retained messages", "\(name) did not get the retained message of \(topic)")
             }
             guard let message = subscriber.expected.min() else {
-                let outdated = lastRetained.filter {
-                    wants(subscriber, $0.key) && subscriber.values[$0.key] ?? 0 < $0.value
+                let outdatedTopics = lastRetained.filter {
+                    matches(subscriber, $0.key) && subscriber.values[$0.key] ?? 0 < $0.value
                 }
-                guard !subscriber.isPersistent, let topic = outdated.keys.min() else { continue }
+                guard !subscriber.isPersistent, let topic = outdatedTopics.keys.min() else { continue }
                 return ("MQTT retained messages", "\(name) ends with an outdated value of \(topic)")
             }
             let invariant =

@@ -8,7 +8,7 @@ final class MQTTStoreModel {
     private unowned let simulation: Simulation
     private var machines: [GroupID: MQTTStoreMachine] = [:]
     private(set) var expiry = SessionExpiryModel(SleepingDevice.name)
-    private(set) var commuterExpiry = SessionExpiryModel(MQTTWorkload.commuter)
+    private(set) var expiringClientExpiry = SessionExpiryModel(MQTTWorkload.expiringClientID)
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
@@ -24,11 +24,13 @@ final class MQTTStoreModel {
         machine.apply(entry, into: &effects)
         if machine.faults > 0 { simulation.fail("MQTT store", "\(entry.index) of \(group) is malformed") }
         if simulation.mqtt?.checker.isEnabled == true {
-            let before = commuterExpiry.expiries
-            if let fault = expiry.follow(entry, machine) ?? commuterExpiry.follow(entry, machine) {
+            let before = expiringClientExpiry.expiries
+            if let fault = expiry.follow(entry, machine) ?? expiringClientExpiry.follow(entry, machine) {
                 simulation.fail("MQTT session expiry", "at \(entry.index) of \(group), \(fault)")
             }
-            if commuterExpiry.expiries > before { simulation.mqtt?.checker.sessionEnded(MQTTWorkload.commuter) }
+            if expiringClientExpiry.expiries > before {
+                simulation.mqtt?.checker.sessionEnded(MQTTWorkload.expiringClientID)
+            }
         }
         machines[group] = machine
         return true

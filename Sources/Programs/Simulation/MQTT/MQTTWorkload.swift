@@ -7,9 +7,9 @@ final class MQTTWorkload {
     private typealias WorkloadProfile = MQTTApplication.WorkloadProfile
 
     /// The client whose session expires if it stays away for too long.
-    static let commuter = "commuter"
+    static let expiringClientID = "commuter"
     /// The clean subscriber that never disconnects, so that it may miss a message only if the broker disconnects it.
-    private static let panel = "panel"
+    private static let steadySubscriberName = "panel"
 
     private static let clients = [
         WorkloadProfile(name: "data/exact", publishes: .exactlyOnce),
@@ -30,7 +30,7 @@ final class MQTTWorkload {
             name: "viewer-2", isPersistent: false,
             subscriptions: [("+/exact", .exactlyOnce), ("+/plain", .atLeastOnce)], wantsRetained: false, hasWill: true),
         WorkloadProfile(
-            name: panel, isPersistent: false,
+            name: steadySubscriberName, isPersistent: false,
             subscriptions: [("data/#", .exactlyOnce), ("wills/#", .exactlyOnce), ("config/#", .atLeastOnce)],
             isSteady: true),
         WorkloadProfile(
@@ -38,7 +38,7 @@ final class MQTTWorkload {
             hasTopicPerConnection: true),
         WorkloadProfile(
             name: "fleet", isPersistent: false, subscriptions: [("config/#", .atLeastOnce)], racesUpdates: true),
-        WorkloadProfile(name: commuter, subscriptions: [("data/plain", .atLeastOnce)], expires: true),
+        WorkloadProfile(name: expiringClientID, subscriptions: [("data/plain", .atLeastOnce)], expires: true),
     ]
 
     private unowned let simulation: Simulation
@@ -49,7 +49,7 @@ final class MQTTWorkload {
     /// The number of the last topic below `news/` for which a persistent session has got its SUBACK packet.
     var lastNewsTopic = 0
     private var applications: [MQTTApplication] = []
-    private var sleeper: SleepingDevice?
+    private var sleepingDevice: SleepingDevice?
 
     init(_ simulation: Simulation) {
         self.simulation = simulation
@@ -58,17 +58,17 @@ final class MQTTWorkload {
         var random = SeededRandom(seed: simulation.options.seed ^ 0x3077)
         stepsPerLoss = 32 << random.next(below: 6)
         applications = MQTTWorkload.clients.map { MQTTApplication($0, self, simulation, seed: random.next()) }
-        sleeper = SleepingDevice(self, simulation, seed: random.next())
+        sleepingDevice = SleepingDevice(self, simulation, seed: random.next())
     }
 
     func start() {
         for application in applications { application.start() }
-        sleeper?.sleep()
+        sleepingDevice?.sleep()
     }
 
     func crashed(_ process: SimulatedProcess) {
         for application in applications { application.crashed(process) }
-        sleeper?.crashed(process)
+        sleepingDevice?.crashed(process)
     }
 
     /// Whether every non-expiring persistent session has subscribed. Publishing begins only then.
@@ -80,7 +80,7 @@ final class MQTTWorkload {
 
     /// The connection of the subscriber that never leaves, once it has subscribed.
     var steadyConnection: SimulatedMQTTConnection? {
-        applications.first { $0.profile.name == MQTTWorkload.panel && $0.isSubscribed }?.connection
+        applications.first { $0.profile.name == MQTTWorkload.steadySubscriberName && $0.isSubscribed }?.connection
     }
 
     /// Moves the steady publisher of retained messages and the steady subscriber.

@@ -26,12 +26,13 @@ struct SessionExpiryModel {
             if isDue { expiries += 1 }
         }
         session = number
-        guard let stored = number.flatMap({ machine.queues.sessions[$0] }), stored.connection == nil else {
+        guard let storedSession = number.flatMap({ machine.queues.sessions[$0] }), storedSession.connection == nil
+        else {
             deadline = nil
             return nil
         }
         // One entry can both connect and disconnect the client, which restarts the interval.
-        if deadline == nil || stored.since == time {
+        if deadline == nil || storedSession.since == time {
             deadline = time.milliseconds + 1_000 * UInt64(SleepingDevice.expirySeconds)
         }
         return nil

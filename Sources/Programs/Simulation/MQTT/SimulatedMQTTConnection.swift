@@ -9,7 +9,7 @@ final class SimulatedMQTTConnection {
     let openedAt: Instant
     var isAccepted = false
     /// Whether the client has abandoned the connection. The broker may not know that.
-    private(set) var isGivenUp = false
+    private(set) var isAbandoned = false
     var onPacket: (Packet) throws(MQTTError) -> Void = { _ in }
     /// Called when the broker has closed the socket and the client has read all of it.
     var onClose: () -> Void = {}
@@ -28,18 +28,18 @@ final class SimulatedMQTTConnection {
         socket.onClose = { [weak self, unowned socket] in
             socket.process.loop(after: .milliseconds(1)) { [weak self] in
                 self?.socket.read()
-                if self?.isGivenUp == false { self?.onClose() }
+                if self?.isAbandoned == false { self?.onClose() }
             }
         }
     }
 
     func send(_ write: (inout ByteWriter) -> Void) {
-        guard !isGivenUp else { return }
+        guard !isAbandoned else { return }
         var writer = ByteWriter()
         write(&writer)
         let packet = writer.take()
-        let cut = random.oneIn(4) ? Int(random.next(below: UInt64(packet.count))) : 0
-        for part in [packet[0..<cut], packet[cut..<packet.count]] {
+        let splitOffset = random.oneIn(4) ? Int(random.next(below: UInt64(packet.count))) : 0
+        for part in [packet[0..<splitOffset], packet[splitOffset..<packet.count]] {
             socket.output.write(part)
             socket.flush()
         }
@@ -47,7 +47,7 @@ final class SimulatedMQTTConnection {
 
     /// - Parameter closes: false if the broker hears nothing, as when a device loses its network.
     func giveUp(closes: Bool) {
-        isGivenUp = true
+        isAbandoned = true
         onPacket = { _ in }
         onClose = {}
         guard closes else { return }
@@ -59,12 +59,12 @@ final class SimulatedMQTTConnection {
     }
 
     private func read(_ bytes: UnsafeRawBufferPointer) {
-        guard !isGivenUp else { return }
+        guard !isAbandoned else { return }
         let buffer = Bytes(input + bytes)
         var offset = 0
         do throws(MQTTError) {
             try buffer.withUnsafeBytes { buffer throws(MQTTError) in
-                while !isGivenUp, let size = try Packet.size(in: UnsafeRawBufferPointer(rebasing: buffer[offset...])),
+                while !isAbandoned, let size = try Packet.size(in: UnsafeRawBufferPointer(rebasing: buffer[offset...])),
                     size <= buffer.count - offset
                 {
                     offset += size

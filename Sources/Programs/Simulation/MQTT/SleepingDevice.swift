@@ -30,10 +30,10 @@ final class SleepingDevice {
     }
 
     func crashed(_ process: SimulatedProcess) {
-        guard let lost = connection, lost.process === process else { return }
+        guard let lostConnection = connection, lostConnection.process === process else { return }
         connection = nil
-        lost.giveUp(closes: false)
-        lost.socket.disconnect()
+        lostConnection.giveUp(closes: false)
+        lostConnection.socket.disconnect()
     }
 
     private func wake() {
@@ -48,35 +48,35 @@ final class SleepingDevice {
 
     private func connect(to process: SimulatedProcess) {
         guard let socket = process.clients.openSocket(),
-            let new = SimulatedMQTTConnection(socket, .v5, seed: random.next())
+            let newConnection = SimulatedMQTTConnection(socket, .v5, seed: random.next())
         else { return }
-        connection = new
+        connection = newConnection
         unansweredAttempts += 1
         let expiries = workload.model.expiry.expiries
-        new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in
+        newConnection.onPacket = { [unowned self, unowned newConnection] packet throws(MQTTError) in
             guard packet.type == .connack else { return }
             let answer = try Connack(packet, .v5)
             guard answer.code == 0 else { return }
             check(isPresent: answer.isSessionPresent, expiries: expiries...workload.model.expiry.expiries)
             let subscription = MQTTSubscription(Bytes("data/plain"), SubscriptionOptions(qos: .atLeastOnce))
-            if !answer.isSessionPresent { new.send { $0.writeSubscribe(.subscribe, 1, [subscription], .v5) } }
+            if !answer.isSessionPresent { newConnection.send { $0.writeSubscribe(.subscribe, 1, [subscription], .v5) } }
         }
         var request = Connect(.v5, clientID: SleepingDevice.name)
         request.sessionExpiry = SleepingDevice.expirySeconds
         request.cleanStart = false
-        new.send { $0.writeConnect(request) }
+        newConnection.send { $0.writeConnect(request) }
     }
 
     /// Checks the flag Session Present against the expiries since the previous connection.
     private func check(isPresent: Bool, expiries: ClosedRange<Int>) {
         unansweredAttempts -= 1
         defer { knownExpiries = expiries }
-        guard let known = knownExpiries, workload.checker.isEnabled else { return }
+        guard let previousExpiries = knownExpiries, workload.checker.isEnabled else { return }
         simulation.coverage.add(isPresent ? .mqttResumedInTime : .mqttExpiry)
-        if !isPresent && expiries.upperBound == known.lowerBound {
+        if !isPresent && expiries.upperBound == previousExpiries.lowerBound {
             simulation.fail(
                 "MQTT session expiry", "the client is told that its session is gone, but it has not expired")
-        } else if isPresent && expiries.lowerBound > known.upperBound && unansweredAttempts == 0 {
+        } else if isPresent && expiries.lowerBound > previousExpiries.upperBound && unansweredAttempts == 0 {
             simulation.fail("MQTT session expiry", "the client is told that its expired session is present")
         }
     }

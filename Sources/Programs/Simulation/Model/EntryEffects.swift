@@ -61,7 +61,7 @@ struct EntryEffects {
             case .activity(let id, let isActive): activity.append((id, isActive))
             case .sessionClosed(let session): closed.append(session)
             case .applied(let session, _): activeSessions.insert(session)
-            case .deliver(let delivery) where delivery.consumer.number == 0 && delivery.history.death != nil:
+            case .deliver(let delivery) where delivery.consumer.number == 0 && delivery.deliveryRecord.death != nil:
                 // A copy of a blocked dead letter changes nothing.
                 break
             case .deliver(let delivery):
@@ -79,11 +79,11 @@ struct EntryEffects {
     mutating func splitEarly() {
         early = early.flatMap { answers, run in
             (0..<run.count).map { offset in
-                var one = run
-                one.firstNumber += UInt64(offset)
-                one.firstOrdinal += offset
-                one.count = 1
-                return (answers: answers, delivery: one)
+                var singleDelivery = run
+                singleDelivery.firstNumber += UInt64(offset)
+                singleDelivery.firstOrdinal += offset
+                singleDelivery.count = 1
+                return (answers: answers, delivery: singleDelivery)
             }
         }
     }

@@ -12,7 +12,7 @@ struct CreditRecords {
     /// For each consumer, the number of entries before its latest drain that found no further message.
     var emptyDrains: [String: Int] = [:]
     /// The deliveries of messages that had no annotation from the outcome `modified`.
-    var unmarked: Set<Assignment> = []
+    var unannotated: Set<Assignment> = []
 }
 
 // Consumers with credit, and the commands of the outcome `modified`.
@@ -47,9 +47,9 @@ extension QueueModel {
     }
 
     mutating func annotate(_ numbers: ClosedRange<UInt64>, of id: ConsumerID, with annotations: [Annotation]) {
-        guard annotations.contains(where: { $0.key == Bytes(SimulatedAMQP10Receiver.mark) }) else { return }
+        guard annotations.contains(where: { $0.key == Bytes(SimulatedAMQP10Receiver.annotationKey) }) else { return }
         for (number, position) in consumers[id]?.held ?? [:] where numbers.contains(number) {
-            live[position]?.isMarked = true
+            live[position]?.isAnnotated = true
         }
     }
 

@@ -23,7 +23,7 @@ struct WorkRecords {
 struct RateRecord {
     private var count = 0
     /// A delivery's lead is how far it is ahead of an even schedule. The worst period begins at the smallest lead.
-    private var leastLead = Int.max
+    private var smallestLead = Int.max
     private(set) var lastTime: UInt64?
 
     /// Records a delivery, and returns whether all periods that end with it keep the rate.
@@ -33,9 +33,9 @@ struct RateRecord {
         let lead = count * interval - Int(time) * rate
         count += 1
         lastTime = time
-        leastLead = min(leastLead, lead)
+        smallestLead = min(smallestLead, lead)
         // A burst covers at least 25 ms.
-        return lead - leastLead < max(Int(burst), (25 * rate + interval - 1) / interval) * interval
+        return lead - smallestLead < max(Int(burst), (25 * rate + interval - 1) / interval) * interval
     }
 }
 
@@ -44,8 +44,8 @@ extension QueueModel {
     private var groupRate: UInt32 { rules.limits.grouping == 0 ? 0 : rules.limits.groupRate }
 
     func concurrency(of group: UInt32) -> Int {
-        let isFree = rules.limits.grouping == 0 || group == 0 || group == MessageGroup.keyless
-        return isFree || rules.limits.groupConcurrency == 0 ? .max : Int(rules.limits.groupConcurrency)
+        let isUngrouped = rules.limits.grouping == 0 || group == 0 || group == MessageGroup.keyless
+        return isUngrouped || rules.limits.groupConcurrency == 0 ? .max : Int(rules.limits.groupConcurrency)
     }
 
     /// Whether a group may be full. Within an entry, the model may deliver a message earlier than the queue did.
@@ -88,7 +88,7 @@ extension QueueModel {
         deadLetters.notePossibleDeath(of: parked)
         var message = Message(stamp: parked.stamp, wasDelivered: true, priority: parked.priority, isReturned: true)
         message.group = parked.group
-        message.isMarked = parked.isMarked
+        message.isAnnotated = parked.isAnnotated
         message.place = parked.place
         live[position] = message
     }
@@ -115,9 +115,9 @@ extension QueueModel {
         for (older, other) in live where other.group == message.group && isReady(other) {
             guard (other.place ?? older) < (message.place ?? position) else { continue }
             // The model learns only after the entry which messages have expired or were dropped.
-            let mayDie =
+            let mayBeDeadLettered =
                 blockingReason(for: .expired, of: other) == nil || blockingReason(for: .maxlen, of: other) == nil
-            guard mayDie, mayHaveLeft(older) else { return "group order" }
+            guard mayBeDeadLettered, mayHaveLeft(older) else { return "group order" }
         }
         return nil
     }
@@ -162,13 +162,15 @@ extension QueueModel {
             rate == 0 || (time - (record?.lastTime ?? work.changed.time)) * UInt64(rate) > rules.limits.interval
         }
         guard hasEarnedDelivery(work.queueRate, rules.limits.rate) else { return }
-        let eligible = Set(live.values.lazy.map(\.group)).filter { group in
+        let eligibleGroups = Set(live.values.lazy.map(\.group)).filter { group in
             live.values.contains { $0.group == group && isReady($0) } && violation(ifServing: group) == nil
                 && (group == 0 || hasEarnedDelivery(work.groupRates[group], groupRate))
         }
-        guard let group = eligible.min() else { return }
-        let idle = consumers.filter { $1.isAttached && $0.number != 0 && !$1.takesDeadLetters && isServed($0) }
-        if let id = idle.keys.min() { fail("credit is used", "\(id) has credit while group \(group) is eligible") }
+        guard let group = eligibleGroups.min() else { return }
+        let idleConsumers = consumers.filter { $1.isAttached && $0.number != 0 && !$1.takesDeadLetters && isServed($0) }
+        if let id = idleConsumers.keys.min() {
+            fail("credit is used", "\(id) has credit while group \(group) is eligible")
+        }
     }
 
     /// Under a limit, a consumer of higher priority can become the single active one without getting a message.

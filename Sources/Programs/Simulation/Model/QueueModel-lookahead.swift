@@ -5,7 +5,7 @@ import QuorumQueue
 struct LookaheadRecords {
     var limits: [ConsumerID: Int] = [:]
     /// The consumer that has received each waiting or reserved message, by position. The log must agree.
-    var promised: [UInt64: ConsumerID] = [:]
+    var speculativeReceiver: [UInt64: ConsumerID] = [:]
     /// The consumer for which a new leader has reserved messages, and the delivery numbers that it has not sent yet.
     var reserved: (consumer: ConsumerID, numbers: Range<UInt64>)?
     var isOvertaken = false
@@ -20,25 +20,25 @@ extension QueueModel {
     ///
     /// - Returns: whether the message is still waiting, and may have been delivered speculatively to this consumer.
     mutating func noteFirstDelivery(of message: UInt64, to tag: String, at receiver: Receiver) -> Bool {
-        func isIntended(_ id: ConsumerID) -> Bool {
+        func isReceivingConsumer(_ id: ConsumerID) -> Bool {
             consumers[id]?.tag == tag && consumers[id]?.isAttached == true
                 && Receiver(node: id.session.gateway.node, incarnation: id.session.incarnation) == receiver
         }
-        if let (id, numbers) = work.lookahead.reserved, isIntended(id) {
+        if let (id, numbers) = work.lookahead.reserved, isReceivingConsumer(id) {
             for position in numbers.compactMap({ consumers[id]?.held[$0] })
-            where live[position]?.stamp.message == message { work.lookahead.promised[position] = id }
+            where live[position]?.stamp.message == message { work.lookahead.speculativeReceiver[position] = id }
         }
         // A queue for dead letters can get a message more than once, so another process may have had an earlier copy.
-        guard !wasGiven(message, to: receiver.node, receiver.incarnation),
+        guard !wasDeliveredTo(message, to: receiver.node, receiver.incarnation),
             let (id, limit) = work.lookahead.limits.first(where: {
-                isIntended($0.key) && (!rules.singleActiveConsumer || active.id == $0.key)
+                isReceivingConsumer($0.key) && (!rules.singleActiveConsumer || active.id == $0.key)
             }),
             rules.singleActiveConsumer || attachedConsumers.count == 1,
             let position = nextWaiting(limit).first(where: {
                 live[$0]?.stamp.message == message && live[$0]?.wasDelivered == false
             })
         else { return false }
-        work.lookahead.promised[position] = id
+        work.lookahead.speculativeReceiver[position] = id
         return true
     }
 
@@ -48,9 +48,11 @@ extension QueueModel {
     }
 
     /// Fails if a speculatively delivered message is assigned to anyone but its receiver.
-    mutating func keepPromise(of position: UInt64, to consumer: ConsumerID?) {
-        guard let promised = work.lookahead.promised.removeValue(forKey: position), promised != consumer else { return }
-        fail("exclusive assignment", "\(promised) was sent a message ahead that the queue did not give it")
+    mutating func checkSpeculativeReceiver(of position: UInt64, to consumer: ConsumerID?) {
+        guard let speculativeReceiver = work.lookahead.speculativeReceiver.removeValue(forKey: position),
+            speculativeReceiver != consumer
+        else { return }
+        fail("exclusive assignment", "\(speculativeReceiver) was sent a message ahead that the queue did not give it")
     }
 
     /// Mirrors how a new leader's first entry reserves the messages that its predecessor may have delivered.
@@ -75,27 +77,29 @@ extension QueueModel {
     }
 
     /// Requires the deliveries of the reserved messages for which a settlement has made room.
-    mutating func deliverReserved(_ reported: inout EntryEffects) {
+    mutating func deliverReserved(_ entryEffects: inout EntryEffects) {
         while let (id, numbers) = work.lookahead.reserved, let consumer = consumers[id],
             consumer.capacity + numbers.count > 0
         {
             guard
-                let index = reported.early.firstIndex(where: {
+                let index = entryEffects.early.firstIndex(where: {
                     $0.delivery.consumer == id && $0.delivery.firstNumber == numbers.first
                 }),
-                case let delivery = reported.early.remove(at: index).delivery,
+                case let delivery = entryEffects.early.remove(at: index).delivery,
                 consumer.held[numbers.lowerBound] == delivery.position,
                 delivery.count <= consumer.capacity + numbers.count
             else { return fail("credit", "\(id) was not sent as many reserved messages as it has room for") }
-            reported.earlyDone += Int(delivery.count)
-            for offset in 0..<UInt64(delivery.count) { keepPromise(of: delivery.position + offset, to: id) }
+            entryEffects.earlyDone += Int(delivery.count)
+            for offset in 0..<UInt64(delivery.count) {
+                checkSpeculativeReceiver(of: delivery.position + offset, to: id)
+            }
             let rest = numbers.dropFirst(Int(delivery.count))
             work.lookahead.reserved = rest.isEmpty ? nil : (id, rest)
         }
     }
 
     /// Releases the reservation before any command of its session other than a publish or a settlement.
-    mutating func reviewReserved(before command: Command, of session: SessionID) {
+    mutating func releaseReservedIfNeeded(before command: Command, of session: SessionID) {
         if case .settle = command { return }
         if session == work.lookahead.reserved?.consumer.session { releaseReserved(isLost: false) }
     }
@@ -105,7 +109,7 @@ extension QueueModel {
         guard let (id, numbers) = work.lookahead.reserved.take() else { return }
         let receiver = Receiver(node: id.session.gateway.node, incarnation: id.session.incarnation)
         for position in numbers.compactMap({ consumers[id]?.held.removeValue(forKey: $0) }) {
-            keepPromise(of: position, to: isLost ? id : nil)
+            checkSpeculativeReceiver(of: position, to: isLost ? id : nil)
             guard var message = live[position] else { continue }
             (message.location, message.isReturned) = (.waiting, true)
             message.wasDelivered = isLost || work.lookahead.isOvertaken

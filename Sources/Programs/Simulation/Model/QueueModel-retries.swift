@@ -36,24 +36,24 @@ extension QueueModel {
     /// Whether the order of retries matters to the queue's only consumer.
     var servesOneAtATime: Bool {
         let attached = attachedConsumers
-        guard attached.count == 1, let sole = attached.first else { return false }
-        return sole.prefetch == 1 || sole.creditLimit.map { $0 <= sole.nextNumber } ?? false
+        guard attached.count == 1, let onlyConsumer = attached.first else { return false }
+        return onlyConsumer.prefetch == 1 || onlyConsumer.creditLimit.map { $0 <= onlyConsumer.nextNumber } ?? false
     }
 
     /// Returns the invariant that forbids `count` more deliveries to a consumer, despite its free capacity.
     func violation(ifGiving count: Int, to consumer: Consumer) -> String? {
         if isPaused(consumer) { return "one suspect at a time" }
         guard retries.backOffEnd > time else { return nil }
-        let waiting = live.values.count { $0.isBackedOff && $0.due > time && $0.reservation == nil }
+        let backedOffCount = live.values.count { $0.isBackedOff && $0.due > time && $0.reservation == nil }
         guard !behaviour.backsOffOnlySerialConsumers else {
-            return waiting > 0 && (rules.singleActiveConsumer || servesOneAtATime) ? "ordered retries" : nil
+            return backedOffCount > 0 && (rules.singleActiveConsumer || servesOneAtATime) ? "ordered retries" : nil
         }
-        let served = consumers.filter { id, other in
+        let servedConsumers = consumers.filter { id, other in
             id.number != 0 && other.isAttached && !other.takesDeadLetters && !suspended.contains(id.session)
                 && !isPaused(other)
         }
-        let capacity = rules.singleActiveConsumer ? 0 : served.values.reduce(0) { $0 + max(0, $1.capacity) }
-        return waiting > 0 && waiting + count > capacity ? "ordered retries" : nil
+        let capacity = rules.singleActiveConsumer ? 0 : servedConsumers.values.reduce(0) { $0 + max(0, $1.capacity) }
+        return backedOffCount > 0 && backedOffCount + count > capacity ? "ordered retries" : nil
     }
 
     mutating func checkRetry(of message: Message, number: UInt64, to id: ConsumerID) {

@@ -5,8 +5,8 @@ import QuorumQueue
 extension QueueModel {
     /// Returns a message's effective priority in this queue.
     func rank(of priority: UInt8?) -> UInt8 {
-        guard rules.isClassic else { return min(31, priority ?? ReadyOrder.usualPriority) }
-        return rules.maxPriority.map { min(priority ?? 0, $0) } ?? ReadyOrder.usualPriority
+        guard rules.isClassic else { return min(31, priority ?? ReadyOrder.defaultPriority) }
+        return rules.maxPriority.map { min(priority ?? 0, $0) } ?? ReadyOrder.defaultPriority
     }
 
     // MARK: Settlements
@@ -19,7 +19,7 @@ extension QueueModel {
         message.isReturned = true
         if reason.isFailure, !behaviour.ignoresForwardingAttempts || message.death == nil { message.failures += 1 }
         if message.death == nil {
-            if hasSecondRound(message, reason, wasFetched: wasFetched) {
+            if getsExtraAttempts(message, reason, wasFetched: wasFetched) {
                 message.due =
                     due.map { max(time, $0.milliseconds) } ?? time + retryDelay(after: message.failures - 10, reason)
                 message.isBackedOff = false
@@ -33,7 +33,9 @@ extension QueueModel {
                     behaviour.backsOffInOrder && due == nil && rules.delayedRetry == .refused && message.group == 0
                 if message.isBackedOff && behaviour.backsOffOnlySerialConsumers && !rules.singleActiveConsumer {
                     message.isBackedOff = wasFetched ? attachedConsumers.isEmpty : servesOneAtATime
-                    if message.isBackedOff { message.due = min(message.due, time + DelayedRetryRule.longestHold) }
+                    if message.isBackedOff {
+                        message.due = min(message.due, time + DelayedRetryRule.maxBlockingBackOff)
+                    }
                 }
                 if message.isBackedOff { retries.backOffEnd = max(retries.backOffEnd, message.due) }
             }
@@ -42,8 +44,8 @@ extension QueueModel {
     }
 
     /// Whether the message gets ten more attempts, because its retries were short and the limit is only the default.
-    private func hasSecondRound(_ message: Message, _ reason: ReturnReason, wasFetched: Bool) -> Bool {
-        guard behaviour.extendsDefaultDeliveryLimit, rules.deliveryLimit == 20, !rules.hasChosenDefaultLimit,
+    private func getsExtraAttempts(_ message: Message, _ reason: ReturnReason, wasFetched: Bool) -> Bool {
+        guard behaviour.extendsDefaultDeliveryLimit, rules.deliveryLimit == 20, !rules.hasExplicitDefaultLimit,
             rules.delayedRetry == .refused,
             !rules.singleActiveConsumer, message.group == 0, (21...30).contains(message.failures)
         else { return false }
@@ -107,27 +109,31 @@ extension QueueModel {
     mutating func reconcile() {
         var hasDropped = false
         // The lowest position is reported, whatever the order of the dictionary.
-        var lowest: (position: UInt64, invariant: String, detail: String)?
+        var firstViolation: (position: UInt64, invariant: String, detail: String)?
         for (position, message) in live {
             let wait = wait(of: position)
             if case .held(let consumer, _) = message.location {
-                if wait != .held(consumer) { note("exclusive assignment", "\(consumer) lost it", position, &lowest) }
+                if wait != .held(consumer) {
+                    recordViolation("exclusive assignment", "\(consumer) lost it", position, &firstViolation)
+                }
                 continue
             }
             if message.reservation != nil {
-                if wait != .reserved { note("reservations", "it is no longer reserved", position, &lowest) }
+                if wait != .reserved {
+                    recordViolation("reservations", "it is no longer reserved", position, &firstViolation)
+                }
                 continue
             }
             switch wait {
-            case .reserved: note("reservations", "it should not be reserved", position, &lowest)
+            case .reserved: recordViolation("reservations", "it should not be reserved", position, &firstViolation)
             case nil:
                 guard !rules.hasDeadLetterExchange, message.death == nil, !message.isOverLimit else {
-                    note("no loss", "it is gone", position, &lowest)
+                    recordViolation("no loss", "it is gone", position, &firstViolation)
                     continue
                 }
                 if blockingReason(for: .expired, of: message) != nil {
-                    if let why = blockingReason(for: .maxlen, of: message) {
-                        note("no loss", "it is gone, but \(why)", position, &lowest)
+                    if let objection = blockingReason(for: .maxlen, of: message) {
+                        recordViolation("no loss", "it is gone, but \(objection)", position, &firstViolation)
                     }
                     hasDropped = true
                 }
@@ -135,56 +141,63 @@ extension QueueModel {
                 records.dropped += 1
             case .dead(let reason):
                 guard message.death == nil else { continue }
-                if let why = blockingReason(for: reason, of: message) {
-                    note("dead letters", "it was dead-lettered as \(reason), but \(why)", position, &lowest)
+                if let objection = blockingReason(for: reason, of: message) {
+                    recordViolation(
+                        "dead letters", "it was dead-lettered as \(reason), but \(objection)", position, &firstViolation
+                    )
                 }
                 if reason == .maxlen { hasDropped = true }
                 live[position]?.death = reason
-            case .held(let consumer): note("exclusive assignment", "\(consumer) has it unseen", position, &lowest)
+            case .held(let consumer):
+                recordViolation("exclusive assignment", "\(consumer) has it unseen", position, &firstViolation)
             case .delayed:
-                if message.due < time { note("delays", "it is still delayed", position, &lowest) }
+                if message.due < time { recordViolation("delays", "it is still delayed", position, &firstViolation) }
             case .ready:
                 if message.group == 0, let fault = order.violation(ifWaiting: message, at: message.place ?? position) {
-                    note(fault, "it was skipped", position, &lowest)
+                    recordViolation(fault, "it was skipped", position, &firstViolation)
                 }
                 if message.death != nil || message.isOverLimit {
-                    note("dead letters", "it waits for consumers again", position, &lowest)
+                    recordViolation("dead letters", "it waits for consumers again", position, &firstViolation)
                 }
-                if message.due > time { note("delays", "it is ready too early", position, &lowest) }
+                if message.due > time { recordViolation("delays", "it is ready too early", position, &firstViolation) }
             }
         }
-        if let lowest, let message = live[lowest.position] {
-            fail(lowest.invariant, "message \(message.stamp.message): \(lowest.detail)")
-        } else if let lowest {
-            fail(lowest.invariant, lowest.detail)
+        if let firstViolation, let message = live[firstViolation.position] {
+            fail(firstViolation.invariant, "message \(message.stamp.message): \(firstViolation.detail)")
+        } else if let firstViolation {
+            fail(firstViolation.invariant, firstViolation.detail)
         }
         checkLength(hasDropped: hasDropped)
     }
 
     mutating func checkDropsAreCounted() {
-        guard case let counted = machine.traffic.removals.droppedOrPurged, counted != records.dropped else { return }
-        fail("removals are counted", "\(records.dropped) messages were dropped or purged, and \(counted) are counted")
+        guard case let countedDrops = machine.traffic.removals.droppedOrPurged, countedDrops != records.dropped else {
+            return
+        }
+        fail(
+            "removals are counted",
+            "\(records.dropped) messages were dropped or purged, and \(countedDrops) are counted")
     }
 
     /// Compares all message positions with the state machine's, in time proportional to the queue's length.
     mutating func compareAll() {
         let expected = live.keys.sorted()
-        let found = machine.liveMessages().map { QueueModel.position($0.index, Int($0.ordinal)) }
-        if expected != found { fail("no loss", "the machine's messages are not the model's") }
+        let machinePositions = machine.liveMessages().map { QueueModel.position($0.index, Int($0.ordinal)) }
+        if expected != machinePositions { fail("no loss", "the machine's messages are not the model's") }
     }
 
-    private func note(
+    private func recordViolation(
         _ invariant: String, _ detail: String, _ position: UInt64,
-        _ lowest: inout (position: UInt64, invariant: String, detail: String)?
+        _ firstViolation: inout (position: UInt64, invariant: String, detail: String)?
     ) {
-        if lowest.map({ position < $0.position }) ?? true { lowest = (position, invariant, detail) }
+        if firstViolation.map({ position < $0.position }) ?? true { firstViolation = (position, invariant, detail) }
     }
 
     /// Checks that a `drop-head` queue keeps its length limit, and drops no more than necessary.
     private mutating func checkLength(hasDropped: Bool) {
         guard rules.overflow == .dropHead, let limit = rules.maxLength else { return }
         let ready = UInt64(machine.messagesReady - machine.messagesReservedAhead)
-        if ready > limit || hasDropped && !isStepwise && rules.maxLengthBytes == nil && ready < limit {
+        if ready > limit || hasDropped && !mayHaveDroppedMidEntry && rules.maxLengthBytes == nil && ready < limit {
             fail(
                 "length limits",
                 "\(ready) messages are ready, the limit is \(limit)\(hasDropped ? ", and some were dropped" : "")")
@@ -194,11 +207,12 @@ extension QueueModel {
     /// Checks that a queue's own dead letters do not make it refuse an incoming one, from machine version 5 on.
     mutating func checkRefusal(ofDeadLetter stamp: MessageStamp) {
         guard behaviour.recordsLengths, rules.maxLengthBytes == nil, let limit = rules.maxLength else { return }
-        let alive = live.values.count { $0.death == nil }
-        if alive < limit {
+        let liveCount = live.values.count { $0.death == nil }
+        if liveCount < limit {
             fail(
                 "length limits",
-                "dead letter \(stamp.message) was refused with \(alive) messages in the queue, the limit is \(limit)")
+                "dead letter \(stamp.message) was refused with \(liveCount) messages in the queue, the limit is \(limit)"
+            )
         }
     }
 
@@ -213,7 +227,7 @@ extension QueueModel {
         guard delivery.firstNumber == consumer.nextNumber else {
             return fail("delivery numbers", "\(id) got \(delivery.firstNumber) and was due \(consumer.nextNumber)")
         }
-        if consumer.takesDeadLetters != (delivery.history.death != nil) {
+        if consumer.takesDeadLetters != (delivery.deliveryRecord.death != nil) {
             fail("dead letters", "\(id) was given a message that is not for it")
         }
         if rules.singleActiveConsumer, id.number != 0, !consumer.takesDeadLetters {
@@ -231,12 +245,12 @@ extension QueueModel {
             if case .held(let holder, _) = message.location {
                 return fail("exclusive assignment", "\(id) was given message \(message.stamp.message) of \(holder)")
             }
-            keepPromise(of: position, to: id)
+            checkSpeculativeReceiver(of: position, to: id)
             if !consumer.takesDeadLetters { work.lookahead.isOvertaken = true }
-            check(message, delivery.history)
+            check(message, delivery.deliveryRecord)
             if id.number != 0 && !consumer.takesDeadLetters { checkRetry(of: message, number: number, to: id) }
             if !consumer.takesDeadLetters { checkAssignment(of: message, at: position, toOperator: toOperator) }
-            if let death = delivery.history.death {
+            if let death = delivery.deliveryRecord.death {
                 message.death = death
                 message.holdsGroup = false
             } else if message.group == 0, !order.give(message, at: position, isLast: isLast) {
@@ -246,8 +260,8 @@ extension QueueModel {
             message.location = .held(id, number: number)
             message.wasDelivered = true
             records.assignments[message.stamp.message, default: 0] += 1
-            if consumer.creditLimit != nil && !message.isMarked {
-                credit.unmarked.insert(.init(tag: consumer.tag, message: message.stamp.message))
+            if consumer.creditLimit != nil && !message.isAnnotated {
+                credit.unannotated.insert(.init(tag: consumer.tag, message: message.stamp.message))
             }
             live[position] = message
             consumers[id]?.held[number] = position
@@ -266,19 +280,21 @@ extension QueueModel {
         }
     }
 
-    private mutating func check(_ message: Message, _ history: DeliveryRecord) {
+    private mutating func check(_ message: Message, _ deliveryRecord: DeliveryRecord) {
         let name = "message \(message.stamp.message)"
-        if message.failures != history.deliveryCount {
-            fail("delivery count", "\(name) failed \(message.failures) times, not \(history.deliveryCount)")
+        if message.failures != deliveryRecord.deliveryCount {
+            fail("delivery count", "\(name) failed \(message.failures) times, not \(deliveryRecord.deliveryCount)")
         }
-        if let reason = history.death {
-            if message.death == nil, let why = blockingReason(for: reason, of: message) {
-                fail("dead letters", "\(name) was dead-lettered as \(reason), but \(why)")
+        if let reason = deliveryRecord.death {
+            if message.death == nil, let objection = blockingReason(for: reason, of: message) {
+                fail("dead letters", "\(name) was dead-lettered as \(reason), but \(objection)")
             }
             return
         }
         if message.death != nil || message.isOverLimit { fail("dead letters", "\(name) was delivered again") }
-        if message.wasDelivered != history.redelivered { fail("redelivered flag", "\(name): \(history.redelivered)") }
+        if message.wasDelivered != deliveryRecord.redelivered {
+            fail("redelivered flag", "\(name): \(deliveryRecord.redelivered)")
+        }
         if message.expiry < time { fail("time to live", "\(name) was delivered \(time - message.expiry) ms late") }
         if message.due > time { fail("delays", "\(name) was delivered \(message.due - time) ms early") }
     }
@@ -287,26 +303,26 @@ extension QueueModel {
 /// Checks that messages are delivered by priority, and then by age. Requeued messages are older than all undelivered
 /// ones, except delayed ones.
 struct ReadyOrder {
-    static let usualPriority: UInt8 = 4
+    static let defaultPriority: UInt8 = 4
 
     /// By priority, the last message that left the queue for the first time.
     private var last: [UInt8: UInt64] = [:]
     /// The lowest priority among the deliveries at the end of the entry.
-    private var lowestGiven: UInt8?
+    private var lowestDeliveredPriority: UInt8?
     /// The lowest priority among the first-time deliveries at the end of the entry, and its last position.
-    private var lowestFresh: (priority: UInt8, position: UInt64)?
+    private var lowestFirstDelivery: (priority: UInt8, position: UInt64)?
 
-    mutating func forgetGiven() {
-        lowestGiven = nil
-        lowestFresh = nil
+    mutating func resetDeliveredPriorities() {
+        lowestDeliveredPriority = nil
+        lowestFirstDelivery = nil
     }
 
     /// Records a delivery, and returns false if a newer message of the same priority has overtaken it.
     mutating func give(_ message: QueueModel.Message, at position: UInt64, isLast: Bool) -> Bool {
-        if isLast { lowestGiven = min(lowestGiven ?? .max, message.priority) }
+        if isLast { lowestDeliveredPriority = min(lowestDeliveredPriority ?? .max, message.priority) }
         guard !message.isReturned else { return true }
-        if isLast, lowestFresh.map({ message.priority <= $0.priority }) ?? true {
-            lowestFresh = (message.priority, position)
+        if isLast, lowestFirstDelivery.map({ message.priority <= $0.priority }) ?? true {
+            lowestFirstDelivery = (message.priority, position)
         }
         let previous = last.updateValue(position, forKey: message.priority)
         return previous.map { $0 < position } ?? true
@@ -314,9 +330,9 @@ struct ReadyOrder {
 
     /// Returns the invariant that a message violates by still being ready after the entry's deliveries.
     func violation(ifWaiting message: QueueModel.Message, at position: UInt64) -> String? {
-        if let lowestGiven, message.priority > lowestGiven { return "priorities" }
-        guard message.isReturned, let lowestFresh, message.priority >= lowestFresh.priority,
-            position < lowestFresh.position
+        if let lowestDeliveredPriority, message.priority > lowestDeliveredPriority { return "priorities" }
+        guard message.isReturned, let lowestFirstDelivery, message.priority >= lowestFirstDelivery.priority,
+            position < lowestFirstDelivery.position
         else { return nil }
         return "returned messages first"
     }

@@ -10,7 +10,7 @@ extension QueueModel {
             return 0
         }
         guard let last = sessions[session] else {
-            guard command == .open, cursor.sequence == 1, isOpened(session, &closed) else {
+            guard command == .open, cursor.sequence == 1, openIfNew(session, &closed) else {
                 cursor.isRefused = true
                 return 0
             }
@@ -28,18 +28,20 @@ extension QueueModel {
         return Int(cursor.sequence - last - 1)
     }
 
-    private mutating func isOpened(_ session: SessionID, _ closed: inout [SessionID]) -> Bool {
-        guard raise(session.gateway.node, to: session.incarnation, &closed) else { return false }
+    private mutating func openIfNew(_ session: SessionID, _ closed: inout [SessionID]) -> Bool {
+        guard raiseIncarnation(session.gateway.node, to: session.incarnation, &closed) else { return false }
         let now = (session.incarnation.rawValue, session.number)
         if let before = highest[session.gateway], now <= (before.incarnation, before.number) { return false }
         highest[session.gateway] = (incarnation: now.0, number: now.1)
         return true
     }
 
-    private mutating func raise(_ node: NodeID, to incarnation: Incarnation, _ closed: inout [SessionID]) -> Bool {
-        if let known = incarnations[node], known > incarnation { return false }
-        if let known = incarnations[node], known < incarnation {
-            takeClosed(&closed) { $0.gateway.node == node && $0.incarnation < incarnation }
+    private mutating func raiseIncarnation(_ node: NodeID, to incarnation: Incarnation, _ closed: inout [SessionID])
+        -> Bool
+    {
+        if let knownIncarnation = incarnations[node], knownIncarnation > incarnation { return false }
+        if let knownIncarnation = incarnations[node], knownIncarnation < incarnation {
+            closeReportedSessions(&closed) { $0.gateway.node == node && $0.incarnation < incarnation }
         }
         incarnations[node] = incarnation
         return true
@@ -51,8 +53,10 @@ extension QueueModel {
             for session in sessions.keys where session.gateway.node == node { suspended.insert(session) }
             active.suspended(node)
         case .gatewayUp(let node, let incarnation):
-            if raise(node, to: incarnation, &closed) { suspended = suspended.filter { $0.gateway.node != node } }
-        case .gatewayExpired(let node): takeClosed(&closed) { $0.gateway.node == node }
+            if raiseIncarnation(node, to: incarnation, &closed) {
+                suspended = suspended.filter { $0.gateway.node != node }
+            }
+        case .gatewayExpired(let node): closeReportedSessions(&closed) { $0.gateway.node == node }
         case .detachUnknown(let consumer): fail("consumers", "\(consumer) was unknown")
         case .configure(let rules, let index):
             guard index >= rulesIndex else { return }
@@ -60,7 +64,7 @@ extension QueueModel {
             if rules.limits != self.rules.limits { noteLimitsChanged() }
             self.rules = rules
             if !rules.singleActiveConsumer { active = ActiveConsumer() }
-        case .forgetKeys(let kept): forgetKeys(keeping: Int(kept))
+        case .forgetKeys(let keptCount): forgetKeys(keeping: Int(keptCount))
         case .upgrade(let next): version = max(version, next)
         case .sealUnused:
             if !consumers.contains(where: { $0.key.number != 0 && $0.value.isAttached && !$0.value.takesDeadLetters }) {
@@ -71,10 +75,10 @@ extension QueueModel {
     }
 
     /// Closes the sessions in `closed` that one leader command ends. Sessions opened after it stay in the list.
-    private mutating func takeClosed(_ closed: inout [SessionID], where isIntended: (SessionID) -> Bool) {
-        let meant = closed.filter { sessions[$0] != nil && isIntended($0) }
-        for session in meant { close(session) }
-        closed.removeAll { meant.contains($0) }
+    private mutating func closeReportedSessions(_ closed: inout [SessionID], where isIntended: (SessionID) -> Bool) {
+        let affectedSessions = closed.filter { sessions[$0] != nil && isIntended($0) }
+        for session in affectedSessions { close(session) }
+        closed.removeAll { affectedSessions.contains($0) }
     }
 
     private mutating func close(_ session: SessionID) {
@@ -105,17 +109,18 @@ extension QueueModel {
         case .setPrefetch(let number, let prefetch): consumers[id(number)]?.prefetch = prefetch == 0 ? 2_000 : prefetch
         case .settle(let number, let numbers):
             let isAtMostOnce = consumers[id(number)].map { $0.isAutoAck && $0.creditLimit != nil } ?? false
-            for position in take(numbers, from: id(number)) {
+            for position in removeHeld(numbers, from: id(number)) {
                 end(position, as: live[position]?.death != nil ? .deadLettered : isAtMostOnce ? .dropped : .settled)
             }
-        case .discard(let number, let numbers): for position in take(numbers, from: id(number)) { discard(position) }
+        case .discard(let number, let numbers):
+            for position in removeHeld(numbers, from: id(number)) { discard(position) }
         case .return(let number, let numbers, .lost): requeueRemaining(numbers, by: id(number))
         case .blocked(let number, let deadLetters): consumers[id(number)]?.blocked = deadLetters.count
         case .return(let number, let numbers, let reason):
-            for position in take(numbers, from: id(number)) { requeue(position, reason) }
+            for position in removeHeld(numbers, from: id(number)) { requeue(position, reason) }
         case .postpone(let number, let numbers, let reason, let due):
             hasOptions = true
-            for position in take(numbers, from: id(number)) { requeue(position, reason, until: due) }
+            for position in removeHeld(numbers, from: id(number)) { requeue(position, reason, until: due) }
         case .annotate(let number, let numbers, let annotations): annotate(numbers, of: id(number), with: annotations)
         case .credit(let number, let limit, _): setCredit(limit, of: id(number))
         case .get, .take:
@@ -173,7 +178,7 @@ extension QueueModel {
     mutating func seal(_ command: Command) {
         guard case .seal(let conditions) = command else { return }
         sealConditions = conditions
-        if conditions.contains(.ifEmpty), let message = oldestNeeded {
+        if conditions.contains(.ifEmpty), let message = oldestRemainingMessage {
             fail("conditional deletions", "it was deleted as empty, but held message \(message.stamp.message)")
         }
     }
@@ -192,7 +197,7 @@ extension QueueModel {
             && consumer.capacity > 0
     }
 
-    private mutating func take(_ numbers: ClosedRange<UInt64>, from consumer: ConsumerID) -> [UInt64] {
+    private mutating func removeHeld(_ numbers: ClosedRange<UInt64>, from consumer: ConsumerID) -> [UInt64] {
         // A client's range may include deliveries that it does not hold.
         let held = consumers[consumer]?.held.keys.filter(numbers.contains).sorted() ?? []
         return held.compactMap { consumers[consumer]?.held.removeValue(forKey: $0) }
@@ -205,7 +210,7 @@ extension QueueModel {
             return requeueAll(of: consumer, .unused)
         }
         if work.lookahead.reserved?.consumer == consumer { releaseReserved(isLost: true) }
-        let held = take(numbers, from: consumer)
+        let held = removeHeld(numbers, from: consumer)
         let candidates = Set(held.filter { live[$0].map(isPoisonCandidate) ?? false })
         let hasTriedAll = !behaviour.replacesLostConsumers || consumer.number == 0
         for position in held {

@@ -11,7 +11,7 @@ struct QueueModel {
         var stamp: MessageStamp
         var location = MessageLocation.waiting
         var wasDelivered = false
-        var priority = ReadyOrder.usualPriority
+        var priority = ReadyOrder.defaultPriority
         /// Whether the message was requeued or delayed, which puts it ahead of the others.
         var isReturned = false
         /// The expiry time, in milliseconds of wall time.
@@ -27,8 +27,8 @@ struct QueueModel {
         var isBackedOff = false
         var isRejected = false
         var isOverLimit = false
-        /// Whether an AMQP 1.0 receiver has added the annotation `SimulatedAMQP10Receiver.mark`.
-        var isMarked = false
+        /// Whether an AMQP 1.0 receiver has added the annotation `SimulatedAMQP10Receiver.annotationKey`.
+        var isAnnotated = false
         /// The reason for dead-lettering, once the message is known to be a dead letter.
         var death: DeathReason?
         /// How often the message was dead-lettered before it came to this queue.
@@ -74,7 +74,7 @@ struct QueueModel {
     }
 
     /// What became of a message that is no longer in the queue.
-    enum Fate {
+    enum MessageOutcome {
         case settled, discarded, purged
         case refused
         /// The queue dropped the message and had no dead-letter exchange, or sent it pre-settled on an AMQP 1.0 link,
@@ -92,7 +92,7 @@ struct QueueModel {
     /// The messages in the queue, by position (log index and ordinal within the entry).
     var live: [UInt64: Message] = [:]
     /// The outcome of every message that was ever enqueued; nil while it is in the queue.
-    var fates: [UInt64: Fate?] = [:]
+    var outcomes: [UInt64: MessageOutcome?] = [:]
     /// The processes to which each message was ever delivered.
     var receivers: [UInt64: [Receiver]] = [:]
     var sessions: [SessionID: UInt64] = [:]
@@ -127,9 +127,9 @@ struct QueueModel {
     var sealConditions: SealConditions?
     var deadLetterConsumer: ConsumerID?
     /// Whether the current entry may have dropped messages before it delivered or removed others.
-    private(set) var isStepwise = false
+    private(set) var mayHaveDroppedMidEntry = false
     /// The state of each message in `machine` after the current entry, computed on demand.
-    private var waits: [UInt64: MessageWait]?
+    private var waits: [UInt64: LiveMessageState]?
 
     private(set) var fault: (invariant: String, detail: String)?
     /// How many messages were ready and held after each entry.
@@ -152,7 +152,7 @@ struct QueueModel {
         !rules.hasDeadLetterExchange && live.values.contains { $0.stamp.message == number && $0.hasEnded }
     }
 
-    func wasGiven(_ message: UInt64, to node: NodeID, _ incarnation: Incarnation) -> Bool {
+    func wasDeliveredTo(_ message: UInt64, to node: NodeID, _ incarnation: Incarnation) -> Bool {
         receivers[message]?.contains(Receiver(node: node, incarnation: incarnation)) ?? false
     }
 
@@ -185,10 +185,10 @@ struct QueueModel {
         if machine.ignoredCount > 0 { fail("well-formed commands", "the machine ignored a command") }
         waits = nil
         guard entry.header.kind == .commands else { return reserveAhead() }
-        isStepwise = false
-        order.forgetGiven()
-        var reported = EntryEffects(effects, applied: sessions)
-        if work.isUsed { reported.splitEarly() }
+        mayHaveDroppedMidEntry = false
+        order.resetDeliveredPriorities()
+        var entryEffects = EntryEffects(effects, applied: sessions)
+        if work.isUsed { entryEffects.splitEarly() }
         if work.jobs.isUsed { lapseReservations() }
         let table = MessageTable(entry)
         let bodies = entry.bodies
@@ -197,72 +197,78 @@ struct QueueModel {
             var cursor = BatchCursor()
             var ordinal = 0
             while let command = try? reader.next() {
-                if let replay, !reported.early.isEmpty {
-                    reported.earlyLimit = replay.deliveries(through: reader.offset)
+                if let replay, !entryEffects.early.isEmpty {
+                    entryEffects.earlyLimit = replay.deliveries(through: reader.offset)
                 }
                 switch command {
                 case .session(let id, let first, let lowWater):
                     cursor = BatchCursor(session: id, sequence: first)
                     retries.noteHeard(by: id, through: lowWater)
                 case .enqueue(let run):
-                    let accepted = accept(command, &cursor, &reported.closed)
+                    let accepted = accept(command, &cursor, &entryEffects.closed)
                     for index in run.count - accepted..<run.count {
                         guard let location = table[ordinal + index], let session = cursor.session else { continue }
                         let sequence = cursor.sequence - UInt64(run.count - index)
-                        let name = CommandID(session: session, sequence: sequence)
+                        let commandID = CommandID(session: session, sequence: sequence)
                         let job = run.job(in: headers).map { step($0, of: run, endingAt: reader.offset, replay) }
                         // The queue makes room before a replacement takes its place ahead of other messages.
-                        if job?.header.action == .replace { deliverEarly(&reported) }
+                        if job?.header.action == .replace { applyMidEntryDeliveries(&entryEffects) }
                         enqueue(
                             QueueModel.position(entry.index, ordinal + index), bodies[location.range], location.options,
-                            job, name, isRefused: reported.refused.contains(name), identify: identify)
+                            job, commandID, isRefused: entryEffects.refused.contains(commandID), identify: identify)
                     }
                     ordinal += run.count
                     // Before version 7, a delayed message was accepted without a look at the length limit.
-                    if run.options.delay ?? 0 == 0 || behaviour.limitsDelayedMessages { deliverEarly(&reported) }
+                    if run.options.delay ?? 0 == 0 || behaviour.limitsDelayedMessages {
+                        applyMidEntryDeliveries(&entryEffects)
+                    }
                 default:
-                    let isNew = accept(command, &cursor, &reported.closed) > 0
-                    if isNew, let session = cursor.session { reviewReserved(before: command, of: session) }
+                    let isNew = accept(command, &cursor, &entryEffects.closed) > 0
+                    if isNew, let session = cursor.session { releaseReservedIfNeeded(before: command, of: session) }
                     // The messages before an ordered command are delivered before it runs.
                     if behaviour.servesBeforeQueries, command.isOrdered {
-                        deliverEarly(&reported)
-                        isStepwise = true
+                        applyMidEntryDeliveries(&entryEffects)
+                        mayHaveDroppedMidEntry = true
                     }
-                    if case .transactionPart = command { deliverEarly(&reported) }
-                    if command.isLeaderOnly { perform(leaders: command, &reported.closed) }
+                    if case .transactionPart = command { applyMidEntryDeliveries(&entryEffects) }
+                    if command.isLeaderOnly { perform(leaders: command, &entryEffects.closed) }
                     guard isNew, let session = cursor.session else { continue }
-                    let name = CommandID(session: session, sequence: cursor.sequence - 1)
-                    if reported.gets[name] != nil { reported.answersDone += 1 }
-                    perform(command, session, get: reported.gets[name], isRefused: reported.refused.contains(name))
-                    perform(edit: command, mask: reported.edits[name] ?? 0, number: reported.moveNumbers[name] ?? 0)
+                    let commandID = CommandID(session: session, sequence: cursor.sequence - 1)
+                    if entryEffects.gets[commandID] != nil { entryEffects.answersDone += 1 }
+                    perform(
+                        command, session, get: entryEffects.gets[commandID],
+                        isRefused: entryEffects.refused.contains(commandID))
+                    perform(
+                        edit: command, mask: entryEffects.edits[commandID] ?? 0,
+                        number: entryEffects.moveNumbers[commandID] ?? 0)
                     if case .settle(let number, _) = command {
-                        deliverReserved(&reported)
+                        deliverReserved(&entryEffects)
                         if work.lookahead.limits[ConsumerID(session: session, number: number)] != nil {
-                            deliverEarly(&reported)
+                            applyMidEntryDeliveries(&entryEffects)
                         }
                     }
-                    if reported.sealed.contains(name) { seal(command) }
-                    if case .credit(let number, _, _) = command, let (through, ready) = reported.drains[name] {
+                    if entryEffects.sealed.contains(commandID) { seal(command) }
+                    if case .credit(let number, _, _) = command, let (through, ready) = entryEffects.drains[commandID] {
                         replaceSuspendedActive()
-                        deliverEarly(&reported)
-                        reported.answersDone += 1
+                        applyMidEntryDeliveries(&entryEffects)
+                        entryEffects.answersDone += 1
                         drain(ConsumerID(session: session, number: number), through: through, ready: ready)
                     }
                 }
             }
         }
-        finish(reported)
+        finish(entryEffects)
     }
 
     /// Applies the deliveries at the end of an entry, and checks the resulting state.
-    private mutating func finish(_ reported: EntryEffects) {
-        if let delivery = reported.early.first?.delivery {
+    private mutating func finish(_ entryEffects: EntryEffects) {
+        if let delivery = entryEffects.early.first?.delivery {
             let invariant = violation(ifAssigning: delivery.position, toOperator: false) ?? "exclusive assignment"
             fail(invariant, "\(delivery.consumer) was given \(delivery.index), which is not allowed")
         }
         replaceSuspendedActive()
-        for delivery in reported.deliveries { deliver(delivery, isLast: true) }
-        applyActivity(reported.activity)
+        for delivery in entryEffects.deliveries { deliver(delivery, isLast: true) }
+        applyActivity(entryEffects.activity)
         if hasRules { reconcile() }
         if work.jobs.isUsed { checkJobs() }
         checkCredit()
@@ -283,33 +289,35 @@ struct QueueModel {
 
     /// Whether a message can expire, be dropped or be delayed, so that `reconcile` has to run.
     private var hasRules: Bool {
-        var plain = QueueRules()
-        plain.deliveryLimit = nil
-        plain.delayedRetry = .disabled
+        var plainRules = QueueRules()
+        plainRules.deliveryLimit = nil
+        plainRules.delayedRetry = .disabled
         // Priority settings have no effect unless publishers use priorities.
-        plain.isClassic = rules.isClassic
-        plain.maxPriority = rules.maxPriority
-        return hasOptions || work.isUsed || rules != plain
+        plainRules.isClassic = rules.isClassic
+        plainRules.maxPriority = rules.maxPriority
+        return hasOptions || work.isUsed || rules != plainRules
     }
 
     /// Applies the deliveries that the queue has made in the middle of the entry, such as before it refuses a message.
     /// The effects do not say when they happened, so each is applied as soon as it is possible.
-    private mutating func deliverEarly(_ reported: inout EntryEffects) {
-        if !reported.early.isEmpty || wasActiveReplaced(reported) { replaceSuspendedActive() }
-        while let (answers, delivery) = reported.early.first, answers <= reported.answersDone, isPossible(delivery) {
-            guard reported.earlyDone < reported.earlyLimit else { return }
+    private mutating func applyMidEntryDeliveries(_ entryEffects: inout EntryEffects) {
+        if !entryEffects.early.isEmpty || wasActiveReplaced(entryEffects) { replaceSuspendedActive() }
+        while let (answers, delivery) = entryEffects.early.first, answers <= entryEffects.answersDone,
+            isPossible(delivery)
+        {
+            guard entryEffects.earlyDone < entryEffects.earlyLimit else { return }
             guard violation(ifAssigning: delivery.position, toOperator: false) == nil else { return }
-            reported.earlyDone += Int(delivery.count)
-            reported.early.removeFirst()
+            entryEffects.earlyDone += Int(delivery.count)
+            entryEffects.early.removeFirst()
             deliver(delivery, isLast: false)
         }
     }
 
     /// Whether the single active consumer of an unreachable node has lost its messages without a new delivery, as
     /// happens if they have expired. Messages that the consumer itself returns in this entry do not count.
-    private mutating func wasActiveReplaced(_ reported: EntryEffects) -> Bool {
+    private mutating func wasActiveReplaced(_ entryEffects: EntryEffects) -> Bool {
         guard rules.singleActiveConsumer, let id = active.id, suspended.contains(id.session),
-            !reported.activeSessions.contains(id.session)
+            !entryEffects.activeSessions.contains(id.session)
         else { return false }
         let held = Array((consumers[id]?.held ?? [:]).values)
         return held.contains { position in wait(of: position).map { $0 != .held(id) } ?? false }
@@ -325,15 +333,15 @@ struct QueueModel {
             guard let message = live[QueueModel.position(delivery.index, $0)], case .waiting = message.location else {
                 return false
             }
-            return message.wasDelivered == delivery.history.redelivered
+            return message.wasDelivered == delivery.deliveryRecord.redelivered
         }
     }
 
     /// Returns the state of a message in `machine` after the current entry.
-    mutating func wait(of position: UInt64) -> MessageWait? {
+    mutating func wait(of position: UInt64) -> LiveMessageState? {
         if waits == nil {
-            var found: [UInt64: MessageWait] = [:]
-            machine.forEachWait { found[$0.rawValue] = $1 }
+            var found: [UInt64: LiveMessageState] = [:]
+            machine.forEachMessageState { found[$0.rawValue] = $1 }
             waits = found
         }
         return waits?[position]
@@ -342,7 +350,7 @@ struct QueueModel {
     // MARK: Messages
 
     private mutating func enqueue(
-        _ position: UInt64, _ body: Bytes, _ options: PublishOptions, _ job: JobStep?, _ name: CommandID,
+        _ position: UInt64, _ body: Bytes, _ options: PublishOptions, _ job: JobStep?, _ commandID: CommandID,
         isRefused: Bool, identify: (MessageStamp) -> UInt64?
     ) {
         if options.priority != nil || options.expiration != nil || options.delay != nil || options.publishingID != nil {
@@ -358,11 +366,11 @@ struct QueueModel {
         stamp.message = number
         if isRefused { records.refused.insert(number) }
         let isMoved = job?.header.action == .receipt || job?.header.action == .move
-        if isMoved && checkRepeat(ofMoved: number, at: position, options, name, isRefused: isRefused) { return }
+        if isMoved && checkRepeat(ofMoved: number, at: position, options, commandID, isRefused: isRefused) { return }
         // Moved messages keep their order as dead letters do, except delayed ones, which are never refused for length.
         let isBehindRefusal =
             !(isMoved && options.delay != nil)
-            && checkDeadLetterOrder(options, name.session, name.sequence, isRefused: isRefused)
+            && checkDeadLetterOrder(options, commandID.session, commandID.sequence, isRefused: isRefused)
         if let id = options.publishingID {
             // A duplicate is dropped and confirmed.
             if numbered.knows(id) { return }
@@ -370,10 +378,10 @@ struct QueueModel {
         }
         if getsDeadLetters {
             // A message can die more than once. `DeadLetterCheck` looks for duplicates.
-        } else if deadLetters.refused.contains(stamp.message) || isMoved && work.jobs.erased.contains(number) {
+        } else if deadLetters.refused.contains(stamp.message) || isMoved && work.jobs.deletedMessages.contains(number) {
             // A publisher may resend a refused message that was dead-lettered, and a move may resend a deleted message.
-        } else if let known = fates[stamp.message] {
-            guard case .refused? = known else { return fail("dedup", "message \(stamp.message) was stored twice") }
+        } else if let knownFate = outcomes[stamp.message] {
+            guard case .refused? = knownFate else { return fail("dedup", "message \(stamp.message) was stored twice") }
         } else if !isMoved, let newest = records.newestOfPublisher[stamp.publisher], newest >= stamp.number {
             fail("FIFO", "message \(stamp.number) of publisher \(stamp.publisher) was stored after \(newest)")
         }
@@ -389,7 +397,7 @@ struct QueueModel {
         }
         // The messages of a transaction are refused as a whole, before their keys count.
         if let job, !(isRefused && options.isInTransaction), !admit(&message, at: position, job, isRefused: isRefused) {
-            fates[stamp.message] = .some(.removed)
+            outcomes[stamp.message] = .some(.removed)
             return
         }
         if isRefused {
@@ -400,7 +408,7 @@ struct QueueModel {
             if options.isDeadLetter && !isBehindRefusal { checkRefusal(ofDeadLetter: stamp) }
             guard rules.overflow == .rejectPublishDeadLetter && rules.hasDeadLetterExchange else {
                 if rules.overflow == .rejectPublishDeadLetter && !options.isKept { records.dropped += 1 }
-                if !(isMoved && work.jobs.erased.contains(number)) { fates[number] = .some(.refused) }
+                if !(isMoved && work.jobs.deletedMessages.contains(number)) { outcomes[number] = .some(.refused) }
                 return
             }
             message.death = .maxlen
@@ -410,22 +418,22 @@ struct QueueModel {
             message.earlierDeaths = deadLetters.noteStored(body, stamp, isNumbered: options.publishingID != nil)
         }
         deadLetters.notePossibleDeath(of: message)
-        fates[stamp.message] = .some(nil)
-        work.jobs.erased.remove(number)
+        outcomes[stamp.message] = .some(nil)
+        work.jobs.deletedMessages.remove(number)
         live[position] = message
     }
 
-    mutating func end(_ position: UInt64, as fate: Fate) {
+    mutating func end(_ position: UInt64, as fate: MessageOutcome) {
         guard let message = live.removeValue(forKey: position) else { return }
-        keepPromise(of: position, to: nil)
-        fates[message.stamp.message] = fate
-        if fate == .purged { work.jobs.erased.insert(message.stamp.message) }
+        checkSpeculativeReceiver(of: position, to: nil)
+        outcomes[message.stamp.message] = fate
+        if fate == .purged { work.jobs.deletedMessages.insert(message.stamp.message) }
         if fate == .purged || fate == .discarded && !message.hasEnded { records.dropped += 1 }
         if fate == .deadLettered { deadLetters.noteSettled(message) }
     }
 
     /// The oldest message that makes the queue non-empty. Auto-ack deliveries count from machine version 4 on.
-    var oldestNeeded: Message? {
+    var oldestRemainingMessage: Message? {
         live.sorted { $0.key < $1.key }.map(\.value).first { message in
             guard case .held(let consumer, let number) = message.location else { return true }
             if work.lookahead.countsAsReady(number, of: consumer) { return true }

@@ -5,44 +5,44 @@ import Primitives
 final class Incarnations: SimulationComponent {
     unowned let simulation: Simulation
     /// The highest incarnation that each node has used.
-    private var newest: [NodeID: Incarnation] = [:]
+    private var highestUsed: [NodeID: Incarnation] = [:]
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     /// Returns the lowest incarnation for a node's next process, as `OpenedDirectory` chooses it.
     func firstIncarnation(of node: NodeID) -> Incarnation {
         let volume = simulation.volume(of: node)
-        guard plant != .incarnationReused || volume.store == nil else { return volume.minimumIncarnation }
-        let least = max(fromClock(of: node), volume.minimumIncarnation)
-        let next = max(least, Incarnation(volume.incarnation.rawValue + 1))
+        guard plant != .incarnationReused || volume.directoryID == nil else { return volume.minimumIncarnation }
+        let lowerBound = max(clockIncarnation(of: node), volume.minimumIncarnation)
+        let next = max(lowerBound, Incarnation(volume.incarnation.rawValue + 1))
         // The incarnation is in use if disks were swapped within a clock unit, with a clock correction in between.
-        let isTaken = next == newest[node] && next != volume.incarnation
-        return isTaken ? Incarnation(next.rawValue + 1) : least
+        let isTaken = next == highestUsed[node] && next != volume.incarnation
+        return isTaken ? Incarnation(next.rawValue + 1) : lowerBound
     }
 
     /// Converts a node's clock to an incarnation, counted from `WallClocks.epoch`. Simulated nodes restart fifty times
     /// as often as real ones, so the unit is 20 ms instead of a second.
-    private func fromClock(of node: NodeID) -> Incarnation {
+    private func clockIncarnation(of node: NodeID) -> Incarnation {
         Incarnation(UInt32(clamping: 1 + (simulation.clocks.wall(of: node).milliseconds - WallClocks.epoch) / 20))
     }
 
     /// Whether the node has started on another disk within the same clock unit. No real disk swap is that fast.
     func isTooSoonAfterSwap(_ node: NodeID) -> Bool {
-        let newest = newest[node]
-        return newest == fromClock(of: node) && newest != simulation.volume(of: node).incarnation
+        let highestUsed = highestUsed[node]
+        return highestUsed == clockIncarnation(of: node) && highestUsed != simulation.volume(of: node).incarnation
     }
 
-    func opened(_ node: NodeID, _ recovered: RecoveredStore) {
+    func opened(_ node: NodeID, _ recovered: RecoveredDirectory) {
         simulation.setVolume(of: node) {
-            $0.store = recovered.storeID
+            $0.directoryID = recovered.directoryID
             $0.incarnation = recovered.incarnation
             $0.minimumIncarnation = Incarnation(1)
         }
-        newest[node] = max(newest[node] ?? Incarnation(0), recovered.incarnation)
+        highestUsed[node] = max(highestUsed[node] ?? Incarnation(0), recovered.incarnation)
     }
 
     /// The incarnation that the node's clock gives now; nil if that is not above all earlier ones.
     func unused(for node: NodeID) -> Incarnation? {
-        fromClock(of: node) > newest[node] ?? Incarnation(0) ? fromClock(of: node) : nil
+        clockIncarnation(of: node) > highestUsed[node] ?? Incarnation(0) ? clockIncarnation(of: node) : nil
     }
 }

@@ -2,7 +2,7 @@ import Primitives
 
 /// Tracks when the event loops of a process, which share one processor, can run their next task.
 struct LoopTime {
-    private static let probePeriod = Interval.milliseconds(200)
+    private static let probeInterval = Interval.milliseconds(200)
 
     private var stalledUntil = Instant.zero
     private var workingSince = Instant.zero
@@ -23,7 +23,7 @@ struct LoopTime {
 
     /// Returns whether the heartbeat thread should give the loop a task that calls `probeAnswered`.
     mutating func beginProbe(now: Instant) -> Bool {
-        guard !isProbeWaiting, now - probedAt >= LoopTime.probePeriod else { return false }
+        guard !isProbeWaiting, now - probedAt >= LoopTime.probeInterval else { return false }
         isProbeWaiting = true
         probedAt = now
         return true
@@ -31,6 +31,6 @@ struct LoopTime {
 
     mutating func probeAnswered() { isProbeWaiting = false }
 
-    /// The age that a heartbeat reports, as `LoopWatch` measures it in a server.
+    /// The age that a heartbeat reports, as `LoopStallProbe` measures it in a server.
     func age(now: Instant) -> Interval { isProbeWaiting ? now - probedAt : .zero }
 }

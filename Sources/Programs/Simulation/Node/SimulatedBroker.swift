@@ -16,7 +16,7 @@ final class SimulatedBroker {
     let queues: QueueService
     let executors: [SimulatedLoop]
     private(set) var wiring: NodeWiring!
-    private var lastPieceTicket: UInt64 = 0
+    private var lastScanTicket: UInt64 = 0
     private lazy var streamFiles = SimulatedStreamFiles(process)
     var resources = SimulatedResources()
     private var scanChunkRequests: [UInt64: (ScanChunkAnswer) -> Void] = [:]
@@ -29,9 +29,9 @@ final class SimulatedBroker {
         shard = process.shard
         queues = process.shard.queues
         var random = SeededRandom(seed: seed)
-        let most = UInt64(process.simulation.options.loops)
+        let maxLoops = UInt64(process.simulation.options.loops)
         // Now and then a node restarts with fewer loops.
-        let count = random.oneIn(4) ? 1 + random.next(below: most) : most
+        let count = random.oneIn(4) ? 1 + random.next(below: maxLoops) : maxLoops
         let delay = process.simulation.plan.load.isSteady ? .microseconds(100) : process.simulation.options.loopDelay
         executors = (0..<count).map { _ in SimulatedLoop(process, longestDelay: delay, seed: random.next()) }
         var configuration = process.simulation.plan.load.limits.broker(on: process.node)
@@ -46,7 +46,7 @@ final class SimulatedBroker {
             logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: process.now)
         let record = NodeRecord(
-            id: nodeID, name: "\(nodeID)", store: shard.store, peerAddress: "", clientAddress: "",
+            id: nodeID, name: "\(nodeID)", directoryID: shard.directoryID, peerAddress: "", clientAddress: "",
             managementAddress: "")
         let guest = UserRecord(name: "guest", passwordHash: PasswordHash(password: "guest", salt: 1))
         wiring = NodeWiring(self, gateways: gateways, record: record, defaults: TopologyBootstrap(user: guest))
@@ -77,8 +77,8 @@ final class SimulatedBroker {
     }
 
     func readScanChunk(_ request: ScanChunkRequest, of group: GroupID, _ answer: @escaping (ScanChunkAnswer) -> Void) {
-        lastPieceTicket += 1
-        let (ticket, host) = (lastPieceTicket, process.shard(of: group))
+        lastScanTicket += 1
+        let (ticket, host) = (lastScanTicket, process.shard(of: group))
         scanChunkRequests[ticket] = answer
         process.answer(host) { [unowned process] in
             host.queues.readScanChunk(request, of: group, ticket: ticket, now: process.now)

@@ -12,7 +12,7 @@ final class HeartbeatStream {
     let began: Instant
     var lastArrival = Instant.zero
     /// Whether the end of the handshake has been sent. It travels with the first heartbeat.
-    var hasSentWelcome = false
+    var hasSentHandshakeEnd = false
     /// Whether the end of the handshake is waiting for a retransmission. Nothing overtakes it.
     var isWaiting = false
     var isClosed = false
@@ -30,7 +30,7 @@ struct SimulatedHeartbeats {
     var outbound: [NodeID: HeartbeatStream] = [:]
     var inbound: [NodeID: HeartbeatStream] = [:]
     var order = ConnectionOrder()
-    var witness = DurableFrameTracker()
+    var witness = LogPositionTracker()
 }
 
 // The heartbeat thread, as `HeartbeatThread` runs it in a server.
@@ -42,16 +42,16 @@ extension SimulatedProcess {
         heartbeats.sequence += 1
         if loopTime.beginProbe(now: now) {
             loop(after: .zero) { [unowned self] in
-                let slowest = broker.executors.max { $0.stalledUntil < $1.stalledUntil }
-                slowest?.run { [unowned self] in loopTime.probeAnswered() }
+                let mostStalledLoop = broker.executors.max { $0.stalledUntil < $1.stalledUntil }
+                mostStalledLoop?.run { [unowned self] in loopTime.probeAnswered() }
             }
         }
-        let loopAge = loopTime.age(now: now)
+        let loopStallTime = loopTime.age(now: now)
         for peer in peers {
             guard let stream = stream(to: peer) else { continue }
             let heartbeat = Heartbeat(
                 node: node, incarnation: shard.incarnation, sequence: heartbeats.sequence, sentAt: now,
-                diskAge: writer.writeBegan.map { now - $0 } ?? .zero, loopAge: loopAge,
+                pendingSyncTime: writer.writeBegan.map { now - $0 } ?? .zero, loopStallTime: loopStallTime,
                 digest: publishedDigests[peer] ?? 0,
                 frame: lastFrame, wall: wall)
             simulation.network.send(from: node, over: stream) { [identity] receiver in
@@ -91,7 +91,7 @@ extension SimulatedProcess {
 
     private func receive(_ heartbeat: Heartbeat, from sender: PeerIdentity, over stream: HeartbeatStream) {
         guard !stream.isClosed, heartbeats.inbound[sender.node] === stream || open(stream, from: sender.node),
-            refused[sender.store] != sender.incarnation
+            refused[sender.directoryID] != sender.incarnation
         else { return }
         if let frame = heartbeat.frame { heartbeats.witness.heard(frame: frame, from: sender) }
         updateLiveness { $0.heartbeat(heartbeat, now: now, into: &$1) }
@@ -117,11 +117,11 @@ extension SimulatedProcess {
         loop(after: .microseconds(10)) { [unowned self] in
             simulation.queueChecker.takeovers.watchAllPeers(of: node)
             driver.peers.livenessChanged(verdicts)
-            for verdict in verdicts { follow(verdict) }
+            for verdict in verdicts { traceAndApply(verdict) }
         }
     }
 
-    private func follow(_ verdict: LivenessVerdict) {
+    private func traceAndApply(_ verdict: LivenessVerdict) {
         switch verdict {
         case .up(let peer, let incarnation):
             simulation.trace.note(node, "up", UInt64(peer.rawValue), UInt64(incarnation.rawValue))
@@ -144,8 +144,8 @@ extension VirtualNetwork {
     /// the exception: it carries the end of the handshake, which TCP retransmits after the partition has healed.
     func send(from sender: NodeID, over stream: HeartbeatStream, _ deliver: @escaping (SimulatedProcess) -> Void) {
         guard let receiver = stream.receiver, receiver.isAlive, !stream.isWaiting else { return }
-        let isFirst = !stream.hasSentWelcome
-        stream.hasSentWelcome = true
+        let isFirst = !stream.hasSentHandshakeEnd
+        stream.hasSentHandshakeEnd = true
         guard isCut(sender, receiver.node) else {
             stream.lastArrival = max(stream.lastArrival, receiver.now + delay(sender, receiver.node))
             return receiver.thread(after: stream.lastArrival - receiver.now) { deliver(receiver) }

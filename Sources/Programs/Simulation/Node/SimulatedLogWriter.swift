@@ -18,7 +18,7 @@ final class SimulatedLogWriter {
     private var wakeTime = Instant.distantFuture
     private var isPreparationUrgent = false
     /// When the last event reaches the main loop. Events arrive in order.
-    private var lastEvent = Instant.zero
+    private var lastEventAt = Instant.zero
     private(set) var lastFrame: UInt64
 
     /// The numbers of all submissions, of those before compaction's last liveness answer, and of the durable ones.
@@ -88,7 +88,9 @@ final class SimulatedLogWriter {
             }
             let rate = simulation.plan.load.diskRates[process.node]
             let transfer = rate.map { Interval.seconds(UInt64(frame.byteCount)) / $0 } ?? .zero
-            process.thread(after: process.scaled(simulation.plan.write) + transfer) { [unowned self] in write(frame) }
+            process.thread(after: process.diskLatency(simulation.plan.write) + transfer) { [unowned self] in
+                write(frame)
+            }
         } catch {
             if disk.failedSyncs > failedSyncs {
                 StorageFaults(simulation: simulation).syncFailed(process.node)
@@ -106,7 +108,7 @@ final class SimulatedLogWriter {
             guard (try? core.writeFailed(frame, error, now: now)) != nil else { return process.failed("\(error)") }
             return writeNext()
         }
-        process.thread(after: process.scaled(simulation.plan.sync)) { [unowned self] in
+        process.thread(after: process.diskLatency(simulation.plan.sync)) { [unowned self] in
             guard (try? sync(frame)) != nil else {
                 return disk.isOff ? () : StorageFaults(simulation: simulation).syncFailed(process.node)
             }
@@ -162,8 +164,8 @@ final class SimulatedLogWriter {
     /// Passes an event to the main loop, which is sometimes busy for a moment.
     private func notifyLoop(mayBeLate: Bool = true, _ event: @escaping (NodeDriver) -> Void) {
         let isLate = mayBeLate && !simulation.plan.load.isSteady && process.random.oneIn(4)
-        lastEvent = max(lastEvent, now + .microseconds(isLate ? process.random.next(below: 3_000) : 5))
-        process.loop(at: lastEvent) { [unowned process] in event(process.driver) }
+        lastEventAt = max(lastEventAt, now + .microseconds(isLate ? process.random.next(below: 3_000) : 5))
+        process.loop(at: lastEventAt) { [unowned process] in event(process.driver) }
     }
 
     private func run(_ work: ReclaimWork<VirtualDisk>) {
@@ -190,8 +192,8 @@ final class SimulatedLogWriter {
         }
         for group in process.replicaGroups {
             let locations = process.shard(of: group).inspector.locations(of: group)
-            guard let used = locations.first(where: { $0.segment == segment }) else { continue }
-            simulation.fail(Self.invariant, "\(subject), although \(group) has \(used.index) there")
+            guard let usedLocation = locations.first(where: { $0.segment == segment }) else { continue }
+            simulation.fail(Self.invariant, "\(subject), although \(group) has \(usedLocation.index) there")
         }
     }
 }
@@ -202,10 +204,12 @@ extension SimulatedLogWriter: LogWriterShell {
     func synced(through frame: UInt64, _ completions: [LogCompletion]) {
         lastFrame = frame
         counts.durable += completions.count
-        for completion in completions { simulation.raftChecker.synced(completion.ticket, on: process.shard.store) }
+        for completion in completions {
+            simulation.raftChecker.synced(completion.ticket, on: process.shard.directoryID)
+        }
         let parts = ShardLayout.divide(completions, workers: process.workers.count)
-        for (worker, own) in zip(process.workers, parts.dropFirst()) where !own.isEmpty {
-            worker.add { [unowned self] in $0.shard.logCompleted(own, now: now) }
+        for (worker, workerCompletions) in zip(process.workers, parts.dropFirst()) where !workerCompletions.isEmpty {
+            worker.add { [unowned self] in $0.shard.logCompleted(workerCompletions, now: now) }
         }
         if !parts[0].isEmpty { notifyLoop(mayBeLate: false) { $0.logCompleted(parts[0]) } }
     }

@@ -10,7 +10,7 @@ final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
     /// The longest that the loop serves its sockets before it runs its tasks.
     private let longestDelay: Interval
     private var random: SeededRandom
-    private var lastTask = Instant.zero
+    private var lastTaskAt = Instant.zero
     private(set) var stalledUntil = Instant.zero
     /// The work that became due during a stall, in order.
     private var backlog = Ring<() -> Void>()
@@ -45,9 +45,9 @@ final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
     func execute(_ task: @escaping @Sendable () -> Void) { submit(task) }
 
     func submit(_ task: @escaping () -> Void) {
-        let longest = random.oneIn(8) ? longestDelay : .microseconds(60)
-        lastTask = max(lastTask, process.now + Interval(nanoseconds: random.next(below: longest.nanoseconds + 1)))
-        process.loop(at: lastTask) { [self] in run(task) }
+        let maxDelay = random.oneIn(8) ? longestDelay : .microseconds(60)
+        lastTaskAt = max(lastTaskAt, process.now + Interval(nanoseconds: random.next(below: maxDelay.nanoseconds + 1)))
+        process.loop(at: lastTaskAt) { [self] in run(task) }
     }
 
     func schedule(after delay: Interval, _ action: @escaping () -> Void) {

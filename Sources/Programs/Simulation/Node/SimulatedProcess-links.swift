@@ -7,7 +7,9 @@ import Topology
 
 // Opens and closes the peer links of a process, in place of `PeerLinks`.
 extension SimulatedProcess {
-    var identity: PeerIdentity { PeerIdentity(node: node, store: shard.store, incarnation: shard.incarnation) }
+    var identity: PeerIdentity {
+        PeerIdentity(node: node, directoryID: shard.directoryID, incarnation: shard.incarnation)
+    }
 
     // MARK: Admission
 
@@ -15,9 +17,10 @@ extension SimulatedProcess {
         let peer = AuthenticatedPeer(
             simulated: remote.identity, cluster: remote.driver.peers.clusterID,
             features: level.bits & remote.level.bits,
-            found: remote.level >= ClusterFeature.returningStores.level ? remote.shard.startHistories.found : nil)
+            positionAtStartup: remote.level >= ClusterFeature.returningStores.level
+                ? remote.shard.startHistories.positionAtStartup : nil)
         let refusal = driver.peers.refusal(of: peer)
-        refused[remote.shard.store] = refusal == nil ? nil : remote.shard.incarnation
+        refused[remote.shard.directoryID] = refusal == nil ? nil : remote.shard.incarnation
         if refusal.map({ $0.code != .retired && $0.known == nil }) ?? shard.rollbacks.suspects(remote.identity) {
             // The node's earlier acknowledgements no longer count.
             simulation.raftChecker.restarted(remote, at: self)
@@ -29,7 +32,7 @@ extension SimulatedProcess {
             }
             addPeer(remote.node)
         }
-        if let link = peerLinks[remote.node], link.other(than: self).shard.store != remote.shard.store,
+        if let link = peerLinks[remote.node], link.other(than: self).shard.directoryID != remote.shard.directoryID,
             case .up = liveness.status(of: remote.node)
         {
             return .duplicateNode(remote.node)
@@ -52,8 +55,8 @@ extension SimulatedProcess {
         setNeedsFlush()
     }
 
-    func updatePeers(keeping kept: [NodeID]) {
-        for peer in peers where !kept.contains(peer) {
+    func updatePeers(keeping keptPeers: [NodeID]) {
+        for peer in peers where !keptPeers.contains(peer) {
             reset(peer, .closed)
             liveness.remove(peer)
         }
@@ -64,15 +67,15 @@ extension SimulatedProcess {
 
     private static func address(of node: NodeID) -> PeerAddress { PeerAddress(host: "\(node)", port: 1) }
 
-    private func meet(_ remote: SimulatedProcess) {
+    private func recordPeerProcess(_ remote: SimulatedProcess) {
         // A node whose own disk was also rolled back cannot detect the peer's rollback.
-        if !simulation.directories.undetected.contains(node) && !shard.rollbacks.suspects(remote.identity) {
+        if !simulation.directories.undetectedRollbacks.contains(node) && !shard.rollbacks.suspects(remote.identity) {
             simulation.raftChecker.linked(remote)
             // Once a peer is admitted, it is too late to detect its rollback.
-            simulation.directories.undetected.remove(remote.node)
+            simulation.directories.undetectedRollbacks.remove(remote.node)
         }
-        guard met[remote.node] != remote.identity else { return }
-        met[remote.node] = remote.identity
+        guard lastLinkedProcess[remote.node] != remote.identity else { return }
+        lastLinkedProcess[remote.node] = remote.identity
         simulation.raftChecker.restarted(remote, at: self)
     }
 
@@ -90,7 +93,7 @@ extension SimulatedProcess {
         peerLinks[remote.node] = link
         simulation.trace.note(node, "link up", UInt64(remote.node.rawValue), 0)
         for connection in link.connections { schedule(ConnectionWatchdog(), for: connection, of: link) }
-        meet(remote)
+        recordPeerProcess(remote)
         updateLiveness { $0.connected(remote.node, remote.shard.incarnation, now: now, into: &$1) }
         driver.peers.peerLinkUp(remote.identity, bootstrap: report)
     }
@@ -160,7 +163,7 @@ extension SimulatedProcess: PeerTransport {
     func address(of peer: NodeID) -> PeerAddress? { Self.address(of: peer) }
     func liveness(of peer: NodeID) -> LivenessStatus { liveness.status(of: peer) }
     func silence(of peer: NodeID) -> Interval { liveness.silence(of: peer, now: now) }
-    func frames(of store: StoreID) -> [ProcessFrame] { heartbeats.witness.frames(of: store) }
+    func frames(of directoryID: StoreID) -> [ProcessLogPosition] { heartbeats.witness.frames(of: directoryID) }
     func isRolledBack(_ process: PeerIdentity) -> Bool { heartbeats.witness.isRolledBack(process) }
 
     func lastHeartbeat(of peer: NodeID) -> Heartbeat? {

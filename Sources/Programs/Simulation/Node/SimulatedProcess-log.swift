@@ -20,14 +20,14 @@ extension SimulatedProcess {
         if simulation.plant == .termNotPersisted {
             records.removeAll { if case .hardState(_, _, nil) = $0 { true } else { false } }
         }
-        writer.submit(records.map { planted($0) }, ticket: ticket)
+        writer.submit(records.map { applyingPlantedBug($0) }, ticket: ticket)
         guard simulation.plant == .ackBeforeFsync else { return }
         loop(after: .microseconds(1)) { [unowned self] in
             driver.logCompleted([LogCompletion(ticket: ticket, locations: [])])
         }
     }
 
-    private func planted(_ record: LogRecord) -> LogRecord {
+    private func applyingPlantedBug(_ record: LogRecord) -> LogRecord {
         switch (simulation.plant, record) {
         case (.snapshotForgetsSessions, .snapshotChunk(var chunk)),
             (.snapshotForgetsDeliveries, .snapshotChunk(var chunk)):
@@ -61,29 +61,29 @@ extension SimulatedProcess {
         if !disk.isOff { simulation.fail("log store", "\(node): \(detail)") }
     }
 
-    func scaled(_ time: Interval) -> Interval {
-        let spread = time.nanoseconds / 2 + random.next(below: time.nanoseconds)
+    func diskLatency(_ time: Interval) -> Interval {
+        let jittered = time.nanoseconds / 2 + random.next(below: time.nanoseconds)
         // Now and then a device takes a hundred times as long.
-        let long =
+        let nanoseconds =
             simulation.plan.load.isSteady
-            ? time.nanoseconds : spread * diskSlowness * (random.oneIn(2_000) ? 100 : 1)
+            ? time.nanoseconds : jittered * diskSlowness * (random.oneIn(2_000) ? 100 : 1)
         let stall = diskStalledUntil > now ? diskStalledUntil - now : .zero
-        if long > 50_000_000 { simulation.disturbed(node, until: now + Interval(nanoseconds: long)) }
-        let time = Interval(nanoseconds: min(long, 3_000_000_000)) + stall
+        if nanoseconds > 50_000_000 { simulation.disturbed(node, until: now + Interval(nanoseconds: nanoseconds)) }
+        let time = Interval(nanoseconds: min(nanoseconds, 3_000_000_000)) + stall
         if simulation.hasFaults { diskBusyUntil = max(diskBusyUntil, now + time) }
         return time
     }
 
     private func read(_ request: ReadRequest, for shard: Shard) {
         if let bodies = request.bodies { return read(bodies, id: request.id, for: shard) }
-        thread(after: scaled(.microseconds(100))) { [unowned self] in
+        thread(after: diskLatency(.microseconds(100))) { [unowned self] in
             let results = reader.read(request.locations)
             loop(after: .microseconds(5)) { [unowned self] in
                 let result = ReadRequest.readablePrefix(of: results)
-                let readable = (try? result.get().count) ?? 0
+                let readableCount = (try? result.get().count) ?? 0
                 // An entry that was released or moved may have been overwritten since the request.
-                if case .failure(let reason)? = results.dropFirst(readable).first, !simulation.wasDamaged(node) {
-                    let location = request.locations[readable]
+                if case .failure(let reason)? = results.dropFirst(readableCount).first, !simulation.wasDamaged(node) {
+                    let location = request.locations[readableCount]
                     if self.shard.workers.withShard(of: location.group, { $0.lifecycle.isLive([location]) }) == [true] {
                         return failed("cannot read: \(reason)")
                     }
@@ -94,7 +94,7 @@ extension SimulatedProcess {
     }
 
     private func read(_ bodies: BodyRead, id: UInt64, for shard: Shard) {
-        thread(after: scaled(.microseconds(100))) { [unowned self] in
+        thread(after: diskLatency(.microseconds(100))) { [unowned self] in
             let outcome = reader.readBodies(bodies)
             loop(after: .microseconds(5)) { [unowned self] in
                 // The shard would hide this failure by reading the whole entry.

@@ -21,7 +21,7 @@ final class SimulatedProcess {
     private(set) var workers: [SimulatedWorker] = []
     let disk: VirtualDisk
     private(set) var isAlive = true
-    /// The actions that became due while each `Strand` was paused, in order.
+    /// The actions that became due while each `ThreadKind` was paused, in order.
     private var backlogs: [Ring<() -> Void>] = [Ring(), Ring()]
     /// No thread of the process runs before this moment.
     var pausedUntil = Instant.zero
@@ -42,7 +42,7 @@ final class SimulatedProcess {
     var bootstrap: Bytes
     var peerLinks: [NodeID: VirtualPeerLink] = [:]
     /// The process of each node with which this one last had a peer link.
-    var met: [NodeID: PeerIdentity] = [:]
+    var lastLinkedProcess: [NodeID: PeerIdentity] = [:]
     /// The refused processes, whose heartbeats are ignored, by data directory.
     var refused: [StoreID: Incarnation] = [:]
     /// Whether the process is about to be replaced, and opens no more peer links.
@@ -52,7 +52,7 @@ final class SimulatedProcess {
 
     private var timerGeneration: UInt64 = 0
     /// When the last write of a small file ends.
-    private var lastFileJob = Instant.zero
+    private var lastFileJobEnd = Instant.zero
 
     var diskSlowness: UInt64 = 1 { didSet { simulation.disturbed(node, until: now + .seconds(4)) } }
     var diskStalledUntil = Instant.zero {
@@ -68,11 +68,11 @@ final class SimulatedProcess {
     var isReady: Bool { isAnnounced && shard.readiness.serviceBlockingReason == nil }
     /// Differs for each process, so that a direct reply to an earlier process cannot reach a channel of this one.
     var secret: String { "secret\(startedAt.nanoseconds)" }
-    var isAnnounced: Bool { broker.wiring.announcer.isAnnounced }
+    var isAnnounced: Bool { broker.wiring.announcer.isAnnounced }  // Whether the metadata records this process.
 
     init(
         _ simulation: Simulation, node: NodeID, peers: [NodeID], disk: VirtualDisk, log: NodeLog<VirtualDisk>,
-        recovered: RecoveredStore, random: SeededRandom
+        recovered: RecoveredDirectory, random: SeededRandom
     ) {
         self.simulation = simulation
         self.node = node
@@ -87,8 +87,10 @@ final class SimulatedProcess {
         configuration.zone = simulation.plan.layout.zone(of: node)
         configuration.featureLevel = level
         // Now and then a node starts with fewer shards, so that its peers relay to it, as they do to older releases.
-        if case let most = UInt64(simulation.options.shards), most > 1, level >= ClusterFeature.largeClusters.level {
-            configuration.shards = Int(self.random.oneIn(4) ? 1 + self.random.next(below: most) : most)
+        if case let maxShards = UInt64(simulation.options.shards), maxShards > 1,
+            level >= ClusterFeature.largeClusters.level
+        {
+            configuration.shards = Int(self.random.oneIn(4) ? 1 + self.random.next(below: maxShards) : maxShards)
         }
         shard = Shard(
             node: node, peers: peers, recovered: recovered, configuration: configuration,
@@ -113,17 +115,17 @@ final class SimulatedProcess {
     func start() {
         simulation.setVolume(of: node) { $0.isTrusted = false }
         simulation.queueChecker.takeovers.watchAllPeers(of: node)
-        loop(after: NodeDriver.tickInterval) { [unowned self] in ticked() }
+        loop(after: NodeDriver.tickInterval) { [unowned self] in handleTick() }
         thread(after: .milliseconds(random.next(below: 25))) { [unowned self] in sendHeartbeats() }
         clients.start()
         writer.start()
         driver.start(links: self)
     }
 
-    private func ticked() {
+    private func handleTick() {
         driver.ticked()
         clients.tick()
-        loop(after: NodeDriver.tickInterval) { [unowned self] in ticked() }
+        loop(after: NodeDriver.tickInterval) { [unowned self] in handleTick() }
     }
 
     // MARK: Threads
@@ -143,26 +145,30 @@ final class SimulatedProcess {
     }
 
     /// The parts of a process that can be stalled separately: the event loop, and all other threads.
-    enum Strand: Int {
+    enum ThreadKind: Int {
         case loop
         case threads
     }
 
-    private func free(_ strand: Strand) -> Instant { strand == .loop ? busyUntil : pausedUntil + threadLag }
-
-    /// Runs an action now, or queues it while its thread is paused.
-    func enter(_ strand: Strand, _ action: @escaping () -> Void) {
-        guard isAlive else { return }
-        let free = free(strand)
-        guard now < free || !backlogs[strand.rawValue].isEmpty else { return action() }
-        backlogs[strand.rawValue].append(action)
-        if backlogs[strand.rawValue].count == 1 { wake(strand, at: free) }
+    private func resumeTime(_ threadKind: ThreadKind) -> Instant {
+        threadKind == .loop ? busyUntil : pausedUntil + threadLag
     }
 
-    private func wake(_ strand: Strand, at time: Instant) {
+    /// Runs an action now, or queues it while its thread is paused.
+    func enter(_ threadKind: ThreadKind, _ action: @escaping () -> Void) {
+        guard isAlive else { return }
+        let resumeAt = resumeTime(threadKind)
+        guard now < resumeAt || !backlogs[threadKind.rawValue].isEmpty else { return action() }
+        backlogs[threadKind.rawValue].append(action)
+        if backlogs[threadKind.rawValue].count == 1 { wake(threadKind, at: resumeAt) }
+    }
+
+    private func wake(_ threadKind: ThreadKind, at time: Instant) {
         simulation.scheduler.at(time) { [self] in
-            while isAlive, now >= free(strand), let action = backlogs[strand.rawValue].popFirst() { action() }
-            if isAlive && !backlogs[strand.rawValue].isEmpty { wake(strand, at: free(strand)) }
+            while isAlive, now >= resumeTime(threadKind), let action = backlogs[threadKind.rawValue].popFirst() {
+                action()
+            }
+            if isAlive && !backlogs[threadKind.rawValue].isEmpty { wake(threadKind, at: resumeTime(threadKind)) }
         }
     }
 
@@ -232,7 +238,7 @@ final class SimulatedProcess {
     func propose(_ command: TopologyCommand) -> UInt64 {
         defer { setNeedsFlush() }
         let request = shard.propose(command, now: now)
-        if case .setQueueMembers = command { simulation.cluster.healing.noteOperator(request) }
+        if case .setQueueMembers = command { simulation.cluster.healing.recordOperatorRequest(request) }
         return request.counter
     }
 }
@@ -260,9 +266,9 @@ extension SimulatedProcess: NodeShell {
 
     var lastFrame: UInt64 { writer.lastFrame }
     func setDiskAlarm(_ isRaised: Bool) { writer.post { $0.hasDiskAlarm = isRaised } }
-    func lendSegment() { writer.post { $0.lendsSegment = true } }
+    func lendSegment() { writer.post { $0.shouldLendSegment = true } }
 
-    /// A virtual file has no inode, so `Volume.isCopy` stands in for the `DirectoryStamp`. The directory sync is real.
+    /// A virtual file has no inode, so `Volume.isCopy` stands in for the `CopyDetectionStamp`. The directory sync is real.
     func renewStamp() {
         runFileJob { [unowned self] in
             guard !disk.isFull, (try? disk.syncDirectory()) != nil else { return }
@@ -270,7 +276,7 @@ extension SimulatedProcess: NodeShell {
         }
     }
 
-    func save(_ peerLogPositions: [StoreID: ProcessFrame]) {
+    func save(_ peerLogPositions: [StoreID: ProcessLogPosition]) {
         runFileJob { [unowned self] in
             if (try? PeerLogPositions.write(peerLogPositions, to: disk)) == nil {
                 simulation.coverage.add(.unsavedStores)
@@ -279,8 +285,8 @@ extension SimulatedProcess: NodeShell {
     }
 
     private func runFileJob(_ job: @escaping () -> Void) {
-        lastFileJob = max(lastFileJob, now, diskStalledUntil) + simulation.plan.sync
-        thread(after: lastFileJob - now, job)
+        lastFileJobEnd = max(lastFileJobEnd, now, diskStalledUntil) + simulation.plan.sync
+        thread(after: lastFileJobEnd - now, job)
     }
 
     func announce(_ report: DirectoryReport, cluster: ClusterID?) { bootstrap = report.encoded() }

@@ -40,17 +40,18 @@ struct SimulatedResources {
     /// read that filled it. Persistent MQTT sessions have windows of their own.
     private func checkBudget(of process: SimulatedProcess) {
         let loop = process.broker.loop
-        let (held, budget) = (loop.clientBudget.heldBytes, loop.configuration.resourceLimits.clients)
-        guard held > budget else { return }
+        let (heldTotal, budget) = (loop.clientBudget.heldBytes, loop.configuration.resourceLimits.clients)
+        guard heldTotal > budget else { return }
         process.simulation.coverage.add(.exhaustedBudget)
         let connections = process.broker.loops.map(\.statistics.churn).reduce(0) {
             $0 + Int($1.connectionsOpened - $1.connectionsClosed)
         }
-        let deferred = loop.configuration.deferredLimit + largestRead
-        let each = 2 * Int(process.simulation.plan.largestPadding) + 4_096 + deferred
-        let stored = process.broker.loops.reduce(0) { $0 + (($1.bridge as? MQTTRouter)?.storedBytes ?? 0) }
-        guard held - stored > budget + connections * each else { return }
+        let deferredBytes = loop.configuration.deferredLimit + largestRead
+        let bytesPerConnection = 2 * Int(process.simulation.plan.largestPadding) + 4_096 + deferredBytes
+        let sessionBytes = process.broker.loops.reduce(0) { $0 + (($1.bridge as? MQTTRouter)?.storedBytes ?? 0) }
+        guard heldTotal - sessionBytes > budget + connections * bytesPerConnection else { return }
         process.simulation.fail(
-            "memory", "\(process.node) holds \(held) bytes for \(connections) connections; its budget is \(budget)")
+            "memory", "\(process.node) holds \(heldTotal) bytes for \(connections) connections; its budget is \(budget)"
+        )
     }
 }

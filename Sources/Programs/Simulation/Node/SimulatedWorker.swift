@@ -12,13 +12,13 @@ final class SimulatedWorker {
     private unowned let process: SimulatedProcess
     private let worker: WorkerShard
     private var random: SeededRandom
-    private var mail: [(WorkerShard) -> Void] = []
+    private var pendingInputs: [(WorkerShard) -> Void] = []
     private var isFlushScheduled = false
     private var timerDeadline = Instant.distantFuture
-    private var lastReport = Instant.zero
+    private var lastReportAt = Instant.zero
     private var routes: [NodeID: PeerRoute] = [:]
     /// Payloads from peer links that the worker does not know yet. A real worker's connection would not be open yet.
-    private var early: [(route: PeerRoute, payload: Bytes)] = []
+    private var earlyPayloads: [(route: PeerRoute, payload: Bytes)] = []
 
     init(_ worker: WorkerShard, of process: SimulatedProcess, seed: UInt64) {
         self.worker = worker
@@ -38,19 +38,19 @@ final class SimulatedWorker {
 
     /// Gives the worker an input from another thread.
     func add(_ input: @escaping (WorkerShard) -> Void) {
-        mail.append(input)
+        pendingInputs.append(input)
         setNeedsFlush()
     }
 
-    private func handleMail() {
-        let inputs = mail
-        mail = []
+    private func runPendingInputs() {
+        let inputs = pendingInputs
+        pendingInputs = []
         for input in inputs { input(worker) }
     }
 
     func received(_ payload: Bytes, over route: PeerRoute) {
-        guard routes[route.peer.node] == route else { return early.append((route, payload)) }
-        handleMail()
+        guard routes[route.peer.node] == route else { return earlyPayloads.append((route, payload)) }
+        runPendingInputs()
         worker.receive(payload, over: route, now: process.now)
         setNeedsFlush()
     }
@@ -60,16 +60,16 @@ final class SimulatedWorker {
     }
 
     private func receiveEarly() {
-        let payloads = early.filter { $0.route.attempt >= routes[$0.route.peer.node]?.attempt ?? 0 }
-        early = []
+        let payloads = earlyPayloads.filter { $0.route.attempt >= routes[$0.route.peer.node]?.attempt ?? 0 }
+        earlyPayloads = []
         for (route, payload) in payloads { received(payload, over: route) }
     }
 
     private func flush(isTimerDue: Bool) {
-        handleMail()
+        runPendingInputs()
         process.prepare(shard)
         flushWorker(isTimerDue: isTimerDue)
-        if !early.isEmpty { receiveEarly() }
+        if !earlyPayloads.isEmpty { receiveEarly() }
     }
 }
 
@@ -78,7 +78,7 @@ extension SimulatedWorker: WorkerShell {
     var wall: WallTime { process.wall }
 
     func withWorker<Value>(_ body: (WorkerShard) -> Value) -> Value {
-        handleMail()
+        runPendingInputs()
         return body(worker)
     }
 
@@ -96,8 +96,8 @@ extension SimulatedWorker: WorkerShell {
     private func isConnected(to peer: NodeID) -> Bool { routes[peer] != nil && routes[peer] == process.route(to: peer) }
 
     func post(_ report: WorkerReport) {
-        lastReport = max(lastReport, now + delay())
-        process.loop(at: lastReport) { [unowned process] in process.driver.handle(report) }
+        lastReportAt = max(lastReportAt, now + delay())
+        process.loop(at: lastReportAt) { [unowned process] in process.driver.handle(report) }
     }
 
     func flushConnections() -> [PeerRoute] {
@@ -128,7 +128,7 @@ extension SimulatedWorker: WorkerPort {
     func post(_ batch: WorkerBatch) { add { [unowned process] in $0.handle(batch, now: process.now) } }
 
     func withShard<Value>(_ body: (Shard) throws -> Value) rethrows -> Value {
-        handleMail()
+        runPendingInputs()
         return try body(shard)
     }
 
@@ -161,8 +161,8 @@ extension SimulatedProcess {
     var replicaGroups: [GroupID] { workers.isEmpty ? shard.replicaGroups : shards.flatMap(\.replicaGroups).sorted() }
 
     /// Gives a shard the result of work that another thread has done for it.
-    func answer(_ asking: Shard, _ input: @escaping () -> Void) {
-        guard asking === shard else { return workers[asking.number - 1].add { _ in input() } }
+    func answer(_ requester: Shard, _ input: @escaping () -> Void) {
+        guard requester === shard else { return workers[requester.number - 1].add { _ in input() } }
         input()
         setNeedsFlush()
     }

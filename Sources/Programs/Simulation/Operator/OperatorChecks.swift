@@ -10,7 +10,7 @@ struct OperatorChecks {
     static let placement = "no new replica under an alarm"
 
     /// Every queue that was ever declared, even if a recovery has discarded it.
-    private var declared: [GroupID: QueueRecord] = [:]
+    private var declaredQueues: [GroupID: QueueRecord] = [:]
 
     /// The surviving logs of the last recovery. An uncommitted declaration in them may have been overwritten in a lost
     /// log, so its group ID can legitimately appear twice.
@@ -19,14 +19,17 @@ struct OperatorChecks {
     var verifiedAt: [NodeID: Instant] = [:]
 
     mutating func created(_ queue: QueueRecord, by entry: Entry, in simulation: Simulation) {
-        let isOld = recovered?.has(RaftChecker.EntryID(group: .topology, index: entry.index, term: entry.term)) ?? false
-        guard let earlier = declared.updateValue(queue, forKey: queue.group), earlier != queue, !isOld else { return }
+        let isFromSurvivingLog =
+            recovered?.has(RaftChecker.EntryID(group: .topology, index: entry.index, term: entry.term)) ?? false
+        guard let earlier = declaredQueues.updateValue(queue, forKey: queue.group), earlier != queue,
+            !isFromSurvivingLog
+        else { return }
         simulation.fail(Self.uniqueIDs, "\(queue.group) was '\(earlier.name)', and is now '\(queue.name)'")
     }
 
     /// A second recovery from the same copies reuses the range of IDs. The two clusters refuse each other's nodes.
     mutating func forgetQueues(from epoch: EpochRange) {
-        declared = declared.filter { $0.key.rawValue < epoch.idFloor }
+        declaredQueues = declaredQueues.filter { $0.key.rawValue < epoch.idFloor }
     }
 
     /// The number of failures that `warren status` says a queue survives.
@@ -53,20 +56,21 @@ struct OperatorChecks {
                 simulation.faults.membership.memberRemovals[queue.group] == nil
             else { continue }
             let voters = members.filter { member in
-                let own = simulation.process(member.node)?.configurations(of: queue.group)
-                let isPromoted = own?.last?.descriptor.members.contains {
-                    $0.store == member.store && $0.role == .voter
+                let memberConfigurations = simulation.process(member.node)?.configurations(of: queue.group)
+                let isPromoted = memberConfigurations?.last?.descriptor.members.contains {
+                    $0.directoryID == member.directoryID && $0.role == .voter
                 }
                 return (member.role == .voter || isPromoted == true)
-                    && !simulation.raftChecker.lostDirectories.contains(member.store)
+                    && !simulation.raftChecker.lostDirectories.contains(member.directoryID)
             }
-            let running = voters.count { simulation.process($0.node)?.shard.store == $0.store }
-            let (real, reported) = (
+            let running = voters.count { simulation.process($0.node)?.shard.directoryID == $0.directoryID }
+            let (actualTolerance, reported) = (
                 max(0, running - voters.count / 2 - 1), reportedTolerance(of: queue, among: reliable)
             )
-            guard reported > real else { continue }
+            guard reported > actualTolerance else { continue }
             return simulation.fail(
-                trueTolerance, "\(queue.name) survives \(real) failures, not \(reported): its members are \(members)")
+                trueTolerance,
+                "\(queue.name) survives \(actualTolerance) failures, not \(reported): its members are \(members)")
         }
     }
 }

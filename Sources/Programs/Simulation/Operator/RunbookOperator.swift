@@ -44,13 +44,13 @@ final class RunbookOperator: SimulationComponent {
     }
 
     /// Repeats a command until `isDone`. After three seconds the faults pause, and the command must then succeed.
-    private func wait(_ aim: String, repeating command: () -> Void = {}, until isDone: () -> Bool) -> Bool {
+    private func wait(_ goal: String, repeating command: () -> Void = {}, until isDone: () -> Bool) -> Bool {
         let began = now
         var nextCommand = began
         while simulation.failure == nil, !isDone() {
             if now - began > .seconds(3) { faults.pausedUntil = now + .milliseconds(100) }
             if now - began > .seconds(90) {
-                fail("liveness", "\(aim): \(health.leaderlessGroup ?? health.missingVoter ?? "")")
+                fail("liveness", "\(goal): \(health.leaderlessGroup ?? health.missingVoter ?? "")")
             }
             if now >= nextCommand {
                 command()
@@ -96,10 +96,12 @@ final class RunbookOperator: SimulationComponent {
     private func onAnyLoop(of process: SimulatedProcess, _ place: @escaping (GatewayLoop, _ isCurrent: Bool) -> Void) {
         let (loop, executor) = process.broker.anyLoop()
         guard !loop.isMainLoop else { return place(loop, true) }
-        let news = { [process.broker.loop.alarms.alarmedNodes, Self.servingNodes(at: process)] }
-        let (earlier, applied) = (news(), process.shard.topology.lastApplied)
+        let clusterState = { [process.broker.loop.alarms.alarmedNodes, Self.servingNodes(at: process)] }
+        let (stateBefore, applied) = (clusterState(), process.shard.topology.lastApplied)
         process.loop(after: NodeDriver.tickInterval) {
-            executor.submit { place(loop, news() == earlier && process.shard.topology.lastApplied == applied) }
+            executor.submit {
+                place(loop, clusterState() == stateBefore && process.shard.topology.lastApplied == applied)
+            }
         }
     }
 
@@ -127,9 +129,9 @@ final class RunbookOperator: SimulationComponent {
         request(avoiding: node) { [self] process in
             let (loop, topology) = (process.broker.loop, process.shard.topology)
             let nodes = loop.declarer.eligibleNodes(among: process.shard.clusterMembers.filter { $0 != node })
-            var spread = QueueRebalancer(
+            var rebalancer = QueueRebalancer(
                 topology.groups, over: nodes, zones: topology.zonesByNode, replicas: loop.declarer.targetReplicaCount)
-            for move in spread.moves() {
+            for move in rebalancer.moves() {
                 check(added: move.members, to: topology.queue(group: GroupID(move.queue))?.members ?? [], by: process)
                 propose(move, at: process)
             }
@@ -146,10 +148,10 @@ final class RunbookOperator: SimulationComponent {
                 && !process.shard.topology.isDeparting(node, at: process.wall)
         }
         guard cluster.alarmed != nil, process.shard.topology.nodes.count > 3,
-            let chosen = members.first(where: { alarmed.contains($0) && !old.contains($0) }),
-            let free = process.shard.clusterMembers.first(where: isFree)
+            let alarmedMember = members.first(where: { alarmed.contains($0) && !old.contains($0) }),
+            let freeNode = process.shard.clusterMembers.first(where: isFree)
         else { return }
-        fail(OperatorChecks.placement, "\(process.node) prefers \(chosen), which has an alarm, to \(free)")
+        fail(OperatorChecks.placement, "\(process.node) prefers \(alarmedMember), which has an alarm, to \(freeNode)")
     }
 
     // MARK: Runbooks
@@ -195,23 +197,25 @@ final class RunbookOperator: SimulationComponent {
 
     /// Runbook 2, with the same node ID for the new machine. The old machine may be running or lost.
     private func forgetAndAdd(_ node: NodeID) {
-        guard simulation.size > 3, awaitHealthyCluster(), let store = topology.store(of: node) else { return }
+        guard simulation.size > 3, awaitHealthyCluster(), let directoryID = topology.directoryID(of: node) else {
+            return
+        }
         // With verified starts, the nodes that crash meanwhile would wait for the lost one.
         let isLost = random.oneIn(2) && !plan.shard.verifiesEveryStart
         if isLost {
-            simulation.keptDown.insert(node)
+            simulation.nodesKeptDown.insert(node)
             simulation.crash(node, isPowerLoss: true)
         }
         let isRemoved = wait("\(node) is removed") {
-            request(avoiding: node) { _ = $0.propose(.forgetNode(node, store)) }
+            request(avoiding: node) { _ = $0.propose(.forgetNode(node, directoryID)) }
             rebalance(without: node)
         } until: {
-            topology.store(of: node) != store
+            topology.directoryID(of: node) != directoryID
         }
         guard isRemoved else { return }
         if isLost {
             directories.replaceDisk(of: node)
-            simulation.keptDown.remove(node)
+            simulation.nodesKeptDown.remove(node)
         }
         guard awaitHealthyCluster() else { return }
         rebalance()
@@ -240,19 +244,19 @@ final class RunbookOperator: SimulationComponent {
     }
 
     private func restore(_ copies: [NodeID: Volume]) -> Bool {
-        simulation.keptDown = Set(simulation.nodes)
+        simulation.nodesKeptDown = Set(simulation.nodes)
         for node in simulation.nodes { simulation.crash(node, isPowerLoss: true) }
         // Incarnations come from the clock. A real restore takes long enough for it to pass all earlier incarnations.
         while simulation.nodes.contains(where: { simulation.incarnations.unused(for: $0) == nil }) {
             simulation.advance(to: now + Self.step)
             guard simulation.failure == nil else { return false }
         }
-        var stores: [(node: NodeID, contents: StoreContents)] = []
+        var stores: [(node: NodeID, contents: DirectoryContents)] = []
         for (node, copy) in copies.sorted(by: { $0.key < $1.key }) {
             let volume = copy.snapshot(&random)
             simulation.discardDisk(of: node, for: volume)
             MajorityLoss(simulation: simulation).recover(node, by: .olderCopy)
-            guard let contents = try? StoreInspection(disk: volume.disk).contents() else {
+            guard let contents = try? DirectoryInspection(disk: volume.disk).contents() else {
                 fail("recovery", "the copy of \(node) cannot be read")
                 return false
             }
@@ -260,9 +264,9 @@ final class RunbookOperator: SimulationComponent {
             simulation.trace.note(node, "recovered from a copy", 0, 0)
         }
         simulation.raftChecker.restored(
-            stores.map(\.contents.storeID), SurvivingReplicas(stores, lost: [], hasOlderCopy: true))
+            stores.map(\.contents.directoryID), SurvivingReplicas(stores, lost: [], hasOlderCopy: true))
         simulation.rounds.restart()
-        simulation.keptDown = []
+        simulation.nodesKeptDown = []
         return simulation.failure == nil
     }
 }

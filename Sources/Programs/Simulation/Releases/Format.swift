@@ -113,7 +113,7 @@ struct Format: CustomStringConvertible {
         case .seal(let conditions):
             return conditions.contains(.ignoringHeld) ? 11 : conditions.contains(.ifDeadLettersForwarded) ? 10 : 6
         case .upgrade(let version): return [2: 6, 3: 7, 4: 10, 5: 11, 6: 12, 7: 13, 8: 14][version] ?? .max
-        case .configure(let rules, _): return rules.hasChosenDefaultLimit ? 14 : 1
+        case .configure(let rules, _): return rules.hasExplicitDefaultLimit ? 14 : 1
         case .sealUnused: return 7
         case .serve, .peek: return 6
         case .session, .open, .close, .detach, .setPrefetch, .settle, .return, .discard, .get, .purge,
@@ -159,7 +159,7 @@ struct Format: CustomStringConvertible {
 
     private static func level(of event: LeaderEvent) -> UInt8 {
         switch event {
-        case .deliver(_, _, _, let history, _): history.losses > 0 ? 12 : 1
+        case .deliver(_, _, _, let deliveryRecord, _): deliveryRecord.losses > 0 ? 12 : 1
         case .recalled: 14
         case .held, .positions, .creditStatus: 11
         case .consumerGone: 6

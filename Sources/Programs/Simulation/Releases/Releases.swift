@@ -11,16 +11,16 @@ final class Releases: SimulationComponent {
     static let invariant = "older nodes can read it"
 
     unowned let simulation: Simulation
-    private var outdated: [NodeID]
+    private var outdatedNodes: [NodeID]
 
     init(_ simulation: Simulation) {
         self.simulation = simulation
         // A joining node with an earlier release would be refused, so only the initial members have one.
         let initialMembers = simulation.plan.nodes - simulation.plan.layout.joiners >= 5 ? 5 : 3
-        outdated = simulation.plan.featureLevel < .newest ? (1...UInt16(initialMembers)).map { NodeID($0) } : []
+        outdatedNodes = simulation.plan.featureLevel < .newest ? (1...UInt16(initialMembers)).map { NodeID($0) } : []
     }
 
-    func installed(on node: NodeID) -> FeatureLevel { outdated.contains(node) ? plan.featureLevel : .newest }
+    func installed(on node: NodeID) -> FeatureLevel { outdatedNodes.contains(node) ? plan.featureLevel : .newest }
 
     /// The level that all nodes can read.
     private var commonLevel: FeatureLevel {
@@ -31,14 +31,14 @@ final class Releases: SimulationComponent {
     // MARK: Upgrading
 
     /// With this bug, the cluster must stay at a level at which requests may be repeated.
-    private var upgrades: Bool { plant != .requestRepeated }
+    private var isUpgradeAllowed: Bool { plant != .requestRepeated }
 
     /// About half of the upgrades are complete before the faults end.
     func beginUpgrade() {
-        guard upgrades, !outdated.isEmpty else { return }
-        faults.every(simulation.options.duration / UInt64(outdated.count + 1)) { [unowned self] in
-            guard let node = pick(outdated) else { return }
-            outdated.removeAll { $0 == node }
+        guard isUpgradeAllowed, !outdatedNodes.isEmpty else { return }
+        faults.every(simulation.options.duration / UInt64(outdatedNodes.count + 1)) { [unowned self] in
+            guard let node = pick(outdatedNodes) else { return }
+            outdatedNodes.removeAll { $0 == node }
             simulation.trace.note(node, "upgraded", 0, 0)
             simulation.coverage.add(.upgradedNode)
             if let process = simulation.process(node) { faults.stop(process) }
@@ -47,13 +47,13 @@ final class Releases: SimulationComponent {
 
     /// Installs the newest release everywhere, and ends the older processes.
     func finishUpgrade() {
-        guard upgrades else { return }
-        outdated = []
+        guard isUpgradeAllowed else { return }
+        outdatedNodes = []
         for process in processes where process.level < .newest { simulation.crash(process.node, isPowerLoss: false) }
     }
 
     var unfinishedUpgrade: String? {
-        guard upgrades else { return nil }
+        guard isUpgradeAllowed else { return nil }
         return processes.first { $0.shard.topology.featureLevel < .newest }
             .map { "\($0.node) is at level \($0.shard.topology.featureLevel.rawValue)" }
     }
@@ -62,12 +62,16 @@ final class Releases: SimulationComponent {
 
     /// Every node must be able to read a record: any member may receive it, and its writer may be downgraded.
     func check(_ output: ShardOutput, of process: SimulatedProcess, _ shard: Shard) {
-        guard !output.records.isEmpty, case let common = commonLevel, common < .newest else { return }
+        guard !output.records.isEmpty, case let commonFeatureLevel = commonLevel, commonFeatureLevel < .newest else {
+            return
+        }
         for record in output.records {
-            guard let format = Format(record, in: shard.topology), format.level > common.rawValue else { continue }
+            guard let format = Format(record, in: shard.topology), format.level > commonFeatureLevel.rawValue else {
+                continue
+            }
             fail(
                 Self.invariant,
-                "\(process.node) writes \(format) for \(record.group), but a node has \(common.rawValue)")
+                "\(process.node) writes \(format) for \(record.group), but a node has \(commonFeatureLevel.rawValue)")
         }
     }
 

@@ -20,7 +20,8 @@ struct ClientScenarios {
         let names = ["small", "large"]
         let run = try TenantScript(script, declaring: names.map { TenantScript.queue($0, arguments) })
         let channel = try run.connect(to: NodeID(1)).openChannel()
-        try run.ask(names.map { .basicConsume(BasicConsume(queue: $0, consumerTag: $0, noAck: true)) }, on: channel)
+        try run.sendRequest(
+            names.map { .basicConsume(BasicConsume(queue: $0, consumerTag: $0, noAck: true)) }, on: channel)
         for (queue, count) in zip(names, [20, 500]) {
             try run.publish(count, through: NodeID(1), invariant: "memory") { number, channel in
                 run.send(to: "", key: queue, headers: ["x-deduplication-header": .string("\(number)")], on: channel)
@@ -28,10 +29,10 @@ struct ClientScenarios {
         }
         try script.wait("the alarm has come and gone", invariant: "memory", within: .seconds(10)) {
             try run.machine("large").rememberedKeyCount < 400 && run.count("large") == 0
-                && simulation.health.knownAlarm == nil
+                && simulation.health.remainingAlarm == nil
         }
-        let kept = try run.machine("small").rememberedKeyCount
-        try script.require(kept == 20, invariant: Self.keyInvariant, "the small queue has \(kept) of 20 keys")
+        let keptKeys = try run.machine("small").rememberedKeyCount
+        try script.require(keptKeys == 20, invariant: Self.keyInvariant, "the small queue has \(keptKeys) of 20 keys")
         try run.end()
     }
 
@@ -53,7 +54,7 @@ struct ClientScenarios {
             else { return }
             received["\(delivery.consumerTag)", default: []].insert(stamp.message)
         }
-        try run.ask(declarations, on: subscribers)
+        try run.sendRequest(declarations, on: subscribers)
         try script.process(NodeID(3)).pause(for: .seconds(12))
         for _ in 0..<2 {
             try run.publish(30, through: NodeID(1), invariant: Self.spoolInvariant, within: .seconds(5)) {
@@ -81,7 +82,7 @@ struct ClientScenarios {
         try script.process(NodeID(3)).pause(for: .seconds(12))
         let connection = try run.connect(to: NodeID(1))
         let channel = connection.openChannel()
-        try run.ask(
+        try run.sendRequest(
             [.basicGet(BasicGet(queue: "jobs")), .basicGet(BasicGet(queue: "jobs")), .txSelect(TxSelect())], on: channel
         )
         run.send(to: "", key: "results", on: channel)

@@ -21,9 +21,9 @@ struct DeadLetterScenarios {
         let targets = ["audit": "order", "full": "order", "mails": "mail"].sorted(by: <).flatMap { queue, key in
             [TenantScript.queue(queue), TenantScript.binding(of: queue, to: "amq.topic", key: key)]
         }
-        let inlets = ["order", "mail"].map { TenantScript.binding(of: "source", to: "amq.direct", key: $0) }
-        let run = try TenantScript(script, declaring: [source] + targets + inlets)
-        try limit("full", to: 1, run)
+        let sourceBindings = ["order", "mail"].map { TenantScript.binding(of: "source", to: "amq.direct", key: $0) }
+        let run = try TenantScript(script, declaring: [source] + targets + sourceBindings)
+        try setMaxLength("full", to: 1, run)
         try run.publish(2 * Self.orders, through: NodeID(2)) { number, channel in
             run.send(to: "amq.direct", key: number.isMultiple(of: 2) ? "order" : "mail", on: channel)
         }
@@ -41,7 +41,7 @@ struct DeadLetterScenarios {
             run.tenant.loggedCount(of: "audit") >= 2 * Self.orders - 2
         }
         simulation.start(NodeID(1))
-        try limit("full", to: Self.orders, run)
+        try setMaxLength("full", to: Self.orders, run)
         try script.wait("the source is empty", invariant: "liveness") { try run.machine("source").isEmpty }
         let (audit, full) = (try run.count("audit"), try run.count("full"))
         try script.require(audit == Self.orders, invariant: "dead letters arrive once", "audit has \(audit) orders")
@@ -49,7 +49,7 @@ struct DeadLetterScenarios {
         try run.end()
     }
 
-    private func limit(_ queue: String, to length: Int, _ run: TenantScript) throws {
+    private func setMaxLength(_ queue: String, to length: Int, _ run: TenantScript) throws {
         let policy = PolicyRecord(
             kind: .user, vhost: Tenant.vhost, name: queue, pattern: "^\(queue)$",
             definition: ["max-length": .int(Int64(length)), "overflow": .string("reject-publish")])
@@ -92,7 +92,7 @@ struct DeadLetterScenarios {
         try script.require(
             try run.count("log") == 0, invariant: Self.delayInvariant, "the stream has the message early")
         let channel = try run.connect(to: simulation.anyNode).openChannel()
-        try run.ask([.queueDelete(QueueDelete(queue: "mail")), queues[0], bindings[0]], on: channel)
+        try run.sendRequest([.queueDelete(QueueDelete(queue: "mail")), queues[0], bindings[0]], on: channel)
         try script.wait("the copy is forwarded") { try run.machine(QueueRecord.delayQueueName).isEmpty }
         try script.sleep(.seconds(1))
         let counts = try ["mail", "kept", "log"].map(run.count)

@@ -5,7 +5,7 @@ import Replication
 
 /// Scenarios that bound the number and the duration of elections.
 struct ElectionScenarios: SimulationComponent {
-    private static let overload = "overload ends"
+    private static let overloadInvariant = "overload ends"
     /// The units of work that a node may spend on each group until all have a leader. An election takes about 15.
     private static let workPerGroup: UInt64 = 60
 
@@ -36,7 +36,8 @@ struct ElectionScenarios: SimulationComponent {
             try script.process(NodeID(2)).pause(for: .milliseconds(500))
             try script.sleep(.milliseconds(500))
             // A queue with a client does not wait for the elections of the idle queues.
-            try queue.publish(through: NodeID(1), invariant: Self.overload, within: .seconds(2) + work(perGroup: 4))
+            try queue.publish(
+                through: NodeID(1), invariant: Self.overloadInvariant, within: .seconds(2) + work(perGroup: 4))
         }
         try requireRecovery { simulation.start(NodeID(3)) }
     }
@@ -53,14 +54,15 @@ struct ElectionScenarios: SimulationComponent {
         try fault()
         var lastUnhealthy = now
         try script.wait(
-            "all groups have a leader, and no running node is suspected", invariant: Self.overload,
+            "all groups have a leader, and no running node is suspected", invariant: Self.overloadInvariant,
             within: .seconds(5) + work(perGroup: Self.workPerGroup), step: .milliseconds(250)
         ) {
             try script.require(
-                elections - before <= 2 * groups, invariant: Self.overload,
+                elections - before <= 2 * groups, invariant: Self.overloadInvariant,
                 "\(elections - before) elections in \(groups) groups")
             let running = processes
-            let areInContact = running.allSatisfy { one in running.allSatisfy { $0 === one || one.shard.isUp($0.node) }
+            let areInContact = running.allSatisfy { observer in
+                running.allSatisfy { $0 === observer || observer.shard.isUp($0.node) }
             }
             if !areInContact || health.leaderlessGroup != nil { lastUnhealthy = now }
             return now - lastUnhealthy >= .seconds(2)
@@ -76,7 +78,7 @@ struct ElectionScenarios: SimulationComponent {
     /// Injects each kind of fault for less than half the failure timeout: on a leader, and on both of its followers.
     func injectShortFaults() throws {
         let queue = try ScriptedQueue(script)
-        let duration = options.liveness.minimumSilence * 45 / 100
+        let duration = options.liveness.minimumFailureTimeout * 45 / 100
         try script.wait("all leaders are the preferred ones") { health.misplacedQueue == nil }
         let (leader, followers) = try script.roles(in: queue.group)
         for fault in ShortFault.allCases {

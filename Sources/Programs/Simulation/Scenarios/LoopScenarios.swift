@@ -59,7 +59,7 @@ struct LoopScenarios {
                     first.close(done)
                 }
             }
-            guard case .queueDeclareOk(let found) = incoming, found.messageCount == published else {
+            guard case .queueDeclareOk(let declareOk) = incoming, declareOk.messageCount == published else {
                 return try script.require(
                     false, invariant: Self.closeInvariant, "\(incoming) after \(published) messages")
             }
@@ -77,7 +77,7 @@ struct LoopScenarios {
     ) throws -> Method {
         var incoming: Method?
         channel.onMethod = { if case .channelClose = $0.method { incoming = $0.method } }
-        step { channel.ask(request) { incoming = $0.method } }
+        step { channel.sendRequest(request) { incoming = $0.method } }
         try script.wait("a request is answered") { incoming != nil }
         return try script.unwrap(incoming, "answer")
     }

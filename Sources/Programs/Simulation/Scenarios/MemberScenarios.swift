@@ -43,13 +43,13 @@ struct MemberScenarios: SimulationComponent {
     private func interruptTransfer(of queue: ScriptedQueue) throws {
         script.kill(follower)
         try queue.publish(through: NodeID(1))
-        let missed = try script.state(of: queue.group, on: NodeID(1)).lastIndex
+        let lastIndexBefore = try script.state(of: queue.group, on: NodeID(1)).lastIndex
         try script.wait("the leader has a newer snapshot that refers to messages", within: .seconds(60)) {
             try queue.purge(through: NodeID(1))
             try queue.fill(bytes: Int(64 + random.next(below: 64)) << 10, through: NodeID(1))
             let inspector = try script.inspector(of: queue.group, on: script.roles(in: queue.group).leader)
             let base = inspector.base(of: queue.group)
-            return base > missed && inspector.locations(of: queue.group).count { $0.index <= base } >= 2
+            return base > lastIndexBefore && inspector.locations(of: queue.group).count { $0.index <= base } >= 2
         }
         simulation.start(follower)
         let disk = simulation.disk(of: follower)
@@ -57,7 +57,7 @@ struct MemberScenarios: SimulationComponent {
         try script.wait("a part of a snapshot is stored", within: .seconds(5), step: Self.fineStep) {
             guard let frame = simulation.process(follower)?.log.lastFrame, frame != inspectedFrame else { return false }
             inspectedFrame = frame
-            let groups = (try? StoreInspection(disk: disk).contents())?.groups.map(\.recovered) ?? []
+            let groups = (try? DirectoryInspection(disk: disk).contents())?.groups.map(\.recovered) ?? []
             return groups.contains { $0.group == queue.group && $0.hasPartOfTransfer }
         }
         script.kill(follower)
@@ -110,7 +110,7 @@ struct MemberScenarios: SimulationComponent {
         simulation.start(others[0])
         try script.wait("the new replica is promoted", step: Self.fineStep) {
             let member = try member(others[0], of: group, on: leader)
-            return member?.role == .voter && member?.store == simulation.volume(of: others[0]).store
+            return member?.role == .voter && member?.directoryID == simulation.volume(of: others[0]).directoryID
         }
         let state = try script.state(of: group, on: leader)
         if state.configurationIndex > state.commit { simulation.coverage.add(.uncommittedPromotion) }
@@ -127,7 +127,7 @@ struct MemberScenarios: SimulationComponent {
         MajorityLoss(simulation: simulation).loseAll(except: [survivor])
         try script.require(simulation.coverage[.majorityLoss] > 0, "the metadata of \(survivor) cannot be recovered")
         network.healAll()
-        simulation.keptDown = []
+        simulation.nodesKeptDown = []
         for node in simulation.nodes { simulation.start(node) }
         try script.settle()
     }

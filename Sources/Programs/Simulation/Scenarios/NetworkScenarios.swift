@@ -31,11 +31,12 @@ struct NetworkScenarios: SimulationComponent {
     func separateMQTTGateways() throws {
         try script.wait("MQTT messages flow") { simulation.coverage[.mqttDelivery] > 0 }
         let store = try script.unwrap(topology.groups.first(where: \.isMQTTStore), "MQTT store")
-        let usualDelay = plan.latency + plan.jitter
-        for late in 0...1 {
+        let baseDelay = plan.latency + plan.jitter
+        for slowIndex in 0...1 {
             let (leader, others) = try script.roles(in: store.group)
             script.cut(others[0], others[1])
-            network.setSlowness(Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, leader, others[late])
+            network.setSlowness(
+                Interval.milliseconds(50).nanoseconds / baseDelay.nanoseconds, leader, others[slowIndex])
             try script.sleep(.seconds(1))
             let before = simulation.mqtt?.lastNewsTopic ?? 0
             try script.sleep(.seconds(1))
@@ -53,8 +54,8 @@ struct NetworkScenarios: SimulationComponent {
         let store = try script.unwrap(topology.groups.first(where: \.isMQTTStore), "MQTT store")
         let (leader, others) = try script.roles(in: store.group)
         simulation.mqtt?.move(publisherTo: others[0], subscriberTo: others[1])
-        let usualDelay = plan.latency + plan.jitter
-        network.setSlowness(Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, others[0], leader)
+        let baseDelay = plan.latency + plan.jitter
+        network.setSlowness(Interval.milliseconds(50).nanoseconds / baseDelay.nanoseconds, others[0], leader)
         try script.sleep(.seconds(6))
         network.healAll()
     }

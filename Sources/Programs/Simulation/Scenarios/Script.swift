@@ -42,17 +42,17 @@ struct Script {
     }
 
     func wait(
-        _ aim: String, invariant: String = "scenario", within limit: Interval = .seconds(30),
+        _ goal: String, invariant: String = "scenario", within limit: Interval = .seconds(30),
         step: Interval = .milliseconds(10), until condition: () throws -> Bool
     ) throws {
         let start = simulation.now
         while try !condition() {
             try require(
                 simulation.now - start < limit, invariant: invariant,
-                "expected within \(limit.nanoseconds / 1_000_000) ms: \(aim)")
+                "expected within \(limit.nanoseconds / 1_000_000) ms: \(goal)")
             try sleep(step)
         }
-        simulation.trace.log("after \((simulation.now - start).nanoseconds / 1_000_000) ms, \(aim)")
+        simulation.trace.log("after \((simulation.now - start).nanoseconds / 1_000_000) ms, \(goal)")
     }
 
     /// Waits until all nodes are in contact, and every group has its leader and its voters.

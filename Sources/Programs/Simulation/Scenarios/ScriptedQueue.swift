@@ -49,7 +49,8 @@ struct ScriptedQueue {
     func publish(
         _ count: Int = 1, through node: NodeID, invariant: String = "liveness", within limit: Interval = .seconds(10)
     ) throws {
-        try use(node, "a client of \(node) gets confirms", invariant: invariant, within: limit) { channel, done in
+        try withChannel(node, "a client of \(node) gets confirms", invariant: invariant, within: limit) {
+            channel, done in
             var unconfirmed = count
             let send = publisher(on: channel) {
                 unconfirmed -= $0
@@ -85,19 +86,19 @@ struct ScriptedQueue {
     }
 
     func purge(through node: NodeID) throws {
-        try use(node, "the queue is purged", invariant: "liveness", within: .seconds(10)) { channel, done in
-            channel.ask(.queuePurge(QueuePurge(queue: record.name))) { _ in done() }
+        try withChannel(node, "the queue is purged", invariant: "liveness", within: .seconds(10)) { channel, done in
+            channel.sendRequest(.queuePurge(QueuePurge(queue: record.name))) { _ in done() }
         }
     }
 
     /// Runs `body` with a new channel as soon as the node serves clients, and waits until it reports that it is done.
-    private func use(
-        _ node: NodeID, _ aim: String, invariant: String, within limit: Interval,
+    private func withChannel(
+        _ node: NodeID, _ goal: String, invariant: String, within limit: Interval,
         _ body: @escaping (SimulatedChannel, _ done: @escaping () -> Void) -> Void
     ) throws {
         var hasBegun = false
         var isDone = false
-        try script.wait(aim, invariant: invariant, within: limit) {
+        try script.wait(goal, invariant: invariant, within: limit) {
             guard !hasBegun, let process = script.simulation.process(node) else { return isDone }
             process.loop(after: .zero) { [unowned process] in
                 guard !hasBegun, let channel = process.clients.openChannel() else { return }

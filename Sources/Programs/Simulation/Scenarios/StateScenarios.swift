@@ -16,12 +16,12 @@ struct StateScenarios {
         let exchanges = ["amq.direct", "amq.topic"]
         let bindings = exchanges.map { TenantScript.binding(of: "orders", to: $0, key: "order") }
         let run = try TenantScript(script, declaring: queues + bindings)
-        let binder = try run.connect(to: NodeID(1)).openChannel()
+        let bindingChannel = try run.connect(to: NodeID(1)).openChannel()
         let connection = try run.connect(to: NodeID(3))
         let (confirming, transactional) = (connection.openChannel(), connection.openChannel())
-        try run.ask([.confirmSelect(ConfirmSelect())], on: confirming)
-        try run.ask([.txSelect(TxSelect())], on: transactional)
-        var (sent, confirmed, open): (UInt64, UInt64, Int) = (0, 0, 0)
+        try run.sendRequest([.confirmSelect(ConfirmSelect())], on: confirming)
+        try run.sendRequest([.txSelect(TxSelect())], on: transactional)
+        var (sent, confirmed, pendingCommits): (UInt64, UInt64, Int) = (0, 0, 0)
         confirming.onMethod = { [simulation] incoming in
             guard case .basicAck(let ack) = incoming.method else {
                 return simulation.fail(RefusalCheck.invariant, "a publisher got \(incoming.method)")
@@ -41,15 +41,16 @@ struct StateScenarios {
                 try script.sleep(.seconds(2))
                 let end = simulation.now + .milliseconds(stall)
                 try script.process(NodeID(3)).pause(for: .milliseconds(stall))
-                try run.ask([TenantScript.binding(of: "logins", to: exchange, key: "login-\(stall)")], on: binder)
+                try run.sendRequest(
+                    [TenantScript.binding(of: "logins", to: exchange, key: "login-\(stall)")], on: bindingChannel)
                 publish(to: exchange)
-                open += 1
-                transactional.ask(.txCommit(TxCommit())) { _ in open -= 1 }
+                pendingCommits += 1
+                transactional.sendRequest(.txCommit(TxCommit())) { _ in pendingCommits -= 1 }
                 simulation.advance(to: max(simulation.now, end + .milliseconds(60)))
                 run.send(to: exchange, key: "order", on: confirming)
                 sent += 1
                 try script.wait("the answers come", invariant: WaitScenarios.invariant, within: .milliseconds(140)) {
-                    confirmed == sent && open == 0
+                    confirmed == sent && pendingCommits == 0
                 }
                 simulation.coverage.add(.stalledPublisher)
             }

@@ -32,10 +32,10 @@ struct StorageScenarios: SimulationComponent {
             network.setSlowness(factor, node, lagging)
         }
         try queue.publish(through: lagging, invariant: invariant, within: .seconds(5))
-        let wins = simulation.raftChecker.leaders.count {
+        let electionWins = simulation.raftChecker.leaders.count {
             $0.key.group == queue.group && $0.key.term > term && $0.value == leader
         }
-        try script.require(wins <= 1, invariant: invariant, "\(leader) was elected \(wins) more times")
+        try script.require(electionWins <= 1, invariant: invariant, "\(leader) was elected \(electionWins) more times")
     }
 
     /// A file with an unreadable sector must not be recycled: a log that ended there would seem to lack records.
@@ -55,8 +55,9 @@ struct StorageScenarios: SimulationComponent {
                 return !simulation.atlas(of: node).segments.contains { $0.number == entry.segment }
             }
             simulation.coverage.add(.unreadableSegment)
-            let kept = ((try? disk.list()) ?? []).filter { disk.find($0) == file }
-            try script.require(kept.isEmpty, invariant: "log store", "\(node) keeps an unreadable file as \(kept)")
+            let remainingNames = ((try? disk.list()) ?? []).filter { disk.find($0) == file }
+            try script.require(
+                remainingNames.isEmpty, invariant: "log store", "\(node) keeps an unreadable file as \(remainingNames)")
         }
     }
 
@@ -64,8 +65,8 @@ struct StorageScenarios: SimulationComponent {
     private func newestMessages(of queue: ScriptedQueue, on node: NodeID) throws -> EntryLocation {
         try script.sleep(.milliseconds(300))
         let locations = try script.inspector(of: queue.group, on: node).locations(of: queue.group)
-        let large = locations.filter { Int($0.length) >= ScriptedQueue.messageSize }
-        return try script.unwrap(large.max { $0.index < $1.index }, "entry with a message")
+        let messageEntries = locations.filter { Int($0.length) >= ScriptedQueue.messageSize }
+        return try script.unwrap(messageEntries.max { $0.index < $1.index }, "entry with a message")
     }
 
     /// A follower gets no entries, because its disk stalls or its link to the leader is cut. Its consumers have to read

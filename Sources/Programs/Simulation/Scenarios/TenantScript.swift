@@ -30,7 +30,7 @@ final class TenantScript {
     }
 
     func machine(_ queue: String) throws -> QueueMachine { try script.unwrap(tenant.machine(of: queue), queue) }
-    func count(_ queue: String) throws -> Int { try machine(queue).listedMessages }
+    func count(_ queue: String) throws -> Int { try machine(queue).reportedReadyCount }
 
     func connect(to node: NodeID) throws -> SimulatedConnection {
         let process = try script.process(node)
@@ -44,9 +44,9 @@ final class TenantScript {
     }
 
     /// Sends requests, and waits for the answer to the last.
-    func ask(_ requests: [Method], on channel: SimulatedChannel) throws {
+    func sendRequest(_ requests: [Method], on channel: SimulatedChannel) throws {
         var answers = 0
-        for request in requests { channel.ask(request) { _ in answers += 1 } }
+        for request in requests { channel.sendRequest(request) { _ in answers += 1 } }
         try script.wait("\(requests.count) requests are answered") { answers == requests.count }
     }
 
@@ -73,7 +73,7 @@ final class TenantScript {
             guard case .basicAck(let ack) = incoming.method else { return }
             confirmed.formUnion((ack.multiple ? 1 : ack.deliveryTag)...ack.deliveryTag)
         }
-        try ask([.confirmSelect(ConfirmSelect())], on: channel)
+        try sendRequest([.confirmSelect(ConfirmSelect())], on: channel)
         for number in 0..<count { publish(number, channel) }
         try script.wait("\(count) messages are confirmed", invariant: invariant, within: limit) {
             confirmed.count == count

@@ -12,7 +12,7 @@ struct WaitScenarios: SimulationComponent {
     /// Bytes per second.
     static let slowRate: UInt64 = 2_000_000
     /// The time for an election and the request itself.
-    private static let usualLimit = Interval.milliseconds(50)
+    private static let normalLimit = Interval.milliseconds(50)
     /// The time from a crash or a pause until the node's lease has expired, and a majority has acknowledged that.
     private static let fenceLimit = Interval.milliseconds(480)
     /// The failure timeout and a heartbeat interval.
@@ -57,12 +57,16 @@ struct WaitScenarios: SimulationComponent {
 
     // MARK: Requests
 
-    private func ask(_ method: Method) -> Request { { channel, done in channel.ask(method) { _ in done() } } }
+    private func sendRequest(_ method: Method) -> Request {
+        { channel, done in channel.sendRequest(method) { _ in done() } }
+    }
 
-    private func declare(_ name: String) -> Request { ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) }
+    private func declare(_ name: String) -> Request {
+        sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true)))
+    }
 
     private func bind(_ queue: ScriptedQueue, key: String) -> Request {
-        ask(.queueBind(QueueBind(queue: queue.record.name, exchange: "amq.direct", routingKey: key)))
+        sendRequest(.queueBind(QueueBind(queue: queue.record.name, exchange: "amq.direct", routingKey: key)))
     }
 
     private func publish(to queue: ScriptedQueue) -> Request {
@@ -85,22 +89,22 @@ struct WaitScenarios: SimulationComponent {
     func timeRequestsAfterFaults() throws {
         let queue = try ScriptedQueue(script)
         let replaced = FreshQueues.prefix + "replaced"
-        try finish(begin(on: NodeID(1), bind(queue, key: "old")), "a binding", within: Self.usualLimit)
-        try finish(begin(on: NodeID(1), declare(replaced)), "a declaration", within: Self.usualLimit)
+        try finish(begin(on: NodeID(1), bind(queue, key: "old")), "a binding", within: Self.normalLimit)
+        try finish(begin(on: NodeID(1), declare(replaced)), "a declaration", within: Self.normalLimit)
 
         func timeRequests(through node: NodeID, _ occasion: String, limit: Interval, fenced: Interval) throws {
-            let unique = "\(FreshQueues.prefix)\(now.nanoseconds)"
+            let uniqueName = "\(FreshQueues.prefix)\(now.nanoseconds)"
             let requests: [(name: String, request: Request, limit: Interval)] = [
-                ("a new binding", bind(queue, key: unique), fenced),
+                ("a new binding", bind(queue, key: uniqueName), fenced),
                 ("an existing binding", bind(queue, key: "old"), limit),
                 ("a deletion and declaration", try replace(replaced), fenced),
-                ("a declaration", declare(unique), limit),
-                ("a count", ask(.queueDeclare(QueueDeclare(queue: queue.record.name, passive: true))), limit),
+                ("a declaration", declare(uniqueName), limit),
+                ("a count", sendRequest(.queueDeclare(QueueDeclare(queue: queue.record.name, passive: true))), limit),
                 ("a publish", publish(to: queue), limit),
             ]
             let timings = try requests.map { try begin(on: node, $0.request) }
-            for (one, timing) in zip(requests, timings) {
-                try finish(timing, "\(one.name) \(occasion)", within: one.limit)
+            for (timedRequest, timing) in zip(requests, timings) {
+                try finish(timing, "\(timedRequest.name) \(occasion)", within: timedRequest.limit)
             }
         }
 
@@ -113,21 +117,21 @@ struct WaitScenarios: SimulationComponent {
                 try inject(fault, on: victim)
                 try timeRequests(
                     through: survivor, "after a \(fault) of \(victim)",
-                    limit: Self.usualLimit + (fault == .pause ? Self.detectionLimit : .zero),
-                    fenced: fault == .stop ? Self.usualLimit : Self.fenceLimit)
+                    limit: Self.normalLimit + (fault == .pause ? Self.detectionLimit : .zero),
+                    fenced: fault == .stop ? Self.normalLimit : Self.fenceLimit)
                 guard fault != .pause else { continue }
                 try script.sleep(.seconds(1))
                 simulation.start(victim)
-                var linked: NodeID?
+                var linkedNode: NodeID?
                 try script.wait("\(victim) is linked", step: .microseconds(100)) {
-                    linked = try others.first { try script.process($0).shard.isLinked(victim) }
-                    return linked != nil
+                    linkedNode = try others.first { try script.process($0).shard.isLinked(victim) }
+                    return linkedNode != nil
                 }
                 // The node stalls as if it were replaying a long log.
                 try script.process(victim).stall(for: .milliseconds(800))
                 try timeRequests(
-                    through: linked ?? survivor, "while \(victim) starts", limit: Self.usualLimit,
-                    fenced: Self.usualLimit)
+                    through: linkedNode ?? survivor, "while \(victim) starts", limit: Self.normalLimit,
+                    fenced: Self.normalLimit)
             }
         }
     }
@@ -157,8 +161,8 @@ struct WaitScenarios: SimulationComponent {
             let (leader, others) = try script.roles(in: queue.group)
             script.kill(leader)
             let timings = try others.map { try begin(on: $0, publish(to: queue)) }
-            let both = try timings.map { try finish($0, "a publish after a kill", within: Self.slowSync * 5) }
-            waits.append(max(both[0], both[1]))
+            let followerWaits = try timings.map { try finish($0, "a publish after a kill", within: Self.slowSync * 5) }
+            waits.append(max(followerWaits[0], followerWaits[1]))
             simulation.start(leader)
         }
         // In the other trials, another group's election or sessions may have occupied a disk.
@@ -173,48 +177,55 @@ struct WaitScenarios: SimulationComponent {
     func repeatDeclarations() throws {
         let queue = try ScriptedQueue(script)
         let name = FreshQueues.prefix + "repeated"
-        let exchange = ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "direct", durable: true)))
-        func binds(_ key: String, in topology: Topology) -> Bool {
+        let exchange = sendRequest(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "direct", durable: true)))
+        func hasBinding(_ key: String, in topology: Topology) -> Bool {
             topology.bindings(source: "amq.direct", vhost: "/").contains { $0.routingKey == Bytes(key) }
         }
         func require(_ condition: Bool, _ detail: String) throws {
             try script.require(condition, invariant: "answers hold", detail)
         }
-        let repeats = [exchange, bind(queue, key: "old"), declare(name)]
-        for request in repeats { try finish(begin(on: NodeID(1), request), "a declaration", within: .seconds(1)) }
+        let repeatedRequests = [exchange, bind(queue, key: "old"), declare(name)]
+        for request in repeatedRequests {
+            try finish(begin(on: NodeID(1), request), "a declaration", within: .seconds(1))
+        }
         try script.settle()
         let applied = simulation.topology.lastApplied
         for node in nodes {
-            for request in repeats { try finish(begin(on: node, request), "a repetition", within: Self.slowSync / 2) }
+            for request in repeatedRequests {
+                try finish(begin(on: node, request), "a repetition", within: Self.slowSync / 2)
+            }
         }
         try require(simulation.topology.lastApplied == applied, "a repeated declaration was written")
 
         let (leader, others) = try script.roles(in: .topology)
-        let (second, behind) = (others[0], others[1])
+        let (second, laggingNode) = (others[0], others[1])
         func setCut(_ isCut: Bool) {
-            for (from, to) in [leader, second].flatMap({ [($0, behind), (behind, $0)] }) {
+            for (from, to) in [leader, second].flatMap({ [($0, laggingNode), (laggingNode, $0)] }) {
                 if isCut { network.cut(from, to) } else { network.heal(from, to) }
             }
         }
         setCut(true)
         _ = try begin(on: leader, bind(queue, key: "new"))
         try script.wait("\(second) has the binding", step: .milliseconds(1)) {
-            binds("new", in: try script.process(second).shard.topology)
+            hasBinding("new", in: try script.process(second).shard.topology)
         }
         try finish(begin(on: second, bind(queue, key: "new")), "a repeated binding", within: .seconds(3))
-        try require(!script.process(behind).broker.loop.lease.isHeld, "\(behind) lacks a binding, but has a lease")
+        try require(
+            !script.process(laggingNode).broker.loop.lease.isHeld, "\(laggingNode) lacks a binding, but has a lease")
         let removals: [Method] = [
             .exchangeDelete(ExchangeDelete(exchange: name)),
             .queueUnbind(QueueUnbind(queue: queue.record.name, exchange: "amq.direct", routingKey: "old")),
         ]
-        for removal in removals { try finish(begin(on: leader, ask(removal)), "a deletion", within: .seconds(2)) }
-        let timings = try repeats.prefix(2).map { try begin(on: behind, $0) }
+        for removal in removals {
+            try finish(begin(on: leader, sendRequest(removal)), "a deletion", within: .seconds(2))
+        }
+        let timings = try repeatedRequests.prefix(2).map { try begin(on: laggingNode, $0) }
         try script.sleep(.milliseconds(100))
         setCut(false)
         for timing in timings { try finish(timing, "a declaration after a deletion", within: .seconds(5)) }
         try require(
-            topology.exchange(name, vhost: "/") != nil && binds("old", in: topology),
-            "\(behind) answered a declaration that had no effect after a deletion")
+            topology.exchange(name, vhost: "/") != nil && hasBinding("old", in: topology),
+            "\(laggingNode) answered a declaration that had no effect after a deletion")
     }
 
     /// The leader's disk is fast, and its busy queues offer more than the followers' disks can write.

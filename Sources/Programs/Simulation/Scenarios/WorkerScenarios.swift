@@ -50,7 +50,7 @@ struct WorkerScenarios {
                 losesWorker || worker.received.count == Self.backlog && worker.redelivered == 0, invariant: "dedup",
                 "a connected worker got \(worker.received.count) messages, \(worker.redelivered) of them redelivered")
             if round < 2 { simulation.start(leader) }
-            try dismiss([worker], from: queue)
+            try closeWorkers([worker], from: queue)
         }
     }
 
@@ -82,11 +82,11 @@ struct WorkerScenarios {
             }
             try script.settle()
             // Later messages may be assigned to the worker anew.
-            let repeated = Set(worker.received.dropFirst(before)).intersection(standby.received).count
+            let duplicateCount = Set(worker.received.dropFirst(before)).intersection(standby.received).count
             try script.require(
-                repeated == 0, invariant: "replaced consumers get nothing ahead",
-                "the worker got \(repeated) of its successor's messages")
-            try dismiss([worker, standby], from: queue)
+                duplicateCount == 0, invariant: "replaced consumers get nothing ahead",
+                "the worker got \(duplicateCount) of its successor's messages")
+            try closeWorkers([worker, standby], from: queue)
         }
     }
 
@@ -95,21 +95,22 @@ struct WorkerScenarios {
         let queue = try ScriptedQueue(script, arguments: [("x-deliver-ahead", .bool(false))])
         let (leader, others) = try script.roles(in: queue.group)
         try queue.publish(Self.backlog, through: leader)
-        let lost = try start(on: leader, queue, prefetch: 1)
-        try script.wait("the worker is fast", step: .microseconds(100)) { lost.received.count >= 200 }
+        let lostWorker = try start(on: leader, queue, prefetch: 1)
+        try script.wait("the worker is fast", step: .microseconds(100)) { lostWorker.received.count >= 200 }
         script.kill(leader)
-        let next = try start(on: others[0], queue, prefetch: 1)
+        let nextWorker = try start(on: others[0], queue, prefetch: 1)
         try script.wait("the queue is drained", invariant: "liveness") {
             simulation.queueChecker.models[queue.group]?.live.isEmpty == true
         }
         try script.require(
-            next.redelivered <= 1, invariant: "one message in doubt", "\(next.redelivered) messages were redelivered")
+            nextWorker.redelivered <= 1, invariant: "one message in doubt",
+            "\(nextWorker.redelivered) messages were redelivered")
         simulation.coverage.add(.workerWithoutLookahead)
         simulation.start(leader)
-        try dismiss([next], from: queue)
+        try closeWorkers([nextWorker], from: queue)
     }
 
-    private func dismiss(_ workers: [Worker], from queue: ScriptedQueue) throws {
+    private func closeWorkers(_ workers: [Worker], from queue: ScriptedQueue) throws {
         for worker in workers { worker.process.loop(after: .zero) { worker.client.take()?.close {} } }
         try script.wait("the workers have left") {
             simulation.queueChecker.models[queue.group]?.machine.consumerCount == 0

@@ -26,7 +26,7 @@ struct JobRecords {
     var owners: [JobKey: Owner] = [:]
     var removals = RemovalCounts()
     /// The messages that were deleted or purged, and not stored again since. The queue has no move receipt for them.
-    var erased: Set<UInt64> = []
+    var deletedMessages: Set<UInt64> = []
     var refusedMoves: Set<PublishingID> = []
     var events: [Event] = []
     /// The positions of delayed messages that were released after their time. The next entry makes them ready.

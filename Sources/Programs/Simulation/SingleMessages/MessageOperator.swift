@@ -43,7 +43,7 @@ struct MessageOperator: SimulationComponent {
         guard hasFaults else { return }
         guard !random.oneIn(10) else { return cancel(in: queue) }
         let selection = drawSelection(model)
-        browse(queue, selection) { act(on: $0, of: queue, in: selection.state) }
+        browse(queue, selection) { changeAtRandom(on: $0, of: queue, in: selection.state) }
     }
 
     // MARK: Browsing
@@ -51,10 +51,10 @@ struct MessageOperator: SimulationComponent {
     private func drawSelection(_ model: QueueModel) -> MessageSelection {
         let ids = model.live.keys.sorted().map { MessageID(rawValue: $0) }
         // Rare statuses are chosen as often as frequent ones.
-        let present = MessageStatus.allCases.filter { status in
+        let presentStatuses = MessageStatus.allCases.filter { status in
             model.live.values.contains { model.status(of: $0) == status }
         }
-        var selection = MessageSelection(state: random.element(of: present) ?? .ready)
+        var selection = MessageSelection(state: random.element(of: presentStatuses) ?? .ready)
         if random.oneIn(4), let id = random.element(of: ids) { selection.after = id }
         if random.oneIn(4) { selection.ids = ids.filter { _ in random.oneIn(2) } }
         if random.oneIn(4) { selection.filter = "tenant = '\(Self.tenant)'" }
@@ -118,12 +118,12 @@ struct MessageOperator: SimulationComponent {
         }
     }
 
-    private func act(on found: [BrowsedMessage], of queue: QueueRecord, in listed: MessageStatus) {
+    private func changeAtRandom(on found: [BrowsedMessage], of queue: QueueRecord, in listedStatus: MessageStatus) {
         // The model does not follow the recall of dead letters that are on their way to an exchange.
-        let forwardsLetters = plan.profile(of: queue.name).arguments["x-dead-letter-exchange"] != nil
-        guard hasFaults, listed != .parked || !forwardsLetters else { return }
+        let forwardsDeadLetters = plan.profile(of: queue.name).arguments["x-dead-letter-exchange"] != nil
+        guard hasFaults, listedStatus != .parked || !forwardsDeadLetters else { return }
         // The queue must skip unacknowledged messages, unless they are requeued before the edit.
-        let status = listed == .unacknowledged ? .ready : listed
+        let status = listedStatus == .unacknowledged ? .ready : listedStatus
         let messages = Array(found.prefix(5))
         switch random.next(below: 8) {
         case 0: edit(.delete, messages, of: queue, in: status)

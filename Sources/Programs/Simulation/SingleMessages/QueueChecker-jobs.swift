@@ -94,10 +94,12 @@ extension QueueChecker {
             }
             if stamp != jobs.stamps[message.id.rawValue] { fail("listings", "\(group) alters \(message.id)") }
         }
-        let lasting = (states.first ?? [:]).keys.filter { position in
+        let unchangedPositions = (states.first ?? [:]).keys.filter { position in
             states.allSatisfy { $0[position] == selection.state }
         }
-        if let id = lasting.map({ MessageID(rawValue: $0) }).filter({ isSelected($0) && !ids.contains($0) }).min() {
+        if let id = unchangedPositions.map({ MessageID(rawValue: $0) }).filter({ isSelected($0) && !ids.contains($0) })
+            .min()
+        {
             fail("listings", "\(group) omits \(id) for \(selection)")
         }
         simulation.coverage.add(.browsedMessage, UInt64(ids.count))

@@ -36,13 +36,13 @@ extension QueueModel {
         guard case .edit(let edit) = command else { return }
         for (bit, id) in edit.ids.enumerated() {
             let hasActed = (mask >> UInt64(bit)) & 1 != 0
-            let target = live[id.rawValue].flatMap { qualifies($0, for: edit) ? $0 : nil }
+            let target = live[id.rawValue].flatMap { isEligible($0, for: edit) ? $0 : nil }
             checkChoice(hasActed, on: target, "edits", "\(edit.action) of \(edit.status) \(id)")
-            if hasActed, let target { change(target, at: id.rawValue, edit, moveNumber: number) }
+            if hasActed, let target { applyEdit(target, at: id.rawValue, edit, moveNumber: number) }
         }
     }
 
-    private func qualifies(_ message: Message, for edit: MessageEdit) -> Bool {
+    private func isEligible(_ message: Message, for edit: MessageEdit) -> Bool {
         guard !message.isHeld, status(of: message) == edit.status || edit.action == .finishMove else { return false }
         switch edit.action {
         case .delete: return message.reservation == nil
@@ -73,12 +73,12 @@ extension QueueModel {
         work.jobs.events += [.displaced(name), .reserved(name, destination: GroupID(destination))]
     }
 
-    private mutating func change(_ message: Message, at position: UInt64, _ edit: MessageEdit, moveNumber: UInt64) {
+    private mutating func applyEdit(_ message: Message, at position: UInt64, _ edit: MessageEdit, moveNumber: UInt64) {
         let (number, time) = (message.stamp.message, time)
         switch edit.action {
         case .delete:
             end(position, as: .removed)
-            work.jobs.erased.insert(number)
+            work.jobs.deletedMessages.insert(number)
             work.jobs.removals.removed += 1
             work.jobs.events.append(.reached(.deletedMessage))
         case .makeReady:
@@ -102,7 +102,7 @@ extension QueueModel {
         }
     }
 
-    func hasStored(_ number: UInt64) -> Bool { fates[number].map { $0 != .refused } ?? false }
+    func hasStored(_ number: UInt64) -> Bool { outcomes[number].map { $0 != .refused } ?? false }
 
     /// Returns whether the queue has stored or refused a moved message before. The model identifies it by its body.
     mutating func checkRepeat(
@@ -114,7 +114,9 @@ extension QueueModel {
             return true
         }
         if let id = options.publishingID, isRefused { work.jobs.refusedMoves.insert(id) }
-        guard hasStored(number), options.publishingID != nil || !work.jobs.erased.contains(number) else { return false }
+        guard hasStored(number), options.publishingID != nil || !work.jobs.deletedMessages.contains(number) else {
+            return false
+        }
         if isRefused || wait(of: position) != nil {
             fail("moves store once", "the repeat of message \(number) was \(isRefused ? "refused" : "stored")")
         }

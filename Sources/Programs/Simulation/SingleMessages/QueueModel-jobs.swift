@@ -10,15 +10,15 @@ extension QueueModel {
     }
 
     func step(_ header: JobHeader, of run: EnqueueRun, endingAt offset: Int, _ replay: EntryReplay?) -> JobStep {
-        let known = work.jobs.removals.keyMatches
-        guard machine.traffic.removals.keyMatches > known, let replay else {
+        let matchesBefore = work.jobs.removals.keyMatches
+        guard machine.traffic.removals.keyMatches > matchesBefore, let replay else {
             return JobStep(header: header, hasMatched: false)
         }
         // Replaying part of a transaction may drop fewer messages than the whole, so the model decides where it can.
         if run.options.isInTransaction, let isFound = findsKey(of: header) {
             return JobStep(header: header, hasMatched: isFound)
         }
-        return JobStep(header: header, hasMatched: replay.removals(through: offset).keyMatches > known)
+        return JobStep(header: header, hasMatched: replay.removals(through: offset).keyMatches > matchesBefore)
     }
 
     /// Returns nil if the key's message has expired, because the queue may or may not have removed it yet.
@@ -47,7 +47,8 @@ extension QueueModel {
             if hasActed { fail(invariant, "\(command()) took effect, although no message qualifies") }
             return
         }
-        let mayHaveDied = target.expiry <= time || isStepwise && blockingReason(for: .maxlen, of: target) == nil
+        let mayHaveDied =
+            target.expiry <= time || mayHaveDroppedMidEntry && blockingReason(for: .maxlen, of: target) == nil
         if !hasActed && !(isReady(target) && mayHaveDied) {
             fail(invariant, "\(command()) missed message \(target.stamp.message)")
         }
@@ -56,32 +57,32 @@ extension QueueModel {
     /// Applies the key of a new message, and returns false if the message is discarded.
     mutating func admit(_ message: inout Message, at position: UInt64, _ job: JobStep, isRefused: Bool) -> Bool {
         let (key, number) = (job.header.key, message.stamp.message)
-        let old = waitingJob(key)
+        let keyHolder = waitingJob(key)
         switch job.header.action {
         case .receipt: return true
         case .adopt: break
-        case .move: if !isFree(key, forMoveTo: position) { return true }
+        case .move: if !isKeyFree(key, forMoveTo: position) { return true }
         case .dropWithoutTaking: return !checkDuplicate(number, job)
         case .drop: if checkDuplicate(number, job) { return false }
         case .cancel:
             if isRefused { fail("job keys", "cancellation \(number) was refused") }
             work.jobs.removals.cancellations += 1
-            cancel(old, hasActed: job.hasMatched)
+            cancel(keyHolder, hasActed: job.hasMatched)
             return false
         case .replace:
-            checkChoice(job.hasMatched, on: isRefused ? nil : old?.message, "job keys", "replacement \(number)")
-            guard job.hasMatched, let old else { break }
-            end(old.position, as: .removed)
+            checkChoice(job.hasMatched, on: isRefused ? nil : keyHolder?.message, "job keys", "replacement \(number)")
+            guard job.hasMatched, let keyHolder else { break }
+            end(keyHolder.position, as: .removed)
             work.jobs.removals.replaced += 1
             work.jobs.events.append(.reached(.replacedJob))
-            guard message.due == 0, message.group == old.message.group else { break }
-            message.place = old.message.place ?? old.position
+            guard message.due == 0, message.group == keyHolder.message.group else { break }
+            message.place = keyHolder.message.place ?? keyHolder.position
             message.isReturned = true
             work.jobs.events.append(.displaced(number))
         }
         guard !isRefused else { return true }
         // The new message takes over the key of a message that is being moved away.
-        if let old, old.message.reservation != nil { live[old.position]?.job = nil }
+        if let keyHolder, keyHolder.message.reservation != nil { live[keyHolder.position]?.job = nil }
         message.job = key
         let owner = JobRecords.Owner(position: position, rememberedUntil: time + job.header.cacheTTL)
         work.jobs.owners[key] = owner
@@ -93,18 +94,18 @@ extension QueueModel {
     }
 
     /// Evicts the oldest remembered keys, as a memory alarm does.
-    mutating func forgetKeys(keeping kept: Int) {
+    mutating func forgetKeys(keeping keptCount: Int) {
         let remembered = work.jobs.owners.filter { isRemembered($0.key) }.sorted {
             $0.value.position < $1.value.position
         }
-        for (key, _) in remembered.dropLast(kept) { work.jobs.owners[key] = nil }
+        for (key, _) in remembered.dropLast(keptCount) { work.jobs.owners[key] = nil }
     }
 
-    private func isFree(_ key: JobKey, forMoveTo position: UInt64) -> Bool {
+    private func isKeyFree(_ key: JobKey, forMoveTo position: UInt64) -> Bool {
         guard key != .absent, !isRemembered(key) else { return false }
         guard let owner = waitingJob(key)?.message, owner.expiry > time, owner.reservation == nil else { return true }
         // The owner may have been dropped in this entry, which the model learns only afterwards.
-        return isStepwise && blockingReason(for: .maxlen, of: owner) == nil
+        return mayHaveDroppedMidEntry && blockingReason(for: .maxlen, of: owner) == nil
             && machine.waitingJob(key)?.rawValue == position
     }
 
@@ -138,8 +139,10 @@ extension QueueModel {
         // An expired message may stay until it reaches the head, but its key is free.
         let keys = live.values.compactMap { !$0.wasDelivered && !$0.hasEnded && $0.expiry > time ? $0.job : nil }
         if Set(keys).count < keys.count { fail("job keys", "two waiting messages have the same key") }
-        let differing = work.jobs.owners.keys.filter { machine.waitingJob($0)?.rawValue != waitingJob($0)?.position }
-        if let key = differing.min() {
+        let mismatchedKeys = work.jobs.owners.keys.filter {
+            machine.waitingJob($0)?.rawValue != waitingJob($0)?.position
+        }
+        if let key = mismatchedKeys.min() {
             let found = machine.waitingJob(key)?.description ?? "no message"
             let expected = waitingJob(key).map { "\(MessageID(rawValue: $0.position))" } ?? "no message"
             fail("job keys", "a key is taken by \(found), but in the model by \(expected)")

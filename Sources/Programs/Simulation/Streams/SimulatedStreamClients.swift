@@ -17,7 +17,7 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
     private let channel: SimulatedChannel
     private unowned let application: StreamApplication
     /// The numbers of the unconfirmed messages, by delivery tag.
-    private var numbers: [UInt64: UInt64] = [:]
+    private var numbersByTag: [UInt64: UInt64] = [:]
     private var lastTag: UInt64 = 0
     private var isCancelled = false
 
@@ -26,12 +26,13 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
         self.application = application
         channel.onMethod = { [weak self] in self?.receive($0) }
         guard application.role == .consumer else {
-            channel.ask(.confirmSelect(ConfirmSelect()))
+            channel.sendRequest(.confirmSelect(ConfirmSelect()))
             return
         }
-        channel.ask(.basicQos(BasicQos(prefetchCount: 50)))
+        channel.sendRequest(.basicQos(BasicQos(prefetchCount: 50)))
         let arguments: FieldTable = ["x-stream-offset": .int64(Int64(application.nextOffset))]
-        channel.ask(.basicConsume(BasicConsume(queue: application.stream, consumerTag: "c", arguments: arguments)))
+        channel.sendRequest(
+            .basicConsume(BasicConsume(queue: application.stream, consumerTag: "c", arguments: arguments)))
     }
 
     var isOpen: Bool { channel.isOpen && !isCancelled }
@@ -39,7 +40,7 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
     func publish(_ messages: [(number: UInt64, body: Bytes)]) {
         for (number, body) in messages {
             lastTag += 1
-            numbers[lastTag] = number
+            numbersByTag[lastTag] = number
             body.withUnsafeBytes {
                 channel.publish(BasicPublish(routingKey: application.stream), BasicProperties(), $0)
             }
@@ -54,8 +55,9 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
     private func receive(_ incoming: ReceivedMethod) {
         switch incoming.method {
         case .basicAck(let ack):
-            for tag in numbers.keys.sorted() where tag == ack.deliveryTag || ack.multiple && tag < ack.deliveryTag {
-                if let number = numbers.removeValue(forKey: tag) { application.confirmed(number) }
+            for tag in numbersByTag.keys.sorted() where tag == ack.deliveryTag || ack.multiple && tag < ack.deliveryTag
+            {
+                if let number = numbersByTag.removeValue(forKey: tag) { application.confirmed(number) }
             }
         case .basicDeliver(let delivery):
             let offset = incoming.headers?["x-stream-offset"]?.integer.map { UInt64(clamping: $0) }
@@ -71,7 +73,7 @@ final class SimulatedStreamProtocolClient: SimulatedStreamClient {
     private unowned let application: StreamApplication
     private var input = ByteWriter()
     /// Messages that wait for the publisher's declaration; nil after it.
-    private var held: [(number: UInt64, body: Bytes)]? = []
+    private var messagesBeforeDeclare: [(number: UInt64, body: Bytes)]? = []
     private var hasFailed = false
 
     init?(_ socket: SimulatedSocket, _ application: StreamApplication) {
@@ -92,7 +94,7 @@ final class SimulatedStreamProtocolClient: SimulatedStreamClient {
     }
 
     func publish(_ messages: [(number: UInt64, body: Bytes)]) {
-        guard held == nil else { return held?.append(contentsOf: messages) ?? () }
+        guard messagesBeforeDeclare == nil else { return messagesBeforeDeclare?.append(contentsOf: messages) ?? () }
         for start in stride(from: 0, to: messages.count, by: 8) {
             let frame = messages[start...].prefix(8)
             socket.output.writeStreamPublish(publisher: 0, count: frame.count) { writer in
@@ -155,8 +157,8 @@ final class SimulatedStreamProtocolClient: SimulatedStreamClient {
             send(.tune(frameMax: 0, heartbeat: 0))
             send(.request(correlation: 0, .open(virtualHost: "/")))
         case .response(let response) where response.code == .ok:
-            if response.key == .open { begin() }
-            if response.key == .declarePublisher, let messages = held.take() { publish(messages) }
+            if response.key == .open { declareOrSubscribe() }
+            if response.key == .declarePublisher, let messages = messagesBeforeDeclare.take() { publish(messages) }
         case .consumerUpdate(let correlation, _, let isActive):
             application.isActiveMember = isActive
             send(.consumerUpdated(correlation: correlation, .ok, .offset(application.nextOffset)))
@@ -165,7 +167,7 @@ final class SimulatedStreamProtocolClient: SimulatedStreamClient {
         }
     }
 
-    private func begin() {
+    private func declareOrSubscribe() {
         let stream = application.stream
         guard application.role != .publisher else {
             return send(

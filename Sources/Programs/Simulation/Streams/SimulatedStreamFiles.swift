@@ -7,7 +7,7 @@ import StreamLog
 final class SimulatedStreamFiles {
     private unowned let process: SimulatedProcess
     private let store: StreamStore<VirtualDisk>
-    private var waiting = Ring<(job: StreamJob, shard: Int)>()
+    private var pendingJobs = Ring<(job: StreamJob, shard: Int)>()
 
     init(_ process: SimulatedProcess) {
         self.process = process
@@ -23,24 +23,24 @@ final class SimulatedStreamFiles {
         policy.smallestChunk = options.scenario == .sharedLog ? 1 : 32 << random.next(below: 5)
         policy.initialBytes = 0
         policy.bytesPerLink = 0
-        policy.percentToShare = 0
-        policy.percentToKeep = random.oneIn(2) ? 0 : 50
+        policy.minPercentToLink = 0
+        policy.minPercentInUse = random.oneIn(2) ? 0 : 50
         policy.graceSteps = Int(random.next(below: 3))
         policy.prefersCompression = false
         return policy
     }
 
     func run(_ jobs: [StreamJob], of shard: Int) {
-        let isIdle = waiting.isEmpty
-        for job in jobs { waiting.append((job, shard)) }
+        let isIdle = pendingJobs.isEmpty
+        for job in jobs { pendingJobs.append((job, shard)) }
         if isIdle { startNext() }
     }
 
     private func startNext() {
-        guard let (job, shard) = waiting.first else { return }
+        guard let (job, shard) = pendingJobs.first else { return }
         let plan = process.simulation.plan
         let time = if case .sync = job.work { plan.sync } else { plan.write }
-        process.thread(after: process.scaled(time)) { [unowned self] in
+        process.thread(after: process.diskLatency(time)) { [unowned self] in
             let replicas = process.simulation.streams?.replicas
             if case .remove = job.work { replicas?.willRemove(job.group, on: process.node) }
             if case .trim(let offset) = job.work { replicas?.willTrim(job.group, before: offset, on: process.node) }
@@ -49,7 +49,7 @@ final class SimulatedStreamFiles {
             let after = store.sharingTotals
             process.simulation.coverage.add(.sharedBlock, after.blocks - before.blocks)
             process.simulation.coverage.add(.sharedSegmentCopy, after.copiedSegments - before.copiedSegments)
-            waiting.popFirst()
+            pendingJobs.popFirst()
             process.loop(after: .microseconds(5)) { [unowned process] in
                 process.shard.workers.run(on: shard, now: process.now) {
                     $0.queues.streams.finished(job.id, result, now: $0.now)

@@ -13,7 +13,7 @@ final class StreamChecker {
     /// Where each message of a stream is, by its number.
     private var positions: [UInt64: (group: GroupID, offset: UInt64)] = [:]
     /// The newest message of each publisher in each stream.
-    private var newest: [GroupID: [UInt64: UInt64]] = [:]
+    private var newestByPublisher: [GroupID: [UInt64: UInt64]] = [:]
     /// The data directories whose stream files were damaged at some time.
     var damagedStores: Set<StoreID> = []
     private var random: SeededRandom
@@ -32,14 +32,14 @@ final class StreamChecker {
     func apply(_ entry: Entry) -> Bool {
         let group = entry.group
         let record = topology.queue(group: entry.group)
-        let isFollowed = entry.index.rawValue == 1 && (record?.type == .stream || record?.name == StreamWorkload.queue)
-        guard var model = models.removeValue(forKey: group) ?? (isFollowed ? StreamModel() : nil) else { return false }
+        let needsModel = entry.index.rawValue == 1 && (record?.type == .stream || record?.name == StreamWorkload.queue)
+        guard var model = models.removeValue(forKey: group) ?? (needsModel ? StreamModel() : nil) else { return false }
         let before = model.status.firstOffset
         let records = model.apply(entry)
-        let isStream = newest[group] != nil || record?.type == .stream
+        let isStream = newestByPublisher[group] != nil || record?.type == .stream
         if isStream {
-            newest[group] = newest[group] ?? [:]
-            for (offset, message) in records { appended(message, at: offset, in: group) }
+            newestByPublisher[group] = newestByPublisher[group] ?? [:]
+            for (offset, message) in records { checkAppended(message, at: offset, in: group) }
         } else {
             simulation.coverage.add(.historyRecord, UInt64(records.count))
         }
@@ -53,18 +53,18 @@ final class StreamChecker {
     /// Forgets a group whose entries are lost or will be applied again.
     func forget(_ group: GroupID) {
         models[group] = nil
-        newest[group] = nil
+        newestByPublisher[group] = nil
         positions = positions.filter { $0.value.group != group }
     }
 
-    private func appended(_ message: Bytes, at offset: UInt64, in group: GroupID) {
+    private func checkAppended(_ message: Bytes, at offset: UInt64, in group: GroupID) {
         guard let stamp = MessageStamp(endOf: message) else {
             return fail("stream contents", "offset \(offset) of \(group) is not a published message")
         }
-        if stamp.number <= newest[group]?[stamp.publisher] ?? 0 {
+        if stamp.number <= newestByPublisher[group]?[stamp.publisher] ?? 0 {
             fail("stream order", "message \(stamp.message) is repeated or out of order at \(offset) of \(group)")
         }
-        newest[group]?[stamp.publisher] = stamp.number
+        newestByPublisher[group]?[stamp.publisher] = stamp.number
         positions[stamp.message] = (group, offset)
     }
 
@@ -75,10 +75,12 @@ final class StreamChecker {
         let retention = StreamSettings(of: record, in: topology).retention
         guard model.retained.startIndex > 0, !retention.isUnlimited || record.type == .stream else { return }
         simulation.coverage.add(.streamTrim)
-        let rest = model.chunks[(model.retained.startIndex - 1)...]
-        let isTooLarge = retention.maxBytes.map { rest.reduce(0) { $0 + $1.byteCount } > $0 } ?? false
+        let chunksBeforeTrim = model.chunks[(model.retained.startIndex - 1)...]
+        let isTooLarge = retention.maxBytes.map { chunksBeforeTrim.reduce(0) { $0 + $1.byteCount } > $0 } ?? false
         let isTooOld =
-            retention.maxAge.map { rest[rest.startIndex].time.milliseconds + $0 <= time.milliseconds } ?? false
+            retention.maxAge.map {
+                chunksBeforeTrim[chunksBeforeTrim.startIndex].time.milliseconds + $0 <= time.milliseconds
+            } ?? false
         guard !isTooLarge && !isTooOld else { return }
         fail("stream retention", "\(record.name) was trimmed to \(model.status.firstOffset), within its limits")
     }
@@ -114,7 +116,7 @@ final class StreamChecker {
             process.state(of: group) != nil
         else { return }
         if isInstalled { simulation.coverage.add(.streamTransfer) }
-        guard !damagedStores.contains(process.shard.store), !simulation.wasDamaged(process.node) else { return }
+        guard !damagedStores.contains(process.shard.directoryID), !simulation.wasDamaged(process.node) else { return }
         let disk = process.disk.copy()
         _ = disk.crash(&random)
         guard let offset = model.firstFault(on: disk, of: group, before: model.ends[Int(index.rawValue) - 1]) else {

@@ -79,8 +79,8 @@ struct StreamModel {
         let store = StreamStore(disk: disk)
         var next: UInt64? = 0
         while let offset = next { next = (try? store.verify(group, from: offset, byteLimit: 1 << 20)) ?? nil }
-        let held = OffsetRanges((try? store.inventory(of: group).ranges) ?? [])
-        return held.subtracting(OffsetRanges([0..<status.firstOffset, status.nextOffset..<UInt64.max]))
+        let intactRanges = OffsetRanges((try? store.inventory(of: group).ranges) ?? [])
+        return intactRanges.subtracting(OffsetRanges([0..<status.firstOffset, status.nextOffset..<UInt64.max]))
     }
 
     /// Returns the first record that the files on a disk lack or hold differently, among those retained before `end`.

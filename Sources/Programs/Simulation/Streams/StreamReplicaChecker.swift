@@ -18,7 +18,7 @@ final class StreamReplicaChecker {
     func crashed(_ process: SimulatedProcess) {
         var entries: [GroupID: (base: LogIndex, last: LogIndex)] = [:]
         for group in checker.models.keys { entries[group] = log(of: group, in: process) }
-        logs[process.shard.store] = entries
+        logs[process.shard.directoryID] = entries
     }
 
     private func log(of group: GroupID, in process: SimulatedProcess) -> (base: LogIndex, last: LogIndex)? {
@@ -28,35 +28,35 @@ final class StreamReplicaChecker {
 
     /// The retained records that are in a node's files, and those that its log would write there.
     private func records(of group: GroupID, _ model: StreamModel, on node: NodeID) -> OffsetRanges {
-        var held = model.records(on: simulation.disk(of: node).copy(), of: group)
+        var availableRanges = model.records(on: simulation.disk(of: node).copy(), of: group)
         let entries =
             if let process = simulation.process(node) {
                 log(of: group, in: process)
             } else {
-                simulation.volume(of: node).store.flatMap { logs[$0]?[group] }
+                simulation.volume(of: node).directoryID.flatMap { logs[$0]?[group] }
             }
         if let entries, entries.base < entries.last {
-            held.insert(model.end(after: entries.base)..<model.end(after: entries.last))
+            availableRanges.insert(model.end(after: entries.base)..<model.end(after: entries.last))
         }
-        return held
+        return availableRanges
     }
 
     /// Returns the retained records that are in the files of `node`, and that none of `others` has.
     func lastCopies(of group: GroupID, on node: NodeID, among others: [NodeID]) -> OffsetRanges {
         guard let model = checker.models[group] else { return OffsetRanges() }
-        var rest = model.records(on: simulation.disk(of: node).copy(), of: group)
-        for other in others where other != node && !rest.isEmpty {
-            rest = rest.subtracting(records(of: group, model, on: other))
+        var uniqueRanges = model.records(on: simulation.disk(of: node).copy(), of: group)
+        for other in others where other != node && !uniqueRanges.isEmpty {
+            uniqueRanges = uniqueRanges.subtracting(records(of: group, model, on: other))
         }
-        return rest
+        return uniqueRanges
     }
 
     /// Whether some of these nodes has each record that their snapshots cover.
     func areComplete(_ processes: [SimulatedProcess], in group: GroupID) -> Bool {
         guard let model = checker.models[group] else { return true }
         let end = processes.compactMap { log(of: group, in: $0) }.map { model.end(after: $0.base) }.max() ?? 0
-        let needed = OffsetRanges([min(model.status.firstOffset, end)..<end])
-        return processes.reduce(needed) { $0.subtracting(records(of: group, model, on: $1.node)) }.isEmpty
+        let neededRanges = OffsetRanges([min(model.status.firstOffset, end)..<end])
+        return processes.reduce(neededRanges) { $0.subtracting(records(of: group, model, on: $1.node)) }.isEmpty
     }
 
     /// Checks a node that is about to delete all of its files of a stream.

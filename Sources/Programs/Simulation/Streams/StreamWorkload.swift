@@ -73,10 +73,10 @@ final class StreamWorkload {
                     definition: ["history-max-bytes": .int(historyBytes)])
                 _ = process.propose(.putPolicy(policy))
             }
-            let missing = arguments.filter { topology.queue($0.name) == nil }
-            guard !missing.isEmpty, let channel = process.clients.openChannel() else { return }
-            for (name, table) in missing {
-                channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: table)))
+            let missingStreams = arguments.filter { topology.queue($0.name) == nil }
+            guard !missingStreams.isEmpty, let channel = process.clients.openChannel() else { return }
+            for (name, table) in missingStreams {
+                channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: table)))
             }
             channel.close {}
         }
@@ -129,17 +129,17 @@ final class StreamWorkload {
     // MARK: Damage
 
     /// Overwrites, loses or makes unreadable a part of one of a node's stream files.
-    func damage(_ node: NodeID, in only: GroupID? = nil) {
+    func damage(_ node: NodeID, in onlyGroup: GroupID? = nil) {
         let disk = simulation.disk(of: node)
         let names = ((try? disk.list()) ?? []).filter { name in
-            StreamFileName(name).map { $0.group == only ?? $0.group } ?? false
+            StreamFileName(name).map { $0.group == onlyGroup ?? $0.group } ?? false
         }
-        guard !names.isEmpty, let store = simulation.volume(of: node).store else { return }
+        guard !names.isEmpty, let directoryID = simulation.volume(of: node).directoryID else { return }
         let name = random.pick(from: names)
         guard let file = disk.find(name), disk.count(of: file) > 0, let group = StreamFileName(name)?.group,
             canSpare(node, in: group)
         else { return }
-        checker.damagedStores.insert(store)
+        checker.damagedStores.insert(directoryID)
         simulation.coverage.add(.streamDamage)
         simulation.trace.log("\(node) has damage in \(name)")
         let start = Int(random.next(below: UInt64(disk.count(of: file))))
@@ -164,8 +164,8 @@ final class StreamWorkload {
 
     var unfinishedWork: String? {
         if let work = applications.lazy.compactMap(\.unfinishedWork).first { return work }
-        let active = applications.count(where: \.isActiveMember)
-        return active == 1 ? nil : "the consumer group has \(active) active members"
+        let activeCount = applications.count(where: \.isActiveMember)
+        return activeCount == 1 ? nil : "the consumer group has \(activeCount) active members"
     }
 
     var missingRecord: String? {

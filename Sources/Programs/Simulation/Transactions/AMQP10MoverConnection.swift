@@ -15,7 +15,7 @@ final class AMQP10MoverConnection: MoverConnection {
     let socket: SimulatedSocket
     let gateway: GatewayConnection
     var onEvent: (MoverEvent) -> Void = { _ in }
-    private(set) var isImpaired = false
+    private(set) var hasDetachedLink = false
     /// If this is set, the client leaves its deliveries unsettled until the commit.
     let keepsJobsAfterRollback: Bool
     private var random: SeededRandom
@@ -26,7 +26,7 @@ final class AMQP10MoverConnection: MoverConnection {
     private var receivedCount: UInt32 = 0
     private var transaction = Bytes()
     /// The unanswered message to the coordinator.
-    private var control: (id: UInt32, commits: Bool)?
+    private var pendingControl: (id: UInt32, commits: Bool)?
 
     private var simulation: Simulation { socket.process.simulation }
 
@@ -104,7 +104,7 @@ final class AMQP10MoverConnection: MoverConnection {
         var message = ByteWriter()
         message.writeAMQP10Descriptor(.value)
         message.writeAMQP10(.described(descriptor: .ulong(descriptor), .list(fields)))
-        control = (nextDeliveryIDs[Int(channel(of: .coordinator))], commits)
+        pendingControl = (nextDeliveryIDs[Int(channel(of: .coordinator))], commits)
         transfer(message.take(), as: .coordinator, state: nil)
     }
 
@@ -164,12 +164,12 @@ final class AMQP10MoverConnection: MoverConnection {
             if awaitingCredit.isEmpty { request(jobs: TransactionalMover.prefetch) }
         case .performative(.disposition(let disposition), let channel):
             guard disposition.role == .receiver, channel == self.channel(of: .coordinator),
-                disposition.first == control?.id, let commits = control.take()?.commits
+                disposition.first == pendingControl?.id, let commits = pendingControl.take()?.commits
             else { return }
             handleAnswer(disposition.state, commits: commits)
         case .performative(.detach(let handle, _, let error), _):
             if error?.condition == "amqp:link:detach-forced" { simulation.coverage.add(.moveTimeout) }
-            isImpaired = true
+            hasDetachedLink = true
             if handle == Role.coordinator.rawValue { onEvent(.closed(failsCommit: false)) }
         case .performative(.end, _), .performative(.close, _): onEvent(.closed(failsCommit: false))
         default: break

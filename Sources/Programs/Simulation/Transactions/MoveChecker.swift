@@ -70,11 +70,11 @@ final class MoveChecker {
 
     /// Checks that a job is settled only if all results of one of its transactions are stored.
     func checkFinalState() {
-        let complete = moves.filter { $0.isCommitRequested && $0.outcome != .rolledBack }
+        let completeMoves = moves.filter { $0.isCommitRequested && $0.outcome != .rolledBack }
             .filter { $0.results.allSatisfy(isStored) }
-        let replaced = Set(complete.flatMap(\.jobs))
+        let replacedJobs = Set(completeMoves.flatMap(\.jobs))
         for move in moves {
-            if let job = move.jobs.first(where: { isSettled($0) && !replaced.contains($0) }) {
+            if let job = move.jobs.first(where: { isSettled($0) && !replacedJobs.contains($0) }) {
                 fail("transactions", "job \(job) was removed, but its results are not stored")
             }
             if !move.isCommitRequested || move.outcome == .rolledBack, let result = move.results.first(where: isStored)
@@ -87,8 +87,8 @@ final class MoveChecker {
     private func fail(_ invariant: String, _ detail: String) { simulation.fail(invariant, detail) }
 
     /// The outer optional is nil if the message is not in its queue's log, and the inner one while the queue has it.
-    private func fate(of message: UInt64) -> QueueModel.Fate?? {
-        checker.models[checker.published[Int(message) - 1].group]?.fates[message]
+    private func fate(of message: UInt64) -> QueueModel.MessageOutcome?? {
+        checker.models[checker.published[Int(message) - 1].group]?.outcomes[message]
     }
 
     private func isStored(_ message: UInt64) -> Bool { fate(of: message).map { $0 != .refused } ?? false }

@@ -7,7 +7,7 @@ protocol MoverConnection: AnyObject {
     var gateway: GatewayConnection { get }
     var onEvent: (MoverEvent) -> Void { get set }
     /// Whether the broker has detached a link. The open transaction can still be ended.
-    var isImpaired: Bool { get }
+    var hasDetachedLink: Bool { get }
     /// Whether the client still holds the accepted jobs after a rollback.
     var keepsJobsAfterRollback: Bool { get }
 

@@ -8,7 +8,7 @@ final class STOMPMoverConnection: MoverConnection {
     let socket: SimulatedSocket
     let gateway: GatewayConnection
     var onEvent: (MoverEvent) -> Void = { _ in }
-    let isImpaired = false
+    let hasDetachedLink = false
     let keepsJobsAfterRollback = true
     private let parser = STOMPParser()
     private var random: SeededRandom

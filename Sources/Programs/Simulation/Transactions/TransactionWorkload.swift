@@ -44,9 +44,9 @@ final class TransactionWorkload {
     }
 
     func crashed(_ process: SimulatedProcess) {
-        let lost = movers.filter { $0.process === process }
+        let crashedMovers = movers.filter { $0.process === process }
         movers.removeAll { $0.process === process }
-        for mover in lost { mover.crash() }
+        for mover in crashedMovers { mover.crash() }
         channels[process.node] = nil
     }
 
@@ -61,8 +61,8 @@ final class TransactionWorkload {
         if channels[process.node]?.isOpen != true { channels[process.node] = process.clients.openChannel() }
         guard let channel = channels[process.node] else { return }
         let topology = process.broker.oldestTopology
-        let missing = ([Self.jobs] + Self.targets).filter { topology.queue($0) == nil }
-        guard missing.isEmpty else { return channel.isSettled ? declare(missing, on: channel) : () }
+        let missingQueues = ([Self.jobs] + Self.targets).filter { topology.queue($0) == nil }
+        guard missingQueues.isEmpty else { return channel.isSettled ? declare(missingQueues, on: channel) : () }
         movers.removeAll(where: \.isGone)
         for mover in movers where mover.process === process { mover.nextStep() }
         if movers.count(where: \.isOpen) < Self.moverCount { connect(to: process) }
@@ -82,7 +82,7 @@ final class TransactionWorkload {
             if let size = simulation.plan.replicaCount(of: name) {
                 arguments["x-quorum-initial-group-size"] = .int64(Int64(size))
             }
-            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
+            channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         }
     }
 
@@ -108,12 +108,13 @@ final class TransactionWorkload {
 
     private func getResult(on channel: SimulatedChannel) {
         for queue in Self.targets.compactMap(self.queue) {
-            channel.ask(.basicGet(BasicGet(queue: queue.name))) { [unowned simulation, unowned channel] incoming in
-                guard case .basicGetOk(let got) = incoming.method else { return }
+            channel.sendRequest(.basicGet(BasicGet(queue: queue.name))) {
+                [unowned simulation, unowned channel] incoming in
+                guard case .basicGetOk(let getOk) = incoming.method else { return }
                 simulation.queueChecker.delivered(
                     queue.group, by: channel.process, SimulatedConsumer("", prefetch: 1),
-                    isRedelivered: got.redelivered, incoming.body)
-                channel.send(.basicAck(BasicAck(deliveryTag: got.deliveryTag)))
+                    isRedelivered: getOk.redelivered, incoming.body)
+                channel.send(.basicAck(BasicAck(deliveryTag: getOk.deliveryTag)))
             }
         }
     }

@@ -40,14 +40,14 @@ final class TransactionalMover {
     /// Starts a transaction if there are jobs, or leaves if the connection has failed.
     func nextStep() {
         guard !hasLeft, move == nil else { return }
-        guard connection.socket.isConnected, !connection.isImpaired else { return leave() }
+        guard connection.socket.isConnected, !connection.hasDetachedLink else { return disconnect() }
         guard !jobs.isEmpty else { return }
         let count = 1 + Int(random.next(below: UInt64(jobs.count)))
         move = workload.checker.begin(jobs: jobs.prefix(count).map(\.message))
         connection.begin()
     }
 
-    private func leave() {
+    private func disconnect() {
         hasLeft = true
         connection.socket.disconnect()
     }
@@ -55,7 +55,7 @@ final class TransactionalMover {
     /// Ends the connection of a process that has died, so that no reference cycle is left in memory.
     func crash() {
         connection.socket.read()
-        leave()
+        disconnect()
         connection.gateway.adapter?.shutDown("the process has died")
         connection.gateway.disconnected()
     }
@@ -70,7 +70,7 @@ final class TransactionalMover {
             else { return }
             jobs.append(Job(delivery: delivery, message: message, receivedAt: simulation.now))
             after(.milliseconds(random.next(below: 20))) { $0.nextStep() }
-        case .begun: work()
+        case .begun: processJobs()
         case .ended(let outcome):
             guard let move = move.take() else { return }
             workload.checker.ended(move, outcome)
@@ -80,7 +80,7 @@ final class TransactionalMover {
             after(.milliseconds(random.next(below: 20))) { $0.nextStep() }
         case .closed(let failsCommit):
             if failsCommit, let move { checkCause(ofFailed: move) }
-            leave()
+            disconnect()
         }
     }
 
@@ -89,7 +89,7 @@ final class TransactionalMover {
         // The consumer timeout begins when the broker sends a job, and a slow client reads it much later. The broker
         // then detaches the link.
         let mayHaveTimedOut = simulation.now - oldest > .milliseconds(TransactionWorkload.consumerTimeout / 2)
-        guard !mayHaveTimedOut, !connection.isImpaired else { return }
+        guard !mayHaveTimedOut, !connection.hasDetachedLink else { return }
         simulation.refusals.refused(move.results, by: process, isLeaving: false)
     }
 
@@ -101,7 +101,7 @@ final class TransactionalMover {
     private func misbehaves(oneIn chance: UInt64) -> Bool { simulation.hasFaults && random.oneIn(chance) }
 
     /// Accepts the jobs and sends their results, in either order and sometimes with a long pause between.
-    private func work() {
+    private func processJobs() {
         guard let move else { return }
         let acceptsFirst = random.oneIn(2)
         if acceptsFirst { accept(move) } else { sendResults(of: move) }
@@ -116,7 +116,7 @@ final class TransactionalMover {
     }
 
     private func abandon(_ move: MoveChecker.Move) {
-        leave()
+        disconnect()
         workload.checker.abandoned(move, on: process)
     }
 

@@ -14,7 +14,7 @@ extension FaultPlan {
         // A mover's copies have no keys.
         hasMoves = false
         guard options.plant?.workQueueBug != nil else { return }
-        profile = groupings.map { _ in .exposing(options.plant) }
+        profile = groupings.map { _ in .profileExposing(options.plant) }
     }
 }
 
@@ -36,7 +36,7 @@ extension QueueProfile {
     }
 
     /// A queue with only the rules that a planted bug breaks.
-    fileprivate static func exposing(_ bug: PlantedBug?) -> QueueProfile {
+    fileprivate static func profileExposing(_ bug: PlantedBug?) -> QueueProfile {
         var profile = QueueProfile.plain
         if bug == .redeliveriesAreFree { profile.arguments["x-delivery-rate"] = .int64(8) }
         guard bug == .retryFreesSlot else { return profile }

@@ -14,7 +14,7 @@ extension MessageStamp {
 /// Checks that message groups correspond to header values, without knowing the hash function.
 struct KeyRecords {
     /// The keys that all messages of a group have in common.
-    private var common: [UInt32: Set<String>] = [:]
+    private var commonKeys: [UInt32: Set<String>] = [:]
     private var groups: [[String]: Set<UInt32>] = [:]
 
     /// Records a stored message, and returns whether its group fits the earlier ones.
@@ -24,9 +24,9 @@ struct KeyRecords {
         // A policy may have named either header.
         let keys = stamp.keys.prefix(grouping == .byPolicy ? 2 : 1).map(\.value)
         if keys.isEmpty || group == MessageGroup.keyless { return keys.isEmpty && group == MessageGroup.keyless }
-        common[group, default: Set(keys)].formIntersection(keys)
+        commonKeys[group, default: Set(keys)].formIntersection(keys)
         groups[keys, default: []].insert(group)
-        return common[group] != [] && groups[keys, default: []].count <= keys.count
+        return commonKeys[group] != [] && groups[keys, default: []].count <= keys.count
     }
 }
 

@@ -29,7 +29,7 @@ struct WorkQueueOperator: SimulationComponent {
             let model = queueChecker.models[queue.group]
         else { return }
         let operations = Operations(Access(process.broker.loop, Self.principal, vhost: "/"), within: .seconds(2))
-        let isStopped = model.work.pausedUntil > model.time + Self.longestTimedPause
+        let isPausedIndefinitely = model.work.pausedUntil > model.time + Self.longestTimedPause
         let isGroupParked = model.live.values.contains(where: \.holdsGroup)
         func pause(until end: WallTime) {
             operations.pause(queue: name, until: end) { if case .success = $0 { simulation.coverage.add(.queuePause) } }
@@ -40,13 +40,13 @@ struct WorkQueueOperator: SimulationComponent {
             }
         }
         guard !simulation.isDraining else {
-            if isStopped { pause(until: .zero) }
+            if isPausedIndefinitely { pause(until: .zero) }
             if isGroupParked { unpark(.purgeDeadLetters) }
             return
         }
         let profile = plan.profile(of: name)
         switch random.next(below: 20) {
-        case 0..<10 where isStopped: pause(until: .zero)
+        case 0..<10 where isPausedIndefinitely: pause(until: .zero)
         case 0: pause(until: QueueMachine.indefinitely)
         case 1: pause(until: WallTime(milliseconds: model.time + random.next(below: Self.longestTimedPause)))
         case 10..<13 where plant == nil: changePolicy(of: name, profile.grouping, process)
@@ -64,8 +64,8 @@ struct WorkQueueOperator: SimulationComponent {
         let policy = PolicyRecord(
             kind: .user, vhost: "/", name: name, pattern: "^\(name)$", scope: .queues,
             definition: TopologyArguments(fields))
-        let clears = fields.isEmpty || random.oneIn(4)
-        process.broker.propose(clears ? .deletePolicy(.user, vhost: "/", name: name) : .putPolicy(policy)) {
+        let clearsPolicy = fields.isEmpty || random.oneIn(4)
+        process.broker.propose(clearsPolicy ? .deletePolicy(.user, vhost: "/", name: name) : .putPolicy(policy)) {
             if case .success = $0 { simulation.coverage.add(.limitPolicy) }
         }
     }

@@ -40,12 +40,12 @@ final class BindingRounds: SimulationComponent {
         let second = BindingRounds.second
         let exchange = BindingRounds.exchange
         for name in [first, second] where topology.queue(name) == nil {
-            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true)))
+            channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true)))
         }
-        channel.ask(.queueBind(QueueBind(queue: first, exchange: exchange, routingKey: key))) { [self] _ in
+        channel.sendRequest(.queueBind(QueueBind(queue: first, exchange: exchange, routingKey: key))) { [self] _ in
             setBinding(true, key: key, on: channel) { [self] in
                 setBinding(false, key: key, on: channel) { [self] in
-                    channel.ask(.queueUnbind(QueueUnbind(queue: first, exchange: exchange, routingKey: key)))
+                    channel.sendRequest(.queueUnbind(QueueUnbind(queue: first, exchange: exchange, routingKey: key)))
                     channel.close { [self] in nextRound = .zero }
                 }
             }
@@ -60,11 +60,11 @@ final class BindingRounds: SimulationComponent {
             isBound
             ? .queueBind(QueueBind(queue: queue, exchange: exchange, routingKey: key))
             : .queueUnbind(QueueUnbind(queue: queue, exchange: exchange, routingKey: key))
-        let asked = now
-        let isolated = isBound ? isolateNode(otherThan: channel.process.node) : nil
-        channel.ask(method) { [self] _ in
-            let holds = isolated != nil || holdsEverywhere(asked: asked)
-            guard holds, let process = simulation.process(isolated ?? anyNode) else { return next() }
+        let requestedAt = now
+        let isolatedNode = isBound ? isolateNode(otherThan: channel.process.node) : nil
+        channel.sendRequest(method) { [self] _ in
+            let mustHold = isolatedNode != nil || holdsEverywhere(requestedAt: requestedAt)
+            guard mustHold, let process = simulation.process(isolatedNode ?? anyNode) else { return next() }
             process.loop(after: .zero) { [self] in
                 publish(key: key, through: process, expecting: isBound) {
                     if channel.isOpen { channel.process.loop(after: .zero, next) }
@@ -74,23 +74,23 @@ final class BindingRounds: SimulationComponent {
     }
 
     /// In some rounds, partitions a node for less or more than the rest of its metadata lease, and returns the node.
-    private func isolateNode(otherThan binder: NodeID) -> NodeID? {
+    private func isolateNode(otherThan bindingNode: NodeID) -> NodeID? {
         let isPlanted = plant == .boundBeforeFence || plant == .staleRouteConfirmed
         guard isPlanted || plant == nil && simulation.size == 5 && round % 8 == 3,
             hasFaults, simulation.isUndisturbed, now >= faults.pausedUntil,
             processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) }),
-            let node = pick(nodes.filter { $0 != binder })
+            let node = pick(nodes.filter { $0 != bindingNode })
         else { return nil }
         let hasLongLease = simulation.process(node).map { $0.shard.failureTimeout >= .seconds(1) } ?? false
-        let short: UInt64 = hasLongLease ? 1_000 : 270
-        faults.cutOff([node], for: .milliseconds(random.oneIn(2) ? short : 3_500))
+        let shortPartitionMilliseconds: UInt64 = hasLongLease ? 1_000 : 270
+        faults.cutOff([node], for: .milliseconds(random.oneIn(2) ? shortPartitionMilliseconds : 3_500))
         return node
     }
 
     /// Whether a reply that arrives now must hold on all nodes. It need not if a node was unreachable or slow.
-    private func holdsEverywhere(asked: Instant) -> Bool {
-        now - asked < BindingRounds.answerTimeout && simulation.isUndisturbed
-            && nodes.allSatisfy { a in nodes.allSatisfy { b in a >= b || network.isStable(a, b, since: asked) } }
+    private func holdsEverywhere(requestedAt: Instant) -> Bool {
+        now - requestedAt < BindingRounds.answerTimeout && simulation.isUndisturbed
+            && nodes.allSatisfy { a in nodes.allSatisfy { b in a >= b || network.isStable(a, b, since: requestedAt) } }
     }
 
     private func publish(
@@ -117,7 +117,7 @@ final class BindingRounds: SimulationComponent {
     /// Checks a confirmed message against the second queue's log. That queue's copy has the next message number.
     private func check(_ stamp: MessageStamp, in queue: GroupID, expecting isBound: Bool, through node: NodeID) {
         simulation.coverage.add(.publishAfterAnswer)
-        let isStored = queueChecker.models[queue]?.fates[stamp.message + 1] != nil
+        let isStored = queueChecker.models[queue]?.outcomes[stamp.message + 1] != nil
         guard isStored != isBound else { return }
         let event = isBound ? "missed \(queue) after bind-ok" : "reached \(queue) after unbind-ok"
         fail("answers hold", "message \(stamp.message), published through \(node), \(event)")

@@ -13,28 +13,28 @@ import Topology
 /// `QueueModel` has the invariants for the last two.
 enum FailingServices {
     private static let prefix = "service-"
-    private static let delay = prefix + "delay"
-    private static let full = prefix + "full"
-    private static let healthy = prefix + "healthy"
-    private static let events = prefix + "events"
-    private static let tasks = prefix + "tasks"
+    private static let delayQueue = prefix + "delay"
+    private static let fullQueue = prefix + "full"
+    private static let healthyQueue = prefix + "healthy"
+    private static let eventsQueue = prefix + "events"
+    private static let tasksQueue = prefix + "tasks"
     /// The size of a batch, which exceeds the dead-letter window. Its last message is the healthy or the poison one.
-    private static let burst = UInt64(RetryCycle.deadLetterWindow) + 2
+    private static let batchSize = UInt64(RetryCycle.deadLetterWindow) + 2
 
     private static let arguments: KeyValuePairs<String, FieldTable> = [
-        full: ["x-max-length": .int64(2), "x-overflow": "reject-publish", "x-delivery-limit": .int64(-1)],
-        healthy: ["x-delivery-limit": .int64(-1)],
-        events: ["x-queue-type": "quorum"],
-        tasks: ["x-queue-type": "quorum", "x-delivery-limit": .int64(2)],
-        delay: ["x-message-ttl": .int64(20), "x-dead-letter-exchange": ""],
+        fullQueue: ["x-max-length": .int64(2), "x-overflow": "reject-publish", "x-delivery-limit": .int64(-1)],
+        healthyQueue: ["x-delivery-limit": .int64(-1)],
+        eventsQueue: ["x-queue-type": "quorum"],
+        tasksQueue: ["x-queue-type": "quorum", "x-delivery-limit": .int64(2)],
+        delayQueue: ["x-message-ttl": .int64(20), "x-dead-letter-exchange": ""],
     ]
 
-    static let deadLetterTargets = [full, healthy]
+    static let deadLetterTargets = [fullQueue, healthyQueue]
 
     static func contains(_ queue: String) -> Bool { queue.hasPrefix(prefix) }
 
     /// The queue to which the delay queue dead-letters a message.
-    static func target(of stamp: MessageStamp) -> String { stamp.number == burst ? healthy : full }
+    static func target(of stamp: MessageStamp) -> String { stamp.number == batchSize ? healthyQueue : fullQueue }
 
     /// Declares the queues, or runs one of the applications, through any node.
     static func nextStep(_ simulation: Simulation) {
@@ -42,42 +42,44 @@ enum FailingServices {
         process.loop(after: .zero) { [unowned simulation, unowned process] in
             guard !simulation.isDraining, let channel = process.clients.openChannel() else { return }
             let topology = process.shard.topology
-            let name = [delay, events, tasks, tasks][Int(simulation.random.next(below: 4))]
-            guard let queue = topology.queue(name), !topology.bindings(destination: .queue(delay), vhost: "/").isEmpty
+            let name = [delayQueue, eventsQueue, tasksQueue, tasksQueue][Int(simulation.random.next(below: 4))]
+            guard let queue = topology.queue(name),
+                !topology.bindings(destination: .queue(delayQueue), vhost: "/").isEmpty
             else { return declare(channel) }
-            if simulation.queueChecker.models[queue.group]?.unconsumedCount ?? 0 < (name == delay ? 60 : 1) {
+            if simulation.queueChecker.models[queue.group]?.unconsumedCount ?? 0 < (name == delayQueue ? 60 : 1) {
                 publish(to: queue, channel, simulation.queueChecker)
             }
-            if name == delay { channel.close {} } else { consume(name, channel, simulation) }
+            if name == delayQueue { channel.close {} } else { consume(name, channel, simulation) }
         }
     }
 
     /// Describes a dead letter that waits although its own target is not full.
     static func delayedDeadLetter(_ simulation: Simulation) -> String? {
-        guard let queue = simulation.topology.queue(delay),
+        guard let queue = simulation.topology.queue(delayQueue),
             let model = simulation.queueChecker.models[queue.group], model.behaviour.backsOffInOrder
         else { return nil }
-        let waiting = model.live.values.filter { $0.stamp.number == burst && $0.death != nil }.map(\.stamp.message)
-        if waiting.isEmpty {
+        let stuckMessages = model.live.values.filter { $0.stamp.number == batchSize && $0.death != nil }.map(
+            \.stamp.message)
+        if stuckMessages.isEmpty {
             simulation.coverage.add(.blockedDeadLetter, UInt64(model.machine.contents.blockedLetters.count))
         }
-        return waiting.min().map { "message \($0) is still in \(queue.group), which holds \(model.description)" }
+        return stuckMessages.min().map { "message \($0) is still in \(queue.group), which holds \(model.description)" }
     }
 
     private static func declare(_ channel: SimulatedChannel) {
         for (name, arguments) in arguments {
-            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
+            channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         }
-        channel.ask(.queueBind(QueueBind(queue: delay, exchange: "amq.fanout", routingKey: "")))
+        channel.sendRequest(.queueBind(QueueBind(queue: delayQueue, exchange: "amq.fanout", routingKey: "")))
         channel.close {}
     }
 
     private static func publish(to queue: QueueRecord, _ channel: SimulatedChannel, _ checker: QueueChecker) {
         let publisher = checker.newPublisher(of: queue.group)
-        for number in 1...burst {
+        for number in 1...batchSize {
             let publish =
-                queue.name == delay
-                ? BasicPublish(exchange: "amq.fanout", routingKey: number == burst ? healthy : full)
+                queue.name == delayQueue
+                ? BasicPublish(exchange: "amq.fanout", routingKey: number == batchSize ? healthyQueue : fullQueue)
                 : BasicPublish(routingKey: queue.name)
             channel.publish(publish, checker.newMessage(publisher, PublishOptions()))
         }
@@ -88,10 +90,10 @@ enum FailingServices {
             guard case .basicDeliver(let delivery) = incoming.method, let stamp = MessageStamp(incoming.body)
             else { return }
             let failures = incoming.headers?["x-delivery-count"]?.integer ?? 0
-            if queue == tasks && stamp.number == burst {
+            if queue == tasksQueue && stamp.number == batchSize {
                 if failures > 0 { simulation.coverage.add(.poisonMessage) }
                 channel.close {}
-            } else if queue == events && stamp.number == 1 && failures <= 10 {
+            } else if queue == eventsQueue && stamp.number == 1 && failures <= 10 {
                 if failures == 10 { simulation.coverage.add(.backOff) }
                 channel.send(.basicNack(BasicNack(deliveryTag: delivery.deliveryTag, multiple: false, requeue: true)))
             } else {
@@ -100,8 +102,8 @@ enum FailingServices {
                 }
             }
         }
-        channel.ask(.basicQos(BasicQos(prefetchCount: queue == events ? 1 : UInt16(burst))))
-        channel.ask(.basicConsume(BasicConsume(queue: queue, consumerTag: queue)))
+        channel.sendRequest(.basicQos(BasicQos(prefetchCount: queue == eventsQueue ? 1 : UInt16(batchSize))))
+        channel.sendRequest(.basicConsume(BasicConsume(queue: queue, consumerTag: queue)))
         channel.process.loop(after: .milliseconds(500)) { [weak channel] in channel?.close {} }
     }
 }

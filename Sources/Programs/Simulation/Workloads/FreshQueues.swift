@@ -25,20 +25,20 @@ final class FreshQueues {
             guard let channel = process.clients.openChannel() else { return }
             switch simulation.random.next(below: 10) {
             case 0..<3 where names.count < FreshQueues.limit: declare(channel, process)
-            case 3..<5 where !names.isEmpty: delete(anyName, channel)
+            case 3..<5 where !names.isEmpty: delete(randomName, channel)
             default:
                 guard !names.isEmpty else { return channel.close {} }
-                publish(to: anyName, channel)
+                publish(to: randomName, channel)
             }
         }
     }
 
-    private var anyName: String { simulation.random.pick(from: names) }
+    private var randomName: String { simulation.random.pick(from: names) }
 
     private func declare(_ channel: SimulatedChannel, _ process: SimulatedProcess) {
         number += 1
         let name = "\(FreshQueues.prefix)\(number)"
-        channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { [unowned self] _ in
+        channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true))) { [unowned self] _ in
             guard simulation.random.oneIn(3) else { return bind(name, channel) }
             // Nodes that are cut off meanwhile will still know the deleted queue under this name.
             process.loop(after: simulation.randomTime(.milliseconds(1), .seconds(1))) { [unowned self] in
@@ -51,15 +51,16 @@ final class FreshQueues {
         guard let old = simulation.topology.queue(name)?.group else { return }
         simulation.trace.log("\(name), \(old), is to be replaced")
         simulation.queueChecker.deleted(old)
-        channel.ask(.queueDelete(QueueDelete(queue: name)))
-        channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { [unowned self] _ in
+        channel.sendRequest(.queueDelete(QueueDelete(queue: name)))
+        channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true))) { [unowned self] _ in
             simulation.coverage.add(.replacedQueue)
             bind(name, channel)
         }
     }
 
     private func bind(_ name: String, _ channel: SimulatedChannel) {
-        channel.ask(.queueBind(QueueBind(queue: name, exchange: "amq.direct", routingKey: name))) { [unowned self] _ in
+        channel.sendRequest(.queueBind(QueueBind(queue: name, exchange: "amq.direct", routingKey: name))) {
+            [unowned self] _ in
             names.append(name)
             channel.close {}
         }
@@ -70,13 +71,13 @@ final class FreshQueues {
         // The queue may have been deleted by a client that never got the answer.
         guard let group = checker.topology.queue(name)?.group else { return channel.close {} }
         simulation.coverage.add(.freshPublish)
-        if simulation.random.oneIn(3) { channel.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) }
+        if simulation.random.oneIn(3) { channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, passive: true))) }
         let client = SimulatedAMQPClient(channel)
         client.onEvent = { [unowned client] event in
             switch event {
             case .returned: checker.returned(of: group)
             case .closed(let reason, let text) where reason != .unavailable:
-                checker.expectGone(group, "a publisher of \(name) lost its channel: \(text)")
+                checker.failUnlessDeleted(group, "a publisher of \(name) lost its channel: \(text)")
             case .answered(let messages, let isStored):
                 if isStored { for message in messages { checker.confirmed(message) } }
                 guard client.unconfirmed.isEmpty else { return }
@@ -100,8 +101,8 @@ final class FreshQueues {
         let checker = simulation.queueChecker
         guard let group = checker.topology.queue(name)?.group else { return channel.close {} }
         // Until all nodes can seal a queue, `if-empty` is checked against possibly stale counts.
-        let knowSeals = simulation.processes.allSatisfy { $0.shard.topology.isEnabled(.orderedQueueCommands) }
-        let isConditional = !simulation.random.oneIn(3) && knowSeals
+        let allSupportSealing = simulation.processes.allSatisfy { $0.shard.topology.isEnabled(.orderedQueueCommands) }
+        let isConditional = !simulation.random.oneIn(3) && allSupportSealing
         simulation.trace.log("\(name), \(group), is to be deleted" + (isConditional ? " if it is empty" : ""))
         if isConditional {
             checker.beginDeletion(of: group)
@@ -113,10 +114,10 @@ final class FreshQueues {
             if case .channelClose(let close) = incoming.method, close.replyCode == ReplyCode.preconditionFailed.rawValue
             {
                 self.simulation.trace.log("\(name) is kept: \(close.replyText)")
-                checker.keptFromDeletion(group)
+                checker.recordDeletionRefused(group)
             }
         }
-        channel.ask(.queueDelete(QueueDelete(queue: name, ifEmpty: isConditional))) { [unowned self] _ in
+        channel.sendRequest(.queueDelete(QueueDelete(queue: name, ifEmpty: isConditional))) { [unowned self] _ in
             names.removeAll { $0 == name }
             simulation.trace.log("\(name) is deleted")
             checker.checkGone(group, name)

@@ -21,11 +21,11 @@ final class LeasedQueues {
             guard let channel = process.clients.openChannel() else { return }
             let name = "\(LeasedQueues.prefix)\(number)"
             let arguments: FieldTable = number == 0 ? [:] : ["x-expires": .int64(Int64(number) * 100)]
-            channel.ask(
+            channel.sendRequest(
                 .queueDeclare(QueueDeclare(queue: name, durable: true, autoDelete: number == 0, arguments: arguments)))
-            channel.ask(.basicConsume(BasicConsume(queue: name, consumerTag: name))) { [self] _ in
+            channel.sendRequest(.basicConsume(BasicConsume(queue: name, consumerTag: name))) { [self] _ in
                 process.loop(after: simulation.randomTime(.milliseconds(1), .milliseconds(300))) {
-                    channel.ask(.basicCancel(BasicCancel(consumerTag: name))) { _ in channel.close {} }
+                    channel.sendRequest(.basicCancel(BasicCancel(consumerTag: name))) { _ in channel.close {} }
                 }
             }
         }

@@ -24,7 +24,7 @@ final class MetadataRounds: SimulationComponent {
     unowned let simulation: Simulation
     private var number = 1
     /// Earlier virtual hosts that may still exist.
-    private var leftovers: [String] = []
+    private var leftoverVhosts: [String] = []
     private var state = State()
     private var change: Change?
 
@@ -33,7 +33,7 @@ final class MetadataRounds: SimulationComponent {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    private var host: String { "round-\(number)" }
+    private var vhostName: String { "round-\(number)" }
 
     /// Requests the next change, unless the last one is still pending.
     func nextStep() {
@@ -48,7 +48,7 @@ final class MetadataRounds: SimulationComponent {
             let process = simulation.process(anyNode), process.isAnnounced,
             process.busyUntil <= now, process.shard.topologyLeader != nil
         else { return }
-        let (command, next) = step()
+        let (command, next) = nextChange()
         let counter = process.propose(command)
         let request = TopologyRequestID(node: process.node, incarnation: process.shard.incarnation, counter: counter)
         change = Change(request: request, next: next, since: now)
@@ -56,22 +56,22 @@ final class MetadataRounds: SimulationComponent {
 
     /// Continues with a new virtual host, because the outcome of the last change is unknown.
     func restart() {
-        leftovers.append(host)
+        leftoverVhosts.append(vhostName)
         number += 1
         state = State()
         change = nil
     }
 
-    private func step() -> (TopologyCommand, State) {
-        if let leftover = leftovers.popLast() { return (.deleteVirtualHost(leftover), state) }
+    private func nextChange() -> (TopologyCommand, State) {
+        if let leftover = leftoverVhosts.popLast() { return (.deleteVirtualHost(leftover), state) }
         var next = state
         guard state.hasHost else {
             next.hasHost = true
-            return (.putVirtualHost(VirtualHostRecord(name: host)), next)
+            return (.putVirtualHost(VirtualHostRecord(name: vhostName)), next)
         }
         switch random.next(below: 8) {
         case 0:
-            return (.deleteVirtualHost(host), State())
+            return (.deleteVirtualHost(vhostName), State())
         case 1...3 where !state.hasQueue:
             next.hasQueue = true
             return (.declareQueue(declaration), next)
@@ -80,9 +80,9 @@ final class MetadataRounds: SimulationComponent {
             return (state.isBound ? .unbind(binding) : .bind(binding), next)
         default:
             next.limit = state.limit == nil || random.oneIn(2) ? (state.limit ?? 0) + 1 : nil
-            guard let limit = next.limit else { return (.deletePolicy(.user, vhost: host, name: "limit"), next) }
+            guard let limit = next.limit else { return (.deletePolicy(.user, vhost: vhostName, name: "limit"), next) }
             let policy = PolicyRecord(
-                kind: .user, vhost: host, name: "limit", pattern: ".*", scope: .queues,
+                kind: .user, vhost: vhostName, name: "limit", pattern: ".*", scope: .queues,
                 definition: ["max-length": .int(limit)])
             return (.putPolicy(policy), next)
         }
@@ -91,12 +91,12 @@ final class MetadataRounds: SimulationComponent {
     private var declaration: QueueDeclaration {
         let members = Array(nodes.prefix(3))
         return QueueDeclaration(
-            vhost: host, name: "kept", durable: true, autoDelete: false,
+            vhost: vhostName, name: "kept", durable: true, autoDelete: false,
             placement: .quorum(members: members, preferredLeader: members[0]))
     }
 
     private var binding: Binding {
-        Binding(vhost: host, source: "amq.direct", destination: .queue("kept"), routingKey: "key")
+        Binding(vhost: vhostName, source: "amq.direct", destination: .queue("kept"), routingKey: "key")
     }
 
     /// Handles the first application of a request on any node.
@@ -117,12 +117,12 @@ final class MetadataRounds: SimulationComponent {
 
     /// Describes how the metadata differs from the last applied change; nil if it matches.
     func difference(in topology: Topology) -> String? {
-        var found = State(hasHost: topology.virtualHost(host) != nil)
-        found.hasQueue = topology.queue("kept", vhost: host) != nil
-        found.isBound = !topology.bindings(source: "amq.direct", vhost: host).isEmpty
-        if case .int(let limit)? = topology.policies(.user, vhost: host).first?.definition["max-length"] {
-            found.limit = limit
+        var actual = State(hasHost: topology.virtualHost(vhostName) != nil)
+        actual.hasQueue = topology.queue("kept", vhost: vhostName) != nil
+        actual.isBound = !topology.bindings(source: "amq.direct", vhost: vhostName).isEmpty
+        if case .int(let limit)? = topology.policies(.user, vhost: vhostName).first?.definition["max-length"] {
+            actual.limit = limit
         }
-        return found == state ? nil : "requested \(state), but found \(found)"
+        return actual == state ? nil : "requested \(state), but found \(actual)"
     }
 }

@@ -13,10 +13,10 @@ final class PolicyRounds: SimulationComponent {
 
     unowned let simulation: Simulation
     /// Whether the policy is set; nil if that is unknown.
-    private var isSet: Bool?
+    private var isPolicySet: Bool?
     private var changingSince: Instant?
     /// The messages that were rejected under the policy, and whose outcome is not known yet.
-    private var rejected: [(message: UInt64, at: Instant)] = []
+    private var rejectedMessages: [(message: UInt64, at: Instant)] = []
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
@@ -26,29 +26,29 @@ final class PolicyRounds: SimulationComponent {
         guard changingSince == nil, let process = simulation.process(anyNode),
             let queue = checker.topology.queue(PolicyRounds.queue)
         else { return }
-        for (message, _) in rejected {
-            if case .discarded?? = checker.models[queue.group]?.fates[message] {
+        for (message, _) in rejectedMessages {
+            if case .discarded?? = checker.models[queue.group]?.outcomes[message] {
                 return fail(
                     "policies", "message \(message) was rejected under a policy, but was not dead-lettered")
             }
         }
         // A message without an outcome was requeued when its channel closed.
-        rejected.removeAll { message, at in
+        rejectedMessages.removeAll { message, at in
             checker.hasDied(message, in: queue.group) || now - at >= PolicyRounds.timeout
         }
         process.loop(after: .zero) { [self] in
-            if isSet == true && !random.oneIn(4) {
+            if isPolicySet == true && !random.oneIn(4) {
                 reject(queue, process)
-            } else if rejected.isEmpty {
-                change(queue, process)
+            } else if rejectedMessages.isEmpty {
+                togglePolicy(queue, process)
             }
         }
     }
 
-    private func change(_ queue: QueueRecord, _ process: SimulatedProcess) {
+    private func togglePolicy(_ queue: QueueRecord, _ process: SimulatedProcess) {
         changingSince = now
-        let next = !(isSet ?? false)
-        isSet = nil
+        let next = !(isPolicySet ?? false)
+        isPolicySet = nil
         let policy = PolicyRecord(
             kind: .user, vhost: "/", name: "letters", pattern: "^\(PolicyRounds.queue)$", scope: .queues,
             definition: ["dead-letter-exchange": .string(QueueProfile.deadLetters)])
@@ -57,7 +57,7 @@ final class PolicyRounds: SimulationComponent {
             changingSince = nil
             // Unreachable nodes learn of the change later.
             guard case .success = result, simulation.isUndisturbed else { return }
-            isSet = next
+            isPolicySet = next
             simulation.coverage.add(.policyChange)
         }
     }
@@ -68,10 +68,10 @@ final class PolicyRounds: SimulationComponent {
         guard let channel = process.clients.openChannel() else { return }
         let stamp = checker.newMessage(checker.newPublisher(of: queue.group), PublishOptions())
         channel.publish(BasicPublish(routingKey: queue.name), stamp)
-        channel.ask(.basicGet(BasicGet(queue: queue.name))) { [self] incoming in
+        channel.sendRequest(.basicGet(BasicGet(queue: queue.name))) { [self] incoming in
             if case .basicGetOk(let get) = incoming.method, let stamp = MessageStamp(incoming.body) {
-                if isSet == true { rejected.append((stamp.message, now)) }
-                channel.send(.basicReject(BasicReject(deliveryTag: get.deliveryTag, requeue: isSet != true)))
+                if isPolicySet == true { rejectedMessages.append((stamp.message, now)) }
+                channel.send(.basicReject(BasicReject(deliveryTag: get.deliveryTag, requeue: isPolicySet != true)))
             }
             channel.close {}
         }

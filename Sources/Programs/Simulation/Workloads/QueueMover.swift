@@ -12,7 +12,7 @@ final class QueueMover {
     private var simulation: Simulation { pool.simulation }
     private var checker: QueueChecker { simulation.queueChecker }
 
-    private var waiting: [(tag: UInt64, message: UInt64)] = []
+    private var pendingDeliveries: [(tag: UInt64, message: UInt64)] = []
     private var isCommitting = false
     /// The messages of the last transaction.
     private var copies: [UInt64] = []
@@ -23,13 +23,13 @@ final class QueueMover {
         self.target = target
         publisher = pool.simulation.queueChecker.newPublisher(of: target.group)
         channel.onMethod = { [unowned self] in handle($0, source) }
-        channel.ask(.txSelect(TxSelect()))
-        channel.ask(.basicQos(BasicQos(prefetchCount: 16)))
-        channel.ask(.basicConsume(BasicConsume(queue: source.name, consumerTag: "mover")))
+        channel.sendRequest(.txSelect(TxSelect()))
+        channel.sendRequest(.basicQos(BasicQos(prefetchCount: 16)))
+        channel.sendRequest(.basicConsume(BasicConsume(queue: source.name, consumerTag: "mover")))
     }
 
     var isOpen: Bool { channel.isOpen }
-    var isSettled: Bool { channel.isSettled && waiting.isEmpty }
+    var isSettled: Bool { channel.isSettled && pendingDeliveries.isEmpty }
 
     private func handle(_ incoming: ReceivedMethod, _ source: QueueRecord) {
         switch incoming.method {
@@ -40,15 +40,15 @@ final class QueueMover {
             guard let stamp = MessageStamp(incoming.body),
                 let message = checker.message(stamp, in: source.group, getsDeadLetters: false)
             else { return }
-            waiting.append((deliver.deliveryTag, message))
+            pendingDeliveries.append((deliver.deliveryTag, message))
             let wait = Interval(nanoseconds: pool.random.next(below: 20_000_000))
             pool.process.loop(after: wait) { [weak self] in self?.move() }
-        case .basicCancel: checker.expectGone(source.group, "the mover of \(source.name) was cancelled")
+        case .basicCancel: checker.failUnlessDeleted(source.group, "the mover of \(source.name) was cancelled")
         case .channelClose(let close):
             pool.forget(self)
             if close.replyText.contains("partial tx") { return checkFailedCommit(close.replyText, source) }
             guard close.replyCode != ReplyCode.internalError.rawValue else { return }
-            checker.expectGone(source.group, "a mover's channel was closed: \(close.replyText)")
+            checker.failUnlessDeleted(source.group, "a mover's channel was closed: \(close.replyText)")
         default: break
         }
     }
@@ -62,26 +62,30 @@ final class QueueMover {
 
     /// Moves some waiting messages in one transaction, which is sometimes rolled back.
     private func move() {
-        guard channel.isOpen, !isCommitting, !waiting.isEmpty else { return }
+        guard channel.isOpen, !isCommitting, !pendingDeliveries.isEmpty else { return }
         isCommitting = true
-        let count = min(waiting.count, Int(1 + pool.random.next(below: 4)))
+        let count = min(pendingDeliveries.count, Int(1 + pool.random.next(below: 4)))
         let isRollback = !simulation.isDraining && pool.random.oneIn(8)
         copies = []
-        for (tag, message) in waiting.prefix(count) {
+        for (tag, message) in pendingDeliveries.prefix(count) {
             let stamp = checker.newMessage(publisher, PublishOptions())
             copies.append(stamp.message)
-            if isRollback { checker.withdrawn(stamp.message) } else { checker.copied(message, as: stamp.message) }
+            if isRollback {
+                checker.recordRolledBack(stamp.message)
+            } else {
+                checker.copied(message, as: stamp.message)
+            }
             channel.publish(BasicPublish(routingKey: target.name), stamp)
             channel.send(.basicAck(BasicAck(deliveryTag: tag)))
         }
         guard !isRollback else {
-            return channel.ask(.txRollback(TxRollback())) { [unowned self] _ in
+            return channel.sendRequest(.txRollback(TxRollback())) { [unowned self] _ in
                 isCommitting = false
                 move()
             }
         }
-        waiting.removeFirst(count)
-        channel.ask(.txCommit(TxCommit())) { [unowned self] _ in
+        pendingDeliveries.removeFirst(count)
+        channel.sendRequest(.txCommit(TxCommit())) { [unowned self] _ in
             isCommitting = false
             for copy in copies { checker.confirmed(copy) }
             simulation.coverage.add(.transaction)

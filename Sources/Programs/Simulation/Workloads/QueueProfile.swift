@@ -31,7 +31,7 @@ struct QueueProfile {
         self = QueueProfile.plain
         if random.oneIn(4) { return }
         var fields: [(String, FieldValue)] = []
-        func number(_ name: String, oneIn chance: UInt64, upTo bits: UInt64) {
+        func addRandomNumber(_ name: String, oneIn chance: UInt64, upTo bits: UInt64) {
             if random.oneIn(chance) {
                 fields.append((name, .int64(Int64(1 + random.next(below: 2 << random.next(below: bits))))))
             }
@@ -41,22 +41,22 @@ struct QueueProfile {
         case 0: fields.append(("x-queue-type", .string("quorum")))
         case 1:
             fields.append(("x-queue-type", .string("classic")))
-            number("x-max-priority", oneIn: 2, upTo: 6)
+            addRandomNumber("x-max-priority", oneIn: 2, upTo: 6)
         default: break
         }
         // One queue in three keeps the default delivery limit.
         if !random.oneIn(3) { fields.append(("x-delivery-limit", .int64(Int64(random.next(below: 6)) - 1))) }
-        number("x-message-ttl", oneIn: 2, upTo: 13)
-        number("x-max-length", oneIn: 3, upTo: 8)
-        number("x-max-length-bytes", oneIn: 4, upTo: 14)
+        addRandomNumber("x-message-ttl", oneIn: 2, upTo: 13)
+        addRandomNumber("x-max-length", oneIn: 3, upTo: 8)
+        addRandomNumber("x-max-length-bytes", oneIn: 4, upTo: 14)
         let overflow = ["drop-head", "reject-publish", "reject-publish-dlx"]
         fields.append(("x-overflow", .string(overflow[Int(random.next(below: 3))])))
         if random.oneIn(3) { fields.append(("x-single-active-consumer", .bool(true))) }
         if random.oneIn(3) {
             let types = ["all", "failed", "returned"]
             fields.append(("x-delayed-retry-type", .string(types[Int(random.next(below: 3))])))
-            number("x-delayed-retry-min", oneIn: 1, upTo: 9)
-            number("x-delayed-retry-max", oneIn: 2, upTo: 10)
+            addRandomNumber("x-delayed-retry-min", oneIn: 1, upTo: 9)
+            addRandomNumber("x-delayed-retry-max", oneIn: 2, upTo: 10)
         }
         arguments = FieldTable(fields.map { FieldTable.Field($0.0, $0.1) })
         publishers = PublisherProfile(&random)

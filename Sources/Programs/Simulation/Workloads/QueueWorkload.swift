@@ -18,7 +18,7 @@ final class QueueWorkload: CustomStringConvertible {
     /// Called when the node dies, with the number of publishes that it never answered.
     var onNodeDeath: (_ unconfirmed: Int) -> Void = { _ in }
 
-    private static let window = 64
+    private static let confirmWindow = 64
 
     init(_ pool: ClientPool, _ client: any SimulatedClient, _ queue: QueueRecord) {
         self.pool = pool
@@ -42,8 +42,8 @@ final class QueueWorkload: CustomStringConvertible {
     func operate() {
         // Only AMQP 0-9-1 has gets, purges and a prefetch limit for a whole channel.
         switch (pool.random.next(below: 1_000), client as? SimulatedAMQPClient) {
-        case (600..<790, _) where isSource: publish()
-        case (600..<700, _): if attached.count < 2 { consume() } else { publish() }
+        case (600..<790, _) where isMoverSource: publish()
+        case (600..<700, _): if activeConsumers.count < 2 { consume() } else { publish() }
         case (700..<760, let amqp?) where !hasSingleActiveConsumer: get(amqp)
         case (760..<775, _): cancel()
         case (775..<790, let amqp?): setPrefetch(amqp)
@@ -54,13 +54,13 @@ final class QueueWorkload: CustomStringConvertible {
     }
 
     /// Whether a `QueueMover` consumes from the queue.
-    private var isSource: Bool { simulation.plan.isMoved(queue.name) }
+    private var isMoverSource: Bool { simulation.plan.isMoved(queue.name) }
     /// Whether the queue has a single active consumer, which rules out gets.
     private var hasSingleActiveConsumer: Bool { profile.arguments["x-single-active-consumer"] == .bool(true) }
-    private var attached: [SimulatedConsumer] { consumers.filter { !$0.isCancelled } }
+    private var activeConsumers: [SimulatedConsumer] { consumers.filter { !$0.isCancelled } }
 
     private func publish() {
-        guard client.unconfirmed.count < QueueWorkload.window, hasRoom(queue.name) else { return }
+        guard client.unconfirmed.count < QueueWorkload.confirmWindow, hasRoom(queue.name) else { return }
         for index in 0..<1 + pool.random.next(below: 3) {
             if index > 0 { simulation.countOperation() }
             publishOne()
@@ -75,8 +75,8 @@ final class QueueWorkload: CustomStringConvertible {
 
     func publishOne() {
         let options = profile.publishers.options(&pool.random)
-        let second = queue.name == "q1" && pool.isPairBound && pool.random.oneIn(4) && hasRoom("q2")
-        let others = second ? [simulation.topology.queue("q2")?.group].compactMap(\.self) : []
+        let publishesToBoth = queue.name == "q1" && pool.isPairBound && pool.random.oneIn(4) && hasRoom("q2")
+        let others = publishesToBoth ? [simulation.topology.queue("q2")?.group].compactMap(\.self) : []
         let stamp = simulation.queueChecker.newMessage(publisher, options, andTo: others)
         var message = OutgoingMessage(stamp, exchange: others.isEmpty ? "" : ClientPool.pair, routingKey: queue.name)
         message.options = options
@@ -109,7 +109,7 @@ final class QueueWorkload: CustomStringConvertible {
     }
 
     private func cancel() {
-        guard let consumer = attached.last else { return }
+        guard let consumer = activeConsumers.last else { return }
         consumer.isCancelled = true
         client.unsubscribe(consumer)
     }
@@ -120,7 +120,7 @@ final class QueueWorkload: CustomStringConvertible {
         amqp.setChannelPrefetch(prefetch)
     }
 
-    func drain() { if attached.isEmpty { consume() } }
+    func drain() { if activeConsumers.isEmpty { consume() } }
 
     // MARK: Events
 
@@ -153,11 +153,11 @@ final class QueueWorkload: CustomStringConvertible {
         case .cancelled(let tag):
             consumers.first { $0.tag == tag }?.isCancelled = true
             if profile.isExclusive { return }
-            simulation.queueChecker.expectGone(queue.group, "a consumer of \(queue.name) was cancelled")
+            simulation.queueChecker.failUnlessDeleted(queue.group, "a consumer of \(queue.name) was cancelled")
         case .closed(let reason, let text):
             if reason != .unavailable && reason != .messageRefused && !(profile.isExclusive && reason == .accessRefused)
             {
-                simulation.queueChecker.expectGone(queue.group, "a channel was closed: \(text)")
+                simulation.queueChecker.failUnlessDeleted(queue.group, "a channel was closed: \(text)")
             }
             end()
         }
@@ -169,10 +169,11 @@ final class QueueWorkload: CustomStringConvertible {
         guard !consumer.isAutoAck else { return }
         deliveries.append((delivery.tag, consumer, message))
         // A single active consumer is exempt: after its node was unreachable, it may hold revoked deliveries too.
-        let held = deliveries.count { $0.consumer === consumer }
-        if !consumer.tag.isEmpty && !hasSingleActiveConsumer && held > consumer.prefetch {
+        let unsettledCount = deliveries.count { $0.consumer === consumer }
+        if !consumer.tag.isEmpty && !hasSingleActiveConsumer && unsettledCount > consumer.prefetch {
             simulation.fail(
-                "credit", "\(consumer.tag) of \(queue.name) holds \(held), its prefetch limit is \(consumer.prefetch)")
+                "credit",
+                "\(consumer.tag) of \(queue.name) holds \(unsettledCount), its prefetch limit is \(consumer.prefetch)")
         }
         settleLater(delivery.tag)
     }

@@ -34,7 +34,7 @@ final class ReplacedQueues: SimulationComponent {
 
     private func declare(_ name: String, through node: NodeID, then next: @escaping () -> Void) {
         withChannel(of: node) { channel in
-            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { _ in
+            channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true))) { _ in
                 channel.close {}
                 next()
             }
@@ -72,7 +72,7 @@ final class ReplacedQueues: SimulationComponent {
         client.onEvent = { [self, unowned channel] event in
             guard case .answered(_, let isStored) = event else { return }
             if isStored && checker.topology.queue(group: group) != nil
-                && checker.models[group]?.fates[stamp.message] == nil
+                && checker.models[group]?.outcomes[stamp.message] == nil
             {
                 fail(
                     "declarations hold",

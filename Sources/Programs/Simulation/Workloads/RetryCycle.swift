@@ -12,7 +12,7 @@ enum RetryCycle {
     private static let retry = "retry"
     private static let limit: Int64 = 3
     /// The number of messages that the worker rejects at once. It exceeds both limits plus the dead letters in flight.
-    private static let burst = 32
+    private static let batchSize = 32
     /// The most dead letters that a queue has in flight in seeds with a cycle. They do not count towards its length
     /// limit, so the default would hide a deadlock.
     static let deadLetterWindow: UInt32 = 8
@@ -28,7 +28,7 @@ enum RetryCycle {
             guard !simulation.isDraining, let channel = process.clients.openChannel() else { return }
             let topology = process.shard.topology
             if let queue = topology.queue(work), topology.queue(retry) != nil {
-                fail(at: queue, channel, simulation.queueChecker)
+                rejectBatch(at: queue, channel, simulation.queueChecker)
             } else {
                 declare(retry, target: work, lifetime: 20, channel)
                 declare(work, target: retry, lifetime: nil, channel)
@@ -44,15 +44,15 @@ enum RetryCycle {
         arguments["x-dead-letter-exchange"] = .string("")
         arguments["x-dead-letter-routing-key"] = .string(target)
         if let lifetime { arguments["x-message-ttl"] = .int64(lifetime) }
-        channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
+        channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
     }
 
     /// Alternates publishes and gets, to stay within the length limit, and then rejects all the messages.
-    private static func fail(at queue: QueueRecord, _ channel: SimulatedChannel, _ checker: QueueChecker) {
+    private static func rejectBatch(at queue: QueueRecord, _ channel: SimulatedChannel, _ checker: QueueChecker) {
         let publisher = checker.newPublisher(of: queue.group)
-        for _ in 0..<burst {
+        for _ in 0..<batchSize {
             channel.publish(BasicPublish(routingKey: work), checker.newMessage(publisher, PublishOptions()))
-            channel.ask(.basicGet(BasicGet(queue: work)))
+            channel.sendRequest(.basicGet(BasicGet(queue: work)))
         }
         channel.send(.basicNack(BasicNack(deliveryTag: 0, multiple: true, requeue: false)))
         channel.close {}
@@ -60,6 +60,6 @@ enum RetryCycle {
 }
 
 extension Simulation {
-    /// The mean time between two turns of the `RetryCycle`; nil in seeds without one.
+    /// The mean time between two steps of the `RetryCycle`; nil in seeds without one.
     var retryCycle: Interval? { plant == nil || plant == .refusedLetterSettled ? plan.policies : nil }
 }

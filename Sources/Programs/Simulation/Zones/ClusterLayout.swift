@@ -37,24 +37,26 @@ extension FaultPlan {
     /// Adapts the plan to `--nodes` and `--zones`. A separate generator leaves the seed's other draws unchanged.
     mutating func drawLayout(_ options: SimulationOptions) {
         var random = SeededRandom(seed: options.seed ^ 0x20E5_5EED)
-        func between(_ low: UInt64, _ high: UInt64) -> Interval { .milliseconds(low + random.next(below: high - low)) }
+        func randomInterval(_ low: UInt64, _ high: UInt64) -> Interval {
+            .milliseconds(low + random.next(below: high - low))
+        }
         let sizes = options.nodes ?? 5...9
         let size = sizes.lowerBound + Int(random.next(below: UInt64(sizes.count)))
         choose(nodes: size, zones: options.zones ?? random.pick(0, 2, 3, 3, 3, 3, 4, 5))
         hasSmallGroups = true
         hasLargeGroups = random.oneIn(3)
-        move = size > 3 && random.oneIn(3) ? between(500, 8_000) : nil
+        move = size > 3 && random.oneIn(3) ? randomInterval(500, 8_000) : nil
         if size < 5 { readmission = nil }
         if layout.isLarge { slowDownMetadataChanges() }
-        shard.voterReplacementDelay = between(300, 2_000)
+        shard.voterReplacementDelay = randomInterval(300, 2_000)
         guard options.leaderKills == 0 else { return }
-        if layout.zones > 1 && !random.oneIn(3) { layout.zoneOutage = between(2_000, 8_000) }
-        if random.oneIn(2) { layout.longAbsence = between(1_000, 6_000) }
+        if layout.zones > 1 && !random.oneIn(3) { layout.zoneOutage = randomInterval(2_000, 8_000) }
+        if random.oneIn(2) { layout.longAbsence = randomInterval(1_000, 6_000) }
         // The admission of a node, or a change of a queue's members, could be lost with a majority of the disks.
         guard !disks.losesEntries else { return }
         if size > 3 && random.oneIn(3) { layout.joiners = 1 + Int(random.next(below: UInt64(size - 3))) }
         if random.oneIn(2) {
-            shard.healing.after = between(1_500, 2_500)
+            shard.healing.after = randomInterval(1_500, 2_500)
             shard.healing.concurrency = random.pick(1, 2, 32)
         }
         if random.oneIn(3) {

@@ -38,35 +38,36 @@ struct LastingOutages: SimulationComponent {
         try queue.publish(through: gateway)
         try awaitHealthyCluster()
         let began = now
-        let healed = simulation.coverage[.healedReplica]
+        let healedBefore = simulation.coverage[.healedReplica]
         if random.oneIn(2) {
             for lost in zone { simulation.crash(lost, isPowerLoss: true) }
-            simulation.keptDown.formUnion(zone)
+            simulation.nodesKeptDown.formUnion(zone)
         } else {
             for lost in zone { for other in others { script.cut(lost, other) } }
         }
         try queue.publish(through: gateway, invariant: "zone loss", within: confirmLimit)
         try eventually("the other zones serve", invariant: "zone loss", within: .seconds(20)) {
-            unserved(without: zone)
+            leaderlessGroup(without: zone)
         }
         if let delay = plan.shard.healing.after, zone.count > 1, zone.count * 3 >= simulation.size {
             simulation.advance(to: max(now, began + delay + .seconds(2)))
             try script.require(
-                simulation.coverage[.healedReplica] == healed, invariant: "no healing in a partition",
+                simulation.coverage[.healedReplica] == healedBefore, invariant: "no healing in a partition",
                 "replicas are moved while \(zone) are away")
             simulation.coverage.add(.suspendedHealing)
         }
         try queue.publish(through: gateway, invariant: "zone loss", within: confirmLimit)
         simulation.coverage.add(.servedWithoutZone)
-        try end()
+        try endOutage()
     }
 
     /// Describes a group that has a majority without the absent nodes, but no leader in it.
-    private func unserved(without absent: [NodeID]) -> String? {
+    private func leaderlessGroup(without absent: [NodeID]) -> String? {
         for group in cluster.expectedGroups {
             let members = cluster.members(of: group)
-            let left = members.filter { !absent.contains($0) }.compactMap(simulation.process)
-            guard group == .topology || left.count > members.count / 2, !left.contains(where: { $0.serves(group) })
+            let remainingProcesses = members.filter { !absent.contains($0) }.compactMap(simulation.process)
+            guard group == .topology || remainingProcesses.count > members.count / 2,
+                !remainingProcesses.contains(where: { $0.serves(group) })
             else { continue }
             return "\(group) has no leader; " + health.states(of: group)
         }
@@ -81,17 +82,17 @@ struct LastingOutages: SimulationComponent {
         let replacesVoter = cluster.hasLearners(.topology) && cluster.metadataVoters.contains(node)
         let queues = limits.healing.after == nil ? [] : topology.groups.filter { canHeal($0, without: node) }
         guard replacesVoter || !queues.isEmpty else { return }
-        let earlier = simulation.raftChecker.configurations.mapValues(\.count)
+        let configurationCounts = simulation.raftChecker.configurations.mapValues(\.count)
         let voters = cluster.metadataVoters
-        cluster.healing.restartCount()
+        cluster.healing.resetPeak()
         simulation.crash(node, isPowerLoss: random.oneIn(2))
-        simulation.keptDown.insert(node)
+        simulation.nodesKeptDown.insert(node)
         if replacesVoter {
             try eventually("\(node) is replaced as a voter", invariant: "metadata voters", within: .seconds(20)) {
                 cluster.voterProblem
             }
-            let least = (voters.count, layout.spread(of: voters.filter { $0 != node }))
-            try checkSteps(of: .topology, after: earlier, least: least, invariant: "metadata voters")
+            let minimum = (voters.count, layout.spread(of: voters.filter { $0 != node }))
+            try checkSteps(of: .topology, after: configurationCounts, minimum: minimum, invariant: "metadata voters")
             simulation.coverage.add(.replacedVoter)
         }
         try eventually("the replicas of \(node) are rebuilt", invariant: "healing finishes", within: .seconds(60)) {
@@ -99,33 +100,36 @@ struct LastingOutages: SimulationComponent {
                 .map { "\($0.name) has " + health.states(of: $0.group) }
         }
         for queue in queues {
-            let least = (queue.members.count, layout.spread(of: queue.members))
-            try checkSteps(of: queue.group, after: earlier, least: least, invariant: HealingCheck.tolerance)
+            let minimum = (queue.members.count, layout.spread(of: queue.members))
+            try checkSteps(
+                of: queue.group, after: configurationCounts, minimum: minimum, invariant: HealingCheck.tolerance)
         }
         try script.require(
-            cluster.healing.mostAtOnce <= limits.healing.concurrency, invariant: "healing is paced",
-            "\(cluster.healing.mostAtOnce) queues are rebuilt at a time")
+            cluster.healing.peakConcurrency <= limits.healing.concurrency, invariant: "healing is paced",
+            "\(cluster.healing.peakConcurrency) queues are rebuilt at a time")
         if isUnused(node) && random.oneIn(2) { directories.replaceDisk(of: node) }
-        try end()
+        try endOutage()
     }
 
     /// Whether the queue keeps its majority, and some node can take the replica without a worse spread over zones.
     private func canHeal(_ queue: QueueRecord, without node: NodeID) -> Bool {
         guard !queue.isTransient, queue.members.count >= 3, queue.members.contains(node) else { return false }
-        let kept = queue.members.filter { $0 != node }
+        let remainingMembers = queue.members.filter { $0 != node }
         return nodes.contains {
-            !queue.members.contains($0) && layout.neighbors(of: $0, in: kept) <= layout.neighbors(of: node, in: kept)
+            !queue.members.contains($0)
+                && layout.neighbors(of: $0, in: remainingMembers) <= layout.neighbors(of: node, in: remainingMembers)
         }
     }
 
     /// Checks that no configuration since the outage began had fewer voters, or voters in fewer zones.
     private func checkSteps(
-        of group: GroupID, after earlier: [GroupID: Int], least: (voters: Int, zones: Int), invariant: String
+        of group: GroupID, after configurationCounts: [GroupID: Int], minimum: (voters: Int, zones: Int),
+        invariant: String
     ) throws {
-        for step in (simulation.raftChecker.configurations[group] ?? []).dropFirst(earlier[group] ?? 0) {
+        for step in (simulation.raftChecker.configurations[group] ?? []).dropFirst(configurationCounts[group] ?? 0) {
             let voters = step.descriptor.members.filter { $0.role == .voter }.map(\.node)
             try script.require(
-                voters.count >= least.voters && layout.spread(of: voters) >= least.zones, invariant: invariant,
+                voters.count >= minimum.voters && layout.spread(of: voters) >= minimum.zones, invariant: invariant,
                 "\(group) is left with the voters \(voters)")
         }
     }
@@ -136,9 +140,9 @@ struct LastingOutages: SimulationComponent {
 
     // MARK: Steps
 
-    private func end() throws {
+    private func endOutage() throws {
         network.healAll()
-        simulation.keptDown = []
+        simulation.nodesKeptDown = []
         for node in nodes { simulation.start(node) }
         try awaitHealthyCluster()
     }
@@ -146,12 +150,13 @@ struct LastingOutages: SimulationComponent {
     private func awaitHealthyCluster() throws {
         try eventually("the cluster is complete", invariant: "liveness", within: .seconds(40)) {
             guard cluster.isConnected else { return "some nodes are not in contact" }
-            return health.leaderlessGroup ?? health.missingVoter ?? health.knownAlarm
+            return health.leaderlessGroup ?? health.missingVoter ?? health.remainingAlarm
         }
     }
 
-    private func eventually(_ aim: String, invariant: String, within limit: Interval, _ problem: () -> String?) throws {
-        simulation.eventually(aim, invariant: invariant, within: limit, problem)
+    private func eventually(_ goal: String, invariant: String, within limit: Interval, _ problem: () -> String?) throws
+    {
+        simulation.eventually(goal, invariant: invariant, within: limit, problem)
         try script.sleep(.zero)
     }
 }

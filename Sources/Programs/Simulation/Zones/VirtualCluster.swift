@@ -85,19 +85,20 @@ final class VirtualCluster: SimulationComponent {
     var voterProblem: String? {
         let members = committedMembers
         let voters = metadataVoters
-        let intact = processes.filter { health.canVote($0.node, in: .topology) }
-        for process in intact {
-            guard members.contains(where: { $0.node == process.node && $0.store == process.shard.store }),
+        let intactProcesses = processes.filter { health.canVote($0.node, in: .topology) }
+        for process in intactProcesses {
+            guard members.contains(where: { $0.node == process.node && $0.directoryID == process.shard.directoryID }),
                 process.shard.inspector.configurations(of: .topology).last?.descriptor.members == members
             else { return "\(process.node) does not follow the metadata's voters \(voters)" }
         }
         guard voters.count == voterCount(of: .topology) else { return "the metadata has the voters \(voters)" }
-        let learners = intact.map(\.node).filter { !voters.contains($0) }
+        let learners = intactProcesses.map(\.node).filter { !voters.contains($0) }
         for voter in voters {
             let others = voters.filter { $0 != voter }
-            let neighbors = intact.contains { $0.node == voter } ? layout.neighbors(of: voter, in: others) : Int.max
-            if let better = learners.first(where: { layout.neighbors(of: $0, in: others) < neighbors }) {
-                return "\(better) should replace \(voter) among the metadata's voters \(voters)"
+            let neighbors =
+                intactProcesses.contains { $0.node == voter } ? layout.neighbors(of: voter, in: others) : Int.max
+            if let betterVoter = learners.first(where: { layout.neighbors(of: $0, in: others) < neighbors }) {
+                return "\(betterVoter) should replace \(voter) among the metadata's voters \(voters)"
             }
         }
         return nil

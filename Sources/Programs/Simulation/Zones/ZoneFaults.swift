@@ -7,15 +7,15 @@ struct ZoneFaults: SimulationComponent {
     unowned let simulation: Simulation
 
     func begin() {
-        faults.every(plan.layout.zoneOutage) { hitZone() }
+        faults.every(plan.layout.zoneOutage) { failZone() }
         faults.every(plan.layout.longAbsence) {
-            guard simulation.keptDown.isEmpty else { return }
+            guard simulation.nodesKeptDown.isEmpty else { return }
             keepDown([anyNode], for: randomTime(.seconds(2), .seconds(6)))
         }
         faults.every(plan.layout.joiners > 0 ? options.duration / 8 : nil) { grow() }
     }
 
-    private func hitZone() {
+    private func failZone() {
         let zone = cluster.zone(around: anyNode)
         if random.oneIn(2) {
             simulation.coverage.add(.zoneLoss)
@@ -30,13 +30,13 @@ struct ZoneFaults: SimulationComponent {
         let running = nodes.filter { simulation.process($0) != nil }
         let isPowerLoss = random.oneIn(2)
         for node in running { simulation.crash(node, isPowerLoss: isPowerLoss) }
-        simulation.keptDown.formUnion(running)
-        scheduler.after(time) { if hasFaults { simulation.keptDown.subtract(running) } }
+        simulation.nodesKeptDown.formUnion(running)
+        scheduler.after(time) { if hasFaults { simulation.nodesKeptDown.subtract(running) } }
     }
 
     private func grow() {
-        let missing = plan.nodes - simulation.size
-        guard missing > 0, topology.isEnabled(.largeClusters) else { return }
-        cluster.grow(by: 1 + Int(random.next(below: UInt64(missing))))
+        let missingCount = plan.nodes - simulation.size
+        guard missingCount > 0, topology.isEnabled(.largeClusters) else { return }
+        cluster.grow(by: 1 + Int(random.next(below: UInt64(missingCount))))
     }
 }

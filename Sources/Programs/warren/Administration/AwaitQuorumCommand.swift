@@ -11,7 +11,7 @@ struct AwaitQuorumCommand: ReadingCommand {
             """)
 
     /// How long a blocking reason must persist before the command gives up. Elections and reconnects take less time.
-    private static let settlingTime = Duration.seconds(3)
+    private static let giveUpDelay = Duration.seconds(3)
 
     @Option(help: "How long to wait, in seconds.")
     var timeout = 60
@@ -41,7 +41,7 @@ struct AwaitQuorumCommand: ReadingCommand {
             do throws(ManagementFailure) {
                 return try await waitBeforeStop(client)
             } catch .refused(status: 404, _), .unauthorized {
-                complain("the node's release does not support --before-stop; waiting for all queues")
+                printError("the node's release does not support --before-stop; waiting for all queues")
             }
         }
         var reason = ""
@@ -50,39 +50,44 @@ struct AwaitQuorumCommand: ReadingCommand {
             reason = answer.reason
             return answer.isOk
         }
-        if !isSafe { complain(reason) }
+        if !isSafe { printError(reason) }
         return isSafe
     }
 
     private func waitBeforeStop(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-        var lastCatchingUp = ContinuousClock.now
-        var lastWorthWaiting = lastCatchingUp
-        var announced: Set<[StopObstacle]> = []
+        var lastCatchingUpAt = ContinuousClock.now
+        var lastResolvableAt = lastCatchingUpAt
+        var reportedObstacles: Set<[StopBlockingReason]> = []
         var lines: [String] = []
         let mayStop = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
-            let report = try await ask(client)
+            let report = try await fetchStopReport(client)
             let obstacles = report.obstacles
             let now = ContinuousClock.now
             lines = report.lines
-            if obstacles.contains(.catchingUp) { lastCatchingUp = now }
-            let mayReturn = now - lastCatchingUp < .seconds(downTimeout ?? 120)
-            guard obstacles.contains(.catchingUp) || (obstacles.contains(.membersUnavailable) && mayReturn) else {
+            if obstacles.contains(.catchingUp) { lastCatchingUpAt = now }
+            let membersMayReturn = now - lastCatchingUpAt < .seconds(downTimeout ?? 120)
+            guard obstacles.contains(.catchingUp) || (obstacles.contains(.membersUnavailable) && membersMayReturn)
+            else {
                 return obstacles.allSatisfy { $0 == .tooFewMembers }
-                    || now - lastWorthWaiting >= AwaitQuorumCommand.settlingTime
+                    || now - lastResolvableAt >= AwaitQuorumCommand.giveUpDelay
             }
-            lastWorthWaiting = now
-            if announced.insert(obstacles).inserted { complain("waiting for " + lines.joined(separator: "; ")) }
+            lastResolvableAt = now
+            if reportedObstacles.insert(obstacles).inserted {
+                printError("waiting for " + lines.joined(separator: "; "))
+            }
             return false
         }
-        if !lines.isEmpty, let named = try? await StopReport(client, namingQueues: true), !named.lines.isEmpty {
-            lines = named.lines
+        if !lines.isEmpty, let reportWithQueues = try? await StopReport(client, namingQueues: true),
+            !reportWithQueues.lines.isEmpty
+        {
+            lines = reportWithQueues.lines
         }
-        for line in lines { complain("\(mayStop ? "giving up on" : "timed out waiting for") \(line)") }
+        for line in lines { printError("\(mayStop ? "giving up on" : "timed out waiting for") \(line)") }
         return mayStop
     }
 
     /// Repeats a failed request, because the node is stopped as soon as this command ends.
-    private func ask(_ client: ManagementClient) async throws(ManagementFailure) -> StopReport {
+    private func fetchStopReport(_ client: ManagementClient) async throws(ManagementFailure) -> StopReport {
         for _ in 0..<2 {
             if let report = try? await StopReport(client) { return report }
             try? await Task.sleep(for: .seconds(1))

@@ -46,7 +46,8 @@ struct RestoreCommand: NodeCommand {
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         try await printingSummary {
             try await ClusterBackup(client).restore(from: file, attempt: attempt) { attempt in
-                complain("if this restore is interrupted, resume it with: warren restore \(file) --continue \(attempt)")
+                printError(
+                    "if this restore is interrupted, resume it with: warren restore \(file) --continue \(attempt)")
             }
         }
     }
@@ -59,21 +60,22 @@ extension NodeCommand {
             let summary = try await work()
             print("\(plural(summary.queues, "queue")), \(plural(summary.messages, "message"))")
             if summary.historyMessages > 0 { print("Histories: \(plural(summary.historyMessages, "message"))") }
-            for line in summary.omissions { complain(line) }
+            for line in summary.omissions { printError(line) }
             if let mqtt = summary.mqtt {
                 print("MQTT: \(mqtt.sessions) sessions, \(mqtt.queued) queued messages, \(mqtt.retained) retained")
             }
             for (queue, count) in summary.refused.sorted(by: { $0.key < $1.key }) {
-                complain("\(queue) is full and refused \(count) messages")
+                printError("\(queue) is full and refused \(count) messages")
             }
             if summary.existingSessions > 0 {
-                complain("MQTT sessions that already existed, and were not restored: \(summary.existingSessions)")
+                printError("MQTT sessions that already existed, and were not restored: \(summary.existingSessions)")
             }
             if summary.pausedQueues > 0 {
-                complain("queues restored as paused: \(summary.pausedQueues). Use 'warren queue resume' to start them")
+                printError(
+                    "queues restored as paused: \(summary.pausedQueues). Use 'warren queue resume' to start them")
             }
             if summary.pausedLinks > 0 {
-                complain(
+                printError(
                     "shovels and federation upstreams restored as paused: \(summary.pausedLinks). When no other "
                         + "cluster runs them, use 'warren shovel resume' and 'warren federation resume'")
             }
@@ -81,7 +83,7 @@ extension NodeCommand {
         } catch let failure as ManagementFailure {
             throw failure
         } catch {
-            complain("\(error)")
+            printError("\(error)")
             return false
         }
     }

@@ -33,7 +33,7 @@ struct BindingCommand: AsyncParsableCommand {
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists bindings.")
-        static let members = ["source", "destination_type", "destination", "routing_key", "arguments", "vhost"]
+        static let columns = ["source", "destination_type", "destination", "routing_key", "arguments", "vhost"]
 
         @OptionGroup var connection: NodeOptions
 
@@ -69,15 +69,15 @@ struct BindingCommand: AsyncParsableCommand {
         var connection: NodeOptions { binding.connection }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let bindings = try await finding("such exchange or queue") { () throws(ManagementFailure) in
+            let bindings = try await namingNotFound("such exchange or queue") { () throws(ManagementFailure) in
                 try await client.get(binding.path).array ?? []
             }
-            let found = bindings.first {
+            let matchingBinding = bindings.first {
                 $0["routing_key"] == .string(binding.key) && $0["arguments"] == binding.arguments.json
             }
-            guard let name = found?["properties_key"]?.string else {
-                let ends = "from '\(binding.source)' to '\(binding.destination)'"
-                complain("there is no binding \(ends) with the key '\(binding.key)'")
+            guard let name = matchingBinding?["properties_key"]?.string else {
+                let sourceAndDestination = "from '\(binding.source)' to '\(binding.destination)'"
+                printError("there is no binding \(sourceAndDestination) with the key '\(binding.key)'")
                 return false
             }
             try await client.delete(binding.path + [name])

@@ -27,26 +27,26 @@ struct CheckCommand: NodeCommand {
     @Argument(help: "The check to run.")
     var check: Check
 
-    var purpose: CommandPurpose { .healthCheck }
+    var effect: CommandEffect { .healthCheck }
     var concernsOneNode: Bool { true }
     /// The timeout is short, because health checks are repeated.
     var silenceLimit: Duration { .seconds(10) }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         for path in try await paths(client) {
-            let verdict: (isOk: Bool, reason: String)
+            let result: (isOk: Bool, reason: String)
             do {
-                verdict = try await client.check(path)
+                result = try await client.check(path)
             } catch .unauthorized where check == .quorum {
                 // The check without a login gives the same verdict, but does not name the queues.
-                verdict = try await client.check(["quorum"])
+                result = try await client.check(["quorum"])
             } catch .refused(404, _) where path == ["listeners"] {
                 // An older release can check only individual ports.
                 continue
             }
             // A drained node counts as alive, so that a liveness probe does not restart it.
-            guard verdict.isOk || check == .alive else {
-                complain(verdict.reason)
+            guard result.isOk || check == .alive else {
+                printError(result.reason)
                 return false
             }
         }

@@ -51,22 +51,22 @@ struct ClusterCommand: AsyncParsableCommand {
                 return nodes.contains { $0.isNode(name) && $0.running }
             }
             guard let node = nodes.first(where: { $0.isNode(name) }) else {
-                complain("node '\(name)' has not joined the cluster after \(timeout) s; see that node's log")
+                printError("node '\(name)' has not joined the cluster after \(timeout) s; see that node's log")
                 return false
             }
-            let shown = NodeNames(nodes)[node.name]
+            let displayName = NodeNames(nodes)[node.name]
             guard node.running else {
-                complain("\(shown) is a member of the cluster, but is still unreachable after \(timeout) s")
+                printError("\(displayName) is a member of the cluster, but is still unreachable after \(timeout) s")
                 return false
             }
-            print("\(shown) is a member of the cluster and is up.")
-            print(ClusterCommand.membership(nodes))
+            print("\(displayName) is a member of the cluster and is up.")
+            print(ClusterCommand.membershipSummary(nodes))
             print("To spread existing queues over all nodes, run 'warren queue rebalance'.")
             return true
         }
     }
 
-    static func membership(_ nodes: [NodeStatus]) -> String {
+    static func membershipSummary(_ nodes: [NodeStatus]) -> String {
         let names = NodeNames(nodes).list(nodes.map(\.name))
         return "The cluster has \(nodes.count) \(nodes.count == 1 ? "node" : "nodes"): \(names)."
     }
@@ -122,7 +122,7 @@ struct ReviveCommand: NodeCommand {
 
 /// Repeats a check until it succeeds or a timeout expires.
 enum Polling {
-    private static let step = Duration.milliseconds(200)
+    private static let pollInterval = Duration.milliseconds(200)
 
     static func wait(
         seconds: Int, _ isDone: () async throws(ManagementFailure) -> Bool
@@ -131,7 +131,7 @@ enum Polling {
         while true {
             if try await isDone() { return true }
             guard ContinuousClock.now < deadline else { return false }
-            try? await Task.sleep(for: step)
+            try? await Task.sleep(for: pollInterval)
         }
     }
 }

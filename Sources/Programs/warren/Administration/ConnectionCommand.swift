@@ -9,7 +9,7 @@ struct ConnectionCommand: AsyncParsableCommand {
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists connections.")
-        static let members = ["name", "user", "vhost", "state", "channels", "ssl", "user_provided_name", "protocol"]
+        static let columns = ["name", "user", "vhost", "state", "channels", "ssl", "user_provided_name", "protocol"]
 
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption
@@ -19,7 +19,7 @@ struct ConnectionCommand: AsyncParsableCommand {
 
     struct Channels: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "channels", abstract: "Lists channels.")
-        static let members = [
+        static let columns = [
             "name", "user", "vhost", "confirm", "prefetch_count", "consumer_count", "messages_unacknowledged",
             "messages_unconfirmed", "protocol",
         ]
@@ -32,7 +32,7 @@ struct ConnectionCommand: AsyncParsableCommand {
 
     struct Consumers: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "consumers", abstract: "Lists consumers.")
-        static let members = ["consumer_tag", "queue", "channel_details", "ack_required", "prefetch_count", "protocol"]
+        static let columns = ["consumer_tag", "queue", "channel_details", "ack_required", "prefetch_count", "protocol"]
 
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption
@@ -43,7 +43,7 @@ struct ConnectionCommand: AsyncParsableCommand {
     struct Protocols: ListingCommand {
         static let configuration = CommandConfiguration(
             commandName: "protocols", abstract: "Shows the connections, consumers and message rates of each protocol.")
-        static let members = ["protocol", "connections", "consumers", "publish_rate", "deliver_rate"]
+        static let columns = ["protocol", "connections", "consumers", "publish_rate", "deliver_rate"]
 
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption

@@ -31,7 +31,7 @@ struct DefinitionsCommand: AsyncParsableCommand {
             guard descriptor >= 0,
                 (try? FileHandle(fileDescriptor: descriptor).write(contentsOf: text)) != nil
             else {
-                complain("\(file): cannot be written")
+                printError("\(file): cannot be written")
                 return false
             }
             return true
@@ -63,12 +63,13 @@ struct DefinitionsCommand: AsyncParsableCommand {
                 file == "-"
                 ? FileHandle.standardInput.readDataToEndOfFile() : FileManager.default.contents(atPath: file)
             guard let content else {
-                complain("\(file): cannot be read")
+                printError("\(file): cannot be read")
                 return false
             }
-            let report = try await client.take([UInt8](content), into: vhost, skipsUnsupported: skipUnsupported)
-            for line in report.kept { complain(line) }
-            for line in report.skipped { complain("skipped: \(line)") }
+            let report = try await client.importDefinitions(
+                [UInt8](content), into: vhost, skipsUnsupported: skipUnsupported)
+            for line in report.kept { printError(line) }
+            for line in report.skipped { printError("skipped: \(line)") }
             return true
         }
     }

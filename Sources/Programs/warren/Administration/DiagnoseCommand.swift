@@ -38,7 +38,7 @@ struct DiagnoseCommand: ReadingCommand {
         members["created_at"] = .string(time)
         members["created_by"] = .string("warren \(Release.version)")
         members["local_configuration"] = localConfiguration()
-        for problem in report.problems { complain(problem.printable) }
+        for problem in report.problems { printError(problem.printable) }
         let path = file ?? "warren-diagnosis-\(time.filter { !"-:".contains($0) }).json"
         guard save(.object(members), to: path) else { return false }
         if path != "-" { print("Saved \(path).") }
@@ -50,9 +50,9 @@ struct DiagnoseCommand: ReadingCommand {
         guard let config, let sources = try? ConfigurationSources.parse(["--config=\(config)"]) else { return nil }
         let (settings, _, problems) = sources.checked(readsDefinitions: false)
         // The problems can quote values, so the file only counts them.
-        for problem in problems { complain(problem.description) }
-        let reported = ServerConfiguration.effective(settings).map(ReportedSetting.init)
-        return ["settings": reported.json, "errors": .integer(Int64(problems.count))]
+        for problem in problems { printError(problem.description) }
+        let reportedSettings = ServerConfiguration.effective(settings).map(ReportedSetting.init)
+        return ["settings": reportedSettings.json, "errors": .integer(Int64(problems.count))]
     }
 
     private func save(_ report: JSON, to path: String) -> Bool {
@@ -60,7 +60,7 @@ struct DiagnoseCommand: ReadingCommand {
         let descriptor = path == "-" ? STDOUT_FILENO : open(path, O_WRONLY | O_CREAT | O_EXCL, 0o600)
         guard descriptor >= 0 else {
             let reason = String(cString: strerror(errno))
-            complain("\(path): cannot be created: \(reason)")
+            printError("\(path): cannot be created: \(reason)")
             return false
         }
         let encoder = JSONEncoder()
@@ -70,7 +70,7 @@ struct DiagnoseCommand: ReadingCommand {
             return true
         } catch {
             if path != "-" { unlink(path) }
-            complain("\(path): cannot be written")
+            printError("\(path): cannot be written")
             return false
         }
     }

@@ -20,7 +20,7 @@ struct ExchangeCommand: AsyncParsableCommand {
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists exchanges.")
-        static let members = [
+        static let columns = [
             "name", "vhost", "type", "durable", "auto_delete", "internal", "arguments", "policy",
         ]
 
@@ -79,7 +79,7 @@ struct ExchangeCommand: AsyncParsableCommand {
         var ifUnused = false
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await finding(exchange.description) { () throws(ManagementFailure) in
+            try await namingNotFound(exchange.description) { () throws(ManagementFailure) in
                 _ = try await client.delete(exchange.path, query: ifUnused ? "if-unused=true" : "")
             }
             return true
@@ -110,7 +110,7 @@ struct ExchangeCommand: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let body = payload.map { Data($0.utf8) } ?? FileHandle.standardInput.readDataToEndOfFile()
-            let answer = try await finding(exchange.description) { () throws(ManagementFailure) in
+            let answer = try await namingNotFound(exchange.description) { () throws(ManagementFailure) in
                 try await client.post(
                     exchange.path + ["publish"],
                     [
@@ -119,7 +119,7 @@ struct ExchangeCommand: AsyncParsableCommand {
                     ], isOnce: true)
             }
             guard answer["routed"]?.bool == true else {
-                complain("the message was not routed: no binding matches this routing key")
+                printError("the message was not routed: no binding matches this routing key")
                 return false
             }
             return true

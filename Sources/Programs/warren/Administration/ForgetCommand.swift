@@ -19,26 +19,26 @@ struct ForgetCommand: NodeCommand {
     @OptionGroup var wait: MoveWait
     @OptionGroup var connection: NodeOptions
 
-    private struct Attempts {
+    private struct RemovalProgress {
         var reason = ""
-        var moved: Int64 = 0
-        var underReplicated: Int64 = 0
+        var movedQueues: Int64 = 0
+        var underReplicatedQueues: Int64 = 0
     }
 
-    func run(_ asked: ManagementClient) async throws(ManagementFailure) -> Bool {
-        let nodes = try await asked.listNodes()
+    func run(_ initialClient: ManagementClient) async throws(ManagementFailure) -> Bool {
+        let nodes = try await initialClient.listNodes()
         guard let node = nodes.first(where: { $0.isNode(name) }) else {
-            complain("there is no node '\(name)' in the cluster")
+            printError("there is no node '\(name)' in the cluster")
             return false
         }
-        let rest = nodes.filter { $0.id != node.id || $0.name != node.name }
-        let client = try await clientOfRemainingNode(asked, without: node, among: rest)
-        var attempts = Attempts()
+        let remainingNodes = nodes.filter { $0.id != node.id || $0.name != node.name }
+        let client = try await clientOfRemainingNode(initialClient, without: node, among: remainingNodes)
+        var attempts = RemovalProgress()
         var progress = MoveWait.Progress()
         let isDone = try await Polling.wait(seconds: wait.noWait ? 0 : wait.timeout) {
             () async throws(ManagementFailure) in
             if try await remove(client, &attempts) { return true }
-            _ = try? await progress.ask(client)
+            _ = try? await progress.pollMoves(client)
             return false
         }
         guard isDone || !wait.noWait else {
@@ -47,31 +47,33 @@ struct ForgetCommand: NodeCommand {
         }
         guard isDone else {
             let moves = try await PendingMoves(client, for: nil).map { "; waiting for \($0)" } ?? ""
-            complain("node '\(name)' is still in the cluster after \(wait.timeout) s: \(attempts.reason)\(moves)")
+            printError("node '\(name)' is still in the cluster after \(wait.timeout) s: \(attempts.reason)\(moves)")
             return false
         }
-        let shown = NodeNames(nodes)[node.name]
-        if try await !awaitEndOfVote(of: node.id, client) {
-            complain("\(shown) still votes on the metadata; if it is running, let it run until it exits")
+        let displayName = NodeNames(nodes)[node.name]
+        if try await !waitUntilNotVoter(of: node.id, client) {
+            printError("\(displayName) still votes on the metadata; if it is running, let it run until it exits")
         }
-        if attempts.moved > 0 { print("Reassigned the replicas or the leader of \(plural(attempts.moved, "queue")).") }
-        print("Removed \(shown) from the cluster. Delete its data directory before you add it again.")
-        print(ClusterCommand.membership(rest))
-        if attempts.underReplicated > 0 {
-            try await reportMissingReplicas(attempts.underReplicated, client, among: rest)
+        if attempts.movedQueues > 0 {
+            print("Reassigned the replicas or the leader of \(plural(attempts.movedQueues, "queue")).")
+        }
+        print("Removed \(displayName) from the cluster. Delete its data directory before you add it again.")
+        print(ClusterCommand.membershipSummary(remainingNodes))
+        if attempts.underReplicatedQueues > 0 {
+            try await reportMissingReplicas(attempts.underReplicatedQueues, client, among: remainingNodes)
         }
         return true
     }
 
     /// Returns a client of a remaining node, if one answers, because the removed node may exit before it responds.
     private func clientOfRemainingNode(
-        _ client: ManagementClient, without node: NodeStatus, among rest: [NodeStatus]
+        _ client: ManagementClient, without node: NodeStatus, among remainingNodes: [NodeStatus]
     ) async throws(ManagementFailure) -> ManagementClient {
         guard try await client.overview().node == node.name else { return client }
-        for other in rest where other.running {
+        for other in remainingNodes where other.running {
             let address = other.management_address
-            guard let probe = await client.client(for: address, silenceLimit: .seconds(1)),
-                (try? await probe.overview())?.node == other.name
+            guard let probeClient = await client.client(for: address, silenceLimit: .seconds(1)),
+                (try? await probeClient.overview())?.node == other.name
             else { continue }
             return await client.client(for: address, silenceLimit: ManagementClient.silenceLimit) ?? client
         }
@@ -79,7 +81,8 @@ struct ForgetCommand: NodeCommand {
     }
 
     /// Removes the node if it has no replicas, and otherwise moves them. Returns whether the node is removed.
-    private func remove(_ client: ManagementClient, _ attempts: inout Attempts) async throws(ManagementFailure) -> Bool
+    private func remove(_ client: ManagementClient, _ attempts: inout RemovalProgress) async throws(ManagementFailure)
+        -> Bool
     {
         do {
             try await client.delete(["nodes", name])
@@ -95,13 +98,13 @@ struct ForgetCommand: NodeCommand {
         // Each request keeps new queues off the node for a while, and moves the replicas that are already there.
         let plan = try await client.post(
             ["rebalance", "queues"], ["without": [.string(name)], "departing": .bool(true)], query: removal.query)
-        attempts.moved += plan["queues"]?.integer ?? 0
-        attempts.underReplicated = plan["short"]?.integer ?? 0
+        attempts.movedQueues += plan["queues"]?.integer ?? 0
+        attempts.underReplicatedQueues = plan["short"]?.integer ?? 0
         return false
     }
 
     /// Waits until the node no longer votes. Stopping several removed voters could cost the metadata its majority.
-    private func awaitEndOfVote(of id: UInt16?, _ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+    private func waitUntilNotVoter(of id: UInt16?, _ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         try await Polling.wait(seconds: 30) { () async throws(ManagementFailure) in
             // The node that was asked may be the removed one, which exits.
             let nodes = (try? await client.listNodes()) ?? []
@@ -113,13 +116,15 @@ struct ForgetCommand: NodeCommand {
     private func reportMissingReplicas(
         _ count: Int64, _ client: ManagementClient, among nodes: [NodeStatus]
     ) async throws(ManagementFailure) {
-        let down = nodes.filter { !$0.running }.map(\.name)
-        let plan = down.isEmpty ? nil : try? await client.post(["warren", "moves", "reserve"], [:])
-        if let reserved = plan?["queues"]?.integer, reserved > 0 {
-            let names = NodeNames(nodes).list(down)
-            print("The missing replicas of \(plural(reserved, "queue")) are copied once \(names) can be reached.")
+        let downNodes = nodes.filter { !$0.running }.map(\.name)
+        let plan = downNodes.isEmpty ? nil : try? await client.post(["warren", "moves", "reserve"], [:])
+        if let reservedCount = plan?["queues"]?.integer, reservedCount > 0 {
+            let names = NodeNames(nodes).list(downNodes)
+            print("The missing replicas of \(plural(reservedCount, "queue")) are copied once \(names) can be reached.")
         }
-        let short = plan?["short"]?.integer ?? count
-        if short > 0 { print("Too few nodes remain to fully replicate \(plural(short, "queue")).") }
+        let underReplicatedCount = plan?["short"]?.integer ?? count
+        if underReplicatedCount > 0 {
+            print("Too few nodes remain to fully replicate \(plural(underReplicatedCount, "queue")).")
+        }
     }
 }

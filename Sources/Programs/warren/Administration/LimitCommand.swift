@@ -10,7 +10,7 @@ struct LimitCommand: AsyncParsableCommand {
     enum Owner: String, ExpressibleByArgument, CaseIterable {
         case vhost, user
 
-        var part: String { rawValue + "-limits" }
+        var apiResource: String { rawValue + "-limits" }
     }
 
     struct LimitTarget: ParsableArguments {
@@ -23,12 +23,12 @@ struct LimitCommand: AsyncParsableCommand {
         @Argument(help: "The limit: max-connections, max-queues (virtual hosts only) or max-channels (users only).")
         var limit: String
 
-        var path: [String] { [owner.part, name, limit] }
+        var path: [String] { [owner.apiResource, name, limit] }
     }
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists limits.")
-        static let members = ["vhost", "user", "value"]
+        static let columns = ["vhost", "user", "value"]
 
         @Argument(help: "The kind of limit: vhost or user.")
         var owner: Owner
@@ -36,7 +36,7 @@ struct LimitCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption
 
-        var path: [String] { [owner.part] }
+        var path: [String] { [owner.apiResource] }
     }
 
     struct Set: NodeCommand {

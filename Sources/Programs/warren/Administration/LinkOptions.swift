@@ -72,9 +72,11 @@ struct LinkListCommand<Resource: LinkResource>: ReadingCommand {
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         let path = [Resource.resource] + (vhost.map { [$0] } ?? [])
-        let what = vhost.map { "virtual host '\($0)'" } ?? "support for shovels and federation on this node"
-        let found = try await finding(what) { () throws(ManagementFailure) in try await client.get(path) }
-        print(format.isJSON ? found.description : Resource.table(found.array ?? []))
+        let missingResource = vhost.map { "virtual host '\($0)'" } ?? "support for shovels and federation on this node"
+        let response = try await namingNotFound(missingResource) { () throws(ManagementFailure) in
+            try await client.get(path)
+        }
+        print(format.isJSON ? response.description : Resource.table(response.array ?? []))
         return true
     }
 }

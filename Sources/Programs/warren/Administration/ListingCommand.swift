@@ -7,38 +7,41 @@ protocol ListingCommand: ReadingCommand {
     var format: FormatOption { get }
     var path: [String] { get }
     /// The JSON keys that become the table's columns.
-    static var members: [String] { get }
+    static var columns: [String] { get }
 }
 
 extension ListingCommand {
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         let path = self.path
-        let found = try await finding(path.dropFirst().joined(separator: " ")) { () throws(ManagementFailure) in
+        let objects = try await namingNotFound(path.dropFirst().joined(separator: " ")) {
+            () throws(ManagementFailure) in
             try await client.list(path)
         }
-        print(format.isJSON ? JSON.array(found).description : ObjectListing.table(found, Self.members))
+        print(format.isJSON ? JSON.array(objects).description : ObjectListing.table(objects, Self.columns))
         return true
     }
 }
 
 extension NodeCommand {
-    /// Deletes the object at an API path. If it does not exist, the error names it as `thing`.
+    /// Deletes the object at an API path. If it does not exist, the error names it as `objectDescription`.
     func delete(
-        _ thing: String, at path: [String], query: String = "", by client: ManagementClient
+        _ objectDescription: String, at path: [String], query: String = "", by client: ManagementClient
     ) async throws(ManagementFailure) -> Bool {
-        _ = try await finding(thing) { () throws(ManagementFailure) in try await client.delete(path, query: query) }
+        _ = try await namingNotFound(objectDescription) { () throws(ManagementFailure) in
+            try await client.delete(path, query: query)
+        }
         return true
     }
 
-    /// Runs `work`, and rewords a 404 response as "there is no `thing`".
-    func finding<Value: Sendable>(
-        _ thing: String, _ work: () async throws(ManagementFailure) -> Value
+    /// Runs `work`, and rewords a 404 response as "there is no `objectDescription`".
+    func namingNotFound<Value: Sendable>(
+        _ objectDescription: String, _ work: () async throws(ManagementFailure) -> Value
     ) async throws(ManagementFailure) -> Value {
         do {
             return try await work()
         } catch {
             guard case .refused(404, _) = error else { throw error }
-            throw .refused(status: 404, reason: "there is no \(thing)")
+            throw .refused(status: 404, reason: "there is no \(objectDescription)")
         }
     }
 }

@@ -28,7 +28,7 @@ struct MQTTCommands: AsyncParsableCommand {
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let answer = try await finding("virtual host '\(vhost ?? "")'") { () throws(ManagementFailure) in
+            let answer = try await namingNotFound("virtual host '\(vhost ?? "")'") { () throws(ManagementFailure) in
                 try await client.get(["warren", "mqtt"] + (vhost.map { [$0] } ?? []))
             }
             let stores = answer.array ?? [answer]
@@ -49,10 +49,11 @@ struct MQTTCommands: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let path = vhost.map { ["vhosts", $0, "connections"] } ?? ["connections"]
-            let all = try await finding("virtual host '\(vhost ?? "")'") { () throws(ManagementFailure) in
+            let connections = try await namingNotFound("virtual host '\(vhost ?? "")'") {
+                () throws(ManagementFailure) in
                 try await client.get(path).array ?? []
             }
-            let clients = all.compactMap { one in one["mqtt"]?["client_id"]?.string.map { ($0, one) } }
+            let clients = connections.compactMap { entry in entry["mqtt"]?["client_id"]?.string.map { ($0, entry) } }
                 .sorted { $0.0 < $1.0 }.map(\.1)
             print(format.isJSON ? JSON.array(clients).description : MQTTListing.clients(clients))
             return true
@@ -87,20 +88,20 @@ struct MQTTCommands: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             var sessions = [JSON]()
-            var matching = 0
+            var matchCount = 0
             repeat {
                 let after = sessions.last?["client_id"]?.string ?? ""
                 let query =
                     "prefix=\(prefix.percentEncoded)&after=\(after.percentEncoded)&count=\(count - sessions.count)"
                     + (byBacklog ? "&sort=queued_messages" : bySize ? "&sort=queued_bytes" : "")
-                let page = try await read(vhost, "sessions", query: query, by: client)
+                let page = try await fetchPage(vhost, "sessions", query: query, by: client)
                 guard !page.items.isEmpty else { break }
                 sessions += page.items
-                matching = page.matching
-            } while !byBacklog && !bySize && sessions.count < min(count, matching)
+                matchCount = page.matchCount
+            } while !byBacklog && !bySize && sessions.count < min(count, matchCount)
             print(format.isJSON ? JSON.array(sessions).description : MQTTListing.sessions(sessions, LocalClock()))
-            if matching == 0 && !format.isJSON { complain("none in virtual host '\(vhost.name)'; see --vhost") }
-            if sessions.count < matching { complain("\(sessions.count) of \(matching) sessions; see --count") }
+            if matchCount == 0 && !format.isJSON { printError("none in virtual host '\(vhost.name)'; see --vhost") }
+            if sessions.count < matchCount { printError("\(sessions.count) of \(matchCount) sessions; see --count") }
             return true
         }
     }
@@ -131,10 +132,10 @@ struct MQTTCommands: AsyncParsableCommand {
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let found = try await finding(session.description) { () throws(ManagementFailure) in
+            let details = try await namingNotFound(session.description) { () throws(ManagementFailure) in
                 try await client.get(session.path)
             }
-            print(format.isJSON ? found.description : MQTTListing.session(found, LocalClock()))
+            print(format.isJSON ? details.description : MQTTListing.session(details, LocalClock()))
             return true
         }
     }
@@ -182,10 +183,10 @@ struct MQTTCommands: AsyncParsableCommand {
             let query =
                 "count=\(count)" + (filter.map { "&filter=\($0.percentEncoded)" } ?? "")
                 + (limit.map { "&truncate=\($0)" } ?? "")
-            let (messages, matching) = try await read(vhost, "retained", query: query, by: client)
+            let (messages, matchCount) = try await fetchPage(vhost, "retained", query: query, by: client)
             print(format.isJSON ? JSON.array(messages).description : MQTTListing.retained(messages, LocalClock()))
-            if messages.count < matching {
-                complain("\(messages.count) of \(matching) messages; use a narrower filter or --count")
+            if messages.count < matchCount {
+                printError("\(messages.count) of \(matchCount) messages; use a narrower filter or --count")
             }
             return true
         }
@@ -202,7 +203,7 @@ struct MQTTCommands: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let answer = try await finding("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
+            let answer = try await namingNotFound("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
                 try await client.delete(vhost.mqttPath + ["retained"], query: "filter=\(filter.percentEncoded)")
             }
             let count = answer["removed"]?.integer ?? 0
@@ -238,15 +239,15 @@ extension VirtualHostOption {
 }
 
 extension NodeCommand {
-    fileprivate func read(
+    fileprivate func fetchPage(
         _ vhost: VirtualHostOption, _ list: String, query: String, by client: ManagementClient
-    ) async throws(ManagementFailure) -> (items: [JSON], matching: Int) {
-        let page = try await finding("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
+    ) async throws(ManagementFailure) -> (items: [JSON], matchCount: Int) {
+        let page = try await namingNotFound("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
             try await client.get(vhost.mqttPath + [list], query: query)
         }
-        guard let items = page["items"]?.array, let matching = page["matching"]?.integer else {
+        guard let items = page["items"]?.array, let matchCount = page["matching"]?.integer else {
             throw .malformed("the answer has no items")
         }
-        return (items, Int(clamping: matching))
+        return (items, Int(clamping: matchCount))
     }
 }

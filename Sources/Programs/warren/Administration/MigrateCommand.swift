@@ -70,7 +70,7 @@ struct MigrateCommand: NodeCommand {
     @OptionGroup(title: "Warren") var connection: NodeOptions
     @OptionGroup var format: FormatOption
 
-    var purpose: CommandPurpose { check ? .reading : .change }
+    var effect: CommandEffect { check ? .reading : .change }
 
     func validate() throws {
         guard [check, definitionsOnly, follow, finish].count(where: { $0 }) <= 1 else {
@@ -104,7 +104,7 @@ struct MigrateCommand: NodeCommand {
         } catch let failure as ManagementFailure {
             throw failure
         } catch {
-            complain("\(error)")
+            printError("\(error)")
             return false
         }
     }
@@ -129,7 +129,7 @@ struct MigrateCommand: NodeCommand {
         var migrator = try await Migrator(from: login, to: client, options: options) { output.show($0) }
         if finish {
             if try await migrator.finish() { return true }
-            complain("RabbitMQ is not drained, so the shovels stay. Use --force to remove them anyway.")
+            printError("RabbitMQ is not drained, so the shovels stay. Use --force to remove them anyway.")
             return false
         }
         let report = try await migrator.check()
@@ -200,7 +200,7 @@ struct MigrationSourceOptions: ParsableArguments {
     func resolve() throws -> (SourceLogin, [SourceAddress]) {
         let (urls, nodes) = try managementURLs()
         let user = urls.compactMap(\.user).first ?? "guest"
-        let password = try urls.compactMap(\.password).first ?? storedPassword() ?? "guest"
+        let password = try urls.compactMap(\.password).first ?? passwordFromFileOrEnvironment() ?? "guest"
         let trust: ServerTrust = fromInsecure ? .anybody : fromCacert.map { .authorities(file: $0) } ?? .system
         return (
             SourceLogin(nodes: nodes, user: user, password: password, trust: trust),
@@ -231,7 +231,7 @@ struct MigrationSourceOptions: ParsableArguments {
         return addresses
     }
 
-    private func storedPassword() throws -> String? {
+    private func passwordFromFileOrEnvironment() throws -> String? {
         guard let file = fromPasswordFile else {
             return ProcessInfo.processInfo.environment[MigrationSourceOptions.passwordVariable]
         }
@@ -241,7 +241,7 @@ struct MigrationSourceOptions: ParsableArguments {
 
 /// Prints a migration's events. Progress reports are rate-limited, so that a log stays readable.
 private final class MigrationOutput: Sendable {
-    private struct Shown {
+    private struct PrintedProgress {
         var time: ContinuousClock.Instant
         var phase: String
         var headline: String
@@ -249,7 +249,7 @@ private final class MigrationOutput: Sendable {
     }
 
     private let isJSON: Bool
-    private let last = Mutex<Shown?>(nil)
+    private let lastPrinted = Mutex<PrintedProgress?>(nil)
 
     init(isJSON: Bool) { self.isJSON = isJSON }
 
@@ -264,13 +264,14 @@ private final class MigrationOutput: Sendable {
     }
 
     private func show(progress: MigrationProgress) {
-        let next = Shown(time: .now, phase: progress.phaseName, headline: progress.headline, details: progress.details)
-        let previous = last.withLock { $0 }
+        let next = PrintedProgress(
+            time: .now, phase: progress.phaseName, headline: progress.headline, details: progress.details)
+        let previous = lastPrinted.withLock { $0 }
         if let previous, previous.phase == next.phase {
             let isSame = previous.headline == next.headline && previous.details == next.details
             guard next.time - previous.time >= .seconds(isSame ? 60 : 2) else { return }
         }
-        last.withLock { $0 = next }
+        lastPrinted.withLock { $0 = next }
         guard !isJSON else { return write(progress.json.description) }
         let details = previous?.details == next.details && !progress.isDrained ? [] : next.details
         write(([next.headline] + details).joined(separator: "\n"))

@@ -19,42 +19,42 @@ struct MoveWait: ParsableArguments {
     func run(_ client: ManagementClient, for queue: QueueCommand.Name? = nil) async {
         guard !noWait else { return }
         var progress = Progress()
-        var pause = Duration.milliseconds(20)
+        var pollInterval = Duration.milliseconds(20)
         do {
-            while let moves = try await progress.ask(client, for: queue.map { ($0.vhost, $0.name) }) {
+            while let moves = try await progress.pollMoves(client, for: queue.map { ($0.vhost, $0.name) }) {
                 let now = ContinuousClock.now
-                guard !moves.isBlocked, now - progress.advancedAt < Self.stallLimit,
-                    (now - progress.began).components.seconds < timeout
+                guard !moves.isBlocked, now - progress.lastProgressAt < Self.stallLimit,
+                    (now - progress.startedAt).components.seconds < timeout
                 else {
-                    return complain("not finished, and continuing in the background: \(moves). See 'warren status'")
+                    return printError("not finished, and continuing in the background: \(moves). See 'warren status'")
                 }
-                try? await Task.sleep(for: pause)
-                pause = min(pause * 2, .milliseconds(500))
+                try? await Task.sleep(for: pollInterval)
+                pollInterval = min(pollInterval * 2, .milliseconds(500))
             }
         } catch {
-            complain("the change was made, but may not have finished: \(error). See 'warren status'")
+            printError("the change was made, but may not have finished: \(error). See 'warren status'")
         }
     }
 
     /// Follows the moves, and prints a line about them every few seconds.
     struct Progress {
-        fileprivate let began = ContinuousClock.now
+        fileprivate let startedAt = ContinuousClock.now
         private var reportedAt = ContinuousClock.now
-        private var last: PendingMoves?
-        fileprivate private(set) var advancedAt = ContinuousClock.now
+        private var lastMoves: PendingMoves?
+        fileprivate private(set) var lastProgressAt = ContinuousClock.now
 
         /// Returns nil if all moves have finished.
         @discardableResult
-        mutating func ask(
+        mutating func pollMoves(
             _ client: ManagementClient, for queue: (vhost: String, name: String)? = nil
         ) async throws(ManagementFailure) -> PendingMoves? {
             guard let moves = try await PendingMoves(client, for: queue) else { return nil }
             let now = ContinuousClock.now
-            if moves.hasAdvanced(since: last) { advancedAt = now }
-            last = moves
+            if moves.hasAdvanced(since: lastMoves) { lastProgressAt = now }
+            lastMoves = moves
             if now - reportedAt >= MoveWait.reportInterval {
                 reportedAt = now
-                StandardError.write("waiting for \(moves) (\((now - began).components.seconds) s)")
+                StandardError.write("waiting for \(moves) (\((now - startedAt).components.seconds) s)")
             }
             return moves
         }

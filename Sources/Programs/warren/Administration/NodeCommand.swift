@@ -46,7 +46,7 @@ struct NodeOptions: ParsableArguments {
             "A file whose first line is the password, or - for standard input. It overrides WARREN_PASSWORD_FILE.",
             valueName: "file"),
         transform: PasswordInput.firstLine(ofFile:))
-    private var passwordFile: String?
+    private var passwordFile: String?  // The password itself, read from the file.
 
     var effectivePassword: String? { password ?? passwordFile }
 
@@ -57,10 +57,10 @@ struct NodeOptions: ParsableArguments {
             """)
     var token: String?
 
-    private var namesUser: Bool { user != nil || effectivePassword != nil }
+    private var hasUserOrPassword: Bool { user != nil || effectivePassword != nil }
 
     var effectiveToken: String? {
-        guard token == nil, !namesUser else { return token }
+        guard token == nil, !hasUserOrPassword else { return token }
         return ProcessInfo.processInfo.environment["WARREN_TOKEN"]
             .map { $0.trimmingCharacters(in: .whitespacesAndNewlines) }.flatMap { $0.isEmpty ? nil : $0 }
     }
@@ -81,7 +81,7 @@ struct NodeOptions: ParsableArguments {
         guard password == nil || passwordFile == nil else {
             throw ValidationError("--password cannot be combined with --password-file.")
         }
-        guard token == nil || !namesUser else {
+        guard token == nil || !hasUserOrPassword else {
             throw ValidationError("--token cannot be combined with --user or --password.")
         }
         guard effectiveToken.map({ !$0.isEmpty && $0.utf8.allSatisfy { (33...126).contains($0) } }) ?? true else {
@@ -96,7 +96,7 @@ struct NodeOptions: ParsableArguments {
     }
 
     /// The nodes that the option or the environment names; nil if neither does.
-    fileprivate func namedNodes(concernsOneNode: Bool) throws -> [NodeAddress]? {
+    fileprivate func explicitNodeAddresses(concernsOneNode: Bool) throws -> [NodeAddress]? {
         guard nodes == nil, let text = environment.nodes else { return nodes?.addresses }
         // The value is not quoted, because it may be a URL with a password.
         guard let addresses = NodeAddress.list(text) else {
@@ -153,13 +153,13 @@ enum StandardError {
 
 extension ParsableArguments {
     /// Prints one line on standard error, with the credentials of the command line's URIs redacted.
-    func complain(_ reason: String) { StandardError.write("warren: \(reason.withoutLogins)") }
+    func printError(_ reason: String) { StandardError.write("warren: \(reason.withoutLogins)") }
 }
 
 /// A command that uses the management API. Exit codes: 0 success, 1 failure, 64 usage, 69 node unreachable (sysexits).
 protocol NodeCommand: AsyncParsableCommand {
     var connection: NodeOptions { get }
-    var purpose: CommandPurpose { get }
+    var effect: CommandEffect { get }
     /// Whether the command concerns the addressed node itself, so that no other node may answer in its place.
     var concernsOneNode: Bool { get }
     /// Whether the command's output has its own warning for a node outside the majority.
@@ -177,12 +177,12 @@ protocol NodeCommand: AsyncParsableCommand {
 protocol ReadingCommand: NodeCommand {}
 
 extension ReadingCommand {
-    var purpose: CommandPurpose { .reading }
+    var effect: CommandEffect { .reading }
 }
 
 extension NodeCommand {
-    /// The default is the strictest purpose, so that a new command cannot change the wrong broker.
-    var purpose: CommandPurpose { .change }
+    /// The default is `.change`, which refuses to choose between two running brokers, so it is safe for a new command.
+    var effect: CommandEffect { .change }
     var concernsOneNode: Bool { false }
     var warnsOfMinorityView: Bool { false }
     var silenceLimit: Duration { ManagementClient.silenceLimit }
@@ -190,27 +190,30 @@ extension NodeCommand {
 
     private func defaultNodes(onlyFirst: Bool) async throws -> [NodeAddress] {
         do {
-            let choice = try await DefaultNodes.choice(for: purpose)
-            if let remark = choice.remark { complain(remark) }
+            let choice = try await DefaultNodes.choice(for: effect)
+            if let choiceNotice = choice.choiceNotice { printError(choiceNotice) }
             return onlyFirst ? Array(choice.addresses.prefix(1)) : choice.addresses
         } catch {
-            complain(error.description)
+            printError(error.description)
             throw ExitCode(EX_USAGE)
         }
     }
 
     private func makeClient() async throws -> ManagementClient {
-        let named = try connection.namedNodes(concernsOneNode: concernsOneNode)
-        let stored = try connection.passwordFromEnvironment()
+        let explicitNodes = try connection.explicitNodeAddresses(concernsOneNode: concernsOneNode)
+        let environmentPassword = try connection.passwordFromEnvironment()
         // Outside a local cluster, the further default ports may belong to another broker.
-        let nodes = if let named { named } else { try await defaultNodes(onlyFirst: concernsOneNode || stored != nil) }
+        let nodes =
+            if let explicitNodes { explicitNodes } else {
+                try await defaultNodes(onlyFirst: concernsOneNode || environmentPassword != nil)
+            }
         let reportSilence: @Sendable ([NodeAddress]) -> Void = { nodes in
             let names = nodes.map(\.description).joined(separator: " and ")
             StandardError.write("warren: still waiting for a response from \(names)")
         }
         return ManagementClient(
             nodes: nodes, user: connection.user ?? connection.environment.user ?? "guest",
-            password: connection.effectivePassword ?? stored ?? "guest", token: connection.effectiveToken,
+            password: connection.effectivePassword ?? environmentPassword ?? "guest", token: connection.effectiveToken,
             trust: connection.trust, silenceLimit: connection.requestTimeout.map { .seconds($0) } ?? silenceLimit,
             onSilence: reportsWaiting ? reportSilence : nil)
     }
@@ -219,17 +222,17 @@ extension NodeCommand {
         let client = try await makeClient()
         if connection.environment.withholdsLogin, connection.effectivePassword == nil, connection.effectiveToken == nil
         {
-            complain("the login in the environment is not used, because --node is not among WARREN_NODE")
+            printError("the login in the environment is not used, because --node is not among WARREN_NODE")
         }
-        let caveat = concernsOneNode ? nil : await client.preferMajority()?.wrapped(to: 100)
-        if let caveat, !warnsOfMinorityView { StandardError.write(caveat) }
+        let minorityWarning = concernsOneNode ? nil : await client.preferMajority()?.wrapped(to: 100)
+        if let minorityWarning, !warnsOfMinorityView { StandardError.write(minorityWarning) }
         let hasSucceeded: Bool
         do {
             hasSucceeded = try await run(client)
         } catch {
-            if let caveat, warnsOfMinorityView { StandardError.write(caveat) }
-            complain(error.description)
-            for hint in connection.loginHints(after: error) { complain(hint) }
+            if let minorityWarning, warnsOfMinorityView { StandardError.write(minorityWarning) }
+            printError(error.description)
+            for hint in connection.loginHints(after: error) { printError(hint) }
             if case .unreachable = error { throw ExitCode(EX_UNAVAILABLE) }
             throw ExitCode.failure
         }

@@ -23,7 +23,7 @@ struct PermissionCommand: AsyncParsableCommand {
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists permissions.")
-        static let members = ["user", "vhost", "configure", "write", "read"]
+        static let columns = ["user", "vhost", "configure", "write", "read"]
 
         @OptionGroup var connection: NodeOptions
 
@@ -77,7 +77,7 @@ struct PermissionCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "list-topic",
             abstract: "Lists topic permissions, which restrict routing keys on topic exchanges.")
-        static let members = ["user", "vhost", "exchange", "write", "read"]
+        static let columns = ["user", "vhost", "exchange", "write", "read"]
 
         @OptionGroup var connection: NodeOptions
 

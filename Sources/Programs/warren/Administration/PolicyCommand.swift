@@ -14,12 +14,12 @@ struct PolicyCommand: AsyncParsableCommand {
             help: "Use operator policies, which limit what ordinary policies and arguments can set.")
         var isOperators = false
 
-        var part: String { isOperators ? "operator-policies" : "policies" }
+        var apiResource: String { isOperators ? "operator-policies" : "policies" }
     }
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists policies.")
-        static let members = ["name", "vhost", "pattern", "apply-to", "priority", "definition"]
+        static let columns = ["name", "vhost", "pattern", "apply-to", "priority", "definition"]
 
         @OptionGroup var kind: Kind
         @OptionGroup var connection: NodeOptions
@@ -29,7 +29,7 @@ struct PolicyCommand: AsyncParsableCommand {
 
         @OptionGroup var format: FormatOption
 
-        var path: [String] { [kind.part] + (vhost.map { [$0] } ?? []) }
+        var path: [String] { [kind.apiResource] + (vhost.map { [$0] } ?? []) }
     }
 
     struct Set: NodeCommand {
@@ -58,13 +58,13 @@ struct PolicyCommand: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             try await client.put(
-                [kind.part, vhost.name, name],
+                [kind.apiResource, vhost.name, name],
                 [
                     "pattern": .string(pattern), "definition": definition.json, "priority": .integer(priority),
                     "apply-to": .string(applyTo),
                 ])
-            let stored = try await client.get([kind.part, vhost.name, name])
-            for warning in stored["warnings"]?.array ?? [] { complain(warning.text) }
+            let storedPolicy = try await client.get([kind.apiResource, vhost.name, name])
+            for warning in storedPolicy["warnings"]?.array ?? [] { printError(warning.text) }
             return true
         }
     }
@@ -82,7 +82,8 @@ struct PolicyCommand: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             try await delete(
-                "policy '\(name)' in virtual host '\(vhost.name)'", at: [kind.part, vhost.name, name], by: client)
+                "policy '\(name)' in virtual host '\(vhost.name)'", at: [kind.apiResource, vhost.name, name], by: client
+            )
         }
     }
 }

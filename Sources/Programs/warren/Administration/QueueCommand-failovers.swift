@@ -18,10 +18,10 @@ extension QueueCommand {
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let found = try await finding(queue.description) { () throws(ManagementFailure) in
+            let failovers = try await namingNotFound(queue.description) { () throws(ManagementFailure) in
                 try await QueueFailovers(client, vhost: queue.vhost, queue: queue.name)
             }
-            print(format.isJSON ? found.json.description : found.text())
+            print(format.isJSON ? failovers.json.description : failovers.text())
             return true
         }
     }

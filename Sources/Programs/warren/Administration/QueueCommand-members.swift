@@ -62,7 +62,7 @@ extension QueueCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let answer = try await client.post(queue.membersPath + ["transfer"], ["node": .string(node.node)])
-            if let reason = answer["pending"]?.string { complain(reason) }
+            if let reason = answer["pending"]?.string { printError(reason) }
             return true
         }
     }
@@ -135,9 +135,9 @@ extension QueueCommand {
             let answer = try await client.post(
                 ["rebalance", "queues"], ["without": .array(without.map { .string($0) })], query: removal.query)
             print("moving \(plural(answer["queues"]?.integer ?? 0, "queue"))")
-            if let short = answer["short"]?.integer, short > 0 {
-                let queues = short == 1 ? "1 queue has" : "\(short) queues have"
-                complain("\(queues) fewer replicas than configured, because there are too few nodes")
+            if let underReplicatedCount = answer["short"]?.integer, underReplicatedCount > 0 {
+                let queues = underReplicatedCount == 1 ? "1 queue has" : "\(underReplicatedCount) queues have"
+                printError("\(queues) fewer replicas than configured, because there are too few nodes")
             }
             await wait.run(client)
             return true

@@ -27,7 +27,7 @@ extension QueueCommand {
             }
             guard let text = duration ?? until else { return }
             let clock = LocalClock()
-            guard let end = end(clock) else {
+            guard let end = pauseEnd(clock) else {
                 throw ValidationError(
                     duration == nil
                         ? "'\(text)' is not a time. Examples: 14:00, '2030-03-01 14:00', 2030-03-01T13:00:00Z."
@@ -36,13 +36,13 @@ extension QueueCommand {
             guard end > clock.now else { throw ValidationError("\(clock.text(end)) is not in the future.") }
         }
 
-        private func end(_ clock: LocalClock) -> Int64? {
+        private func pauseEnd(_ clock: LocalClock) -> Int64? {
             duration.flatMap { clock.time(after: $0) } ?? until.flatMap { clock.upcomingTime($0) }
         }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let clock = LocalClock()
-            let end = end(clock)
+            let end = pauseEnd(clock)
             let body: JSON = end.map { ["until": .integer($0)] } ?? [:]
             try await queue.put("pause", body, by: client, for: self)
             print("Paused \(queue.description) until \(end.map(clock.textWithZone) ?? "it is resumed").")
@@ -73,7 +73,9 @@ extension QueueCommand.Name {
         } catch {
             guard case .refused(404, _) = error else { throw error }
             // A node of an earlier release answers 404 for the route itself.
-            _ = try await command.finding(description) { () throws(ManagementFailure) in try await client.get(path) }
+            _ = try await command.namingNotFound(description) { () throws(ManagementFailure) in
+                try await client.get(path)
+            }
             throw .refused(status: 404, reason: "this node cannot pause queues: upgrade all nodes first")
         }
     }

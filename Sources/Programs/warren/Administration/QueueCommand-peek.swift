@@ -26,19 +26,21 @@ extension QueueCommand {
 
         /// The size of the output at which reading stops, as for the `get` route.
         private static let sizeLimit = 64 << 20
-        private static let members = [
+        private static let columns = [
             "exchange", "routing_key", "redelivered", "properties", "payload_bytes", "payload",
         ]
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let found: [JSON]
+            let peekedMessages: [JSON]
             do {
-                found = try await browse(client)
+                peekedMessages = try await browse(client)
             } catch {
                 guard error.lacksSingleMessages else { throw error }
-                found = try await fetchAndRequeue(client)
+                peekedMessages = try await fetchAndRequeue(client)
             }
-            print(output.isJSON ? JSON.array(found).description : ObjectListing.table(found, Peek.members))
+            print(
+                output.isJSON
+                    ? JSON.array(peekedMessages).description : ObjectListing.table(peekedMessages, Peek.columns))
             return true
         }
 
@@ -46,11 +48,14 @@ extension QueueCommand {
             let limit = count == 0 ? 1 : min(Int64(count), QueueMessages.pageLimit)
             let query = "order=delivery&count=\(limit)" + (truncate.map { "&truncate=\($0)" } ?? "")
             let answer = try await client.get(queue.path + ["messages"], query: query)
-            guard var found = answer["messages"]?.array, let total = answer["total"]?.integer, total >= 0 else {
+            guard var peekedMessages = answer["messages"]?.array, let total = answer["total"]?.integer, total >= 0
+            else {
                 throw .malformed("no list of messages")
             }
-            if found.count < count && found.count < total { found += try await rest(after: found, client) }
-            return found.prefix(max(0, count)).enumerated().map { index, message in
+            if peekedMessages.count < count && peekedMessages.count < total {
+                peekedMessages += try await fetchRemaining(after: peekedMessages, client)
+            }
+            return peekedMessages.prefix(max(0, count)).enumerated().map { index, message in
                 guard case .object(var members) = message else { return message }
                 members["message_count"] = .integer(max(0, total - Int64(index + 1)))
                 return .object(members)
@@ -58,20 +63,22 @@ extension QueueCommand {
         }
 
         /// Reads the messages beyond the first response. They come oldest first, as delivery order has no cursor.
-        private func rest(after first: [JSON], _ client: ManagementClient) async throws(ManagementFailure) -> [JSON] {
-            let messages = QueueMessages(client, queue: queue.path) { complain("\($0); trying again".printable) }
-            let shown = Set(first.map { $0["id"] })
+        private func fetchRemaining(after first: [JSON], _ client: ManagementClient) async throws(ManagementFailure)
+            -> [JSON]
+        {
+            let messages = QueueMessages(client, queue: queue.path) { printError("\($0); trying again".printable) }
+            let firstPageIDs = Set(first.map { $0["id"] })
             var query = MessageQuery([:], count: Int64(count))
             query.members["truncate"] = truncate.map { .integer(Int64($0)) }
-            var rest: [JSON] = []
+            var remainingMessages: [JSON] = []
             var size = 0
             while !query.isFinished && size < Peek.sizeLimit {
-                for message in try await messages.page(&query) where !shown.contains(message["id"]) {
-                    rest.append(message)
+                for message in try await messages.page(&query) where !firstPageIDs.contains(message["id"]) {
+                    remainingMessages.append(message)
                     size += message.description.utf8.count
                 }
             }
-            return rest
+            return remainingMessages
         }
 
         private func fetchAndRequeue(_ client: ManagementClient) async throws(ManagementFailure) -> [JSON] {
@@ -79,7 +86,7 @@ extension QueueCommand {
                 "ackmode": "ack_requeue_true", "count": .integer(Int64(count)), "encoding": "auto",
             ]
             if let truncate { body["truncate"] = .integer(Int64(truncate)) }
-            return try await finding(queue.description) { () throws(ManagementFailure) in
+            return try await namingNotFound(queue.description) { () throws(ManagementFailure) in
                 try await client.post(queue.path + ["get"], .object(body)).array ?? []
             }
         }

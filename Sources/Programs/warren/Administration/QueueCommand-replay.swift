@@ -42,7 +42,7 @@ extension QueueCommand {
 
         @OptionGroup var format: FormatOption
 
-        var purpose: CommandPurpose { dryRun ? .reading : .change }
+        var effect: CommandEffect { dryRun ? .reading : .change }
 
         func validate() throws {
             guard (since == nil) != (fromOffset == nil) else {
@@ -52,7 +52,7 @@ extension QueueCommand {
                 throw ValidationError("Give either --until or --end-offset, but not both.")
             }
             let clock = LocalClock()
-            let (start, end) = times(clock)
+            let (start, end) = parsedTimeRange(clock)
             for (text, time) in [(since, start), (until, end)] where time == nil {
                 if let text { throw ValidationError("'\(text)' is not a time. Examples: \(LocalClock.examples).") }
             }
@@ -64,39 +64,41 @@ extension QueueCommand {
             }
         }
 
-        private func times(_ clock: LocalClock) -> (since: Int64?, until: Int64?) {
+        private func parsedTimeRange(_ clock: LocalClock) -> (since: Int64?, until: Int64?) {
             let start = since.flatMap { clock.time($0) }
             return (start, until.flatMap { clock.time($0, endingRangeFrom: start) })
         }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let clock = LocalClock()
-            let (start, end) = times(clock)
-            let numbers = ["since": start, "until": end, "next_offset": fromOffset, "end_offset": endOffset, "id": id]
-            var request = numbers.compactMapValues { $0.map { JSON.integer($0) } }
+            let (start, end) = parsedTimeRange(clock)
+            let numericFields = [
+                "since": start, "until": end, "next_offset": fromOffset, "end_offset": endOffset, "id": id,
+            ]
+            var request = numericFields.compactMapValues { $0.map { JSON.integer($0) } }
             request["destination"] = .string(to ?? queue.name)
-            let replay = try await finding(queue.description) { [request] () throws(ManagementFailure) in
+            let replay = try await namingNotFound(queue.description) { [request] () throws(ManagementFailure) in
                 try await QueueReplay(client, queue: queue.path, request)
             }
             // Signals are trapped before the first line of output, so a user who has seen it can interrupt safely.
             let signals = await UnixSignalsSequence(trapping: [.sigint, .sigterm])
-            describe(replay, from: start, to: end, clock)
+            printRange(replay, from: start, to: end, clock)
             guard !dryRun else {
                 let count = Replay.count(replay.left)
                 print(format.isJSON ? replay.json.description : "Would replay \(count) to '\(replay.destination)'.")
                 return true
             }
-            let work = Task { await finish(replay) }
-            let watch = Task { for await _ in signals { work.cancel() } }
-            defer { watch.cancel() }
-            let (result, failure) = await work.value
-            report(result)
+            let replayTask = Task { await runToEnd(replay) }
+            let signalWatcher = Task { for await _ in signals { replayTask.cancel() } }
+            defer { signalWatcher.cancel() }
+            let (result, failure) = await replayTask.value
+            printResult(result)
             if let failure { throw failure }
             return result.left == 0
         }
 
         /// Prints the resolved range on standard error, so that it is also visible with JSON output.
-        private func describe(_ replay: QueueReplay, from start: Int64?, to end: Int64?, _ clock: LocalClock) {
+        private func printRange(_ replay: QueueReplay, from start: Int64?, to end: Int64?, _ clock: LocalClock) {
             let from = start.map(clock.textWithZone) ?? "offset \(fromOffset ?? 0)"
             let until = endOffset.map { "offset \($0)" } ?? clock.textWithZone(min(end ?? clock.now, clock.now))
             let offsets = replay.left == 0 ? "" : ", offsets \(replay.startOffset) to \(replay.endOffset - 1)"
@@ -112,7 +114,7 @@ extension QueueCommand {
         }
 
         /// Runs the replay until its range is done, a request fails, or the task is cancelled.
-        private func finish(_ replay: QueueReplay) async -> (QueueReplay, ManagementFailure?) {
+        private func runToEnd(_ replay: QueueReplay) async -> (QueueReplay, ManagementFailure?) {
             var replay = replay
             var lastBlockingReason: String?
             while replay.left > 0 && !Task.isCancelled {
@@ -132,15 +134,15 @@ extension QueueCommand {
             return (replay, nil)
         }
 
-        private func report(_ replay: QueueReplay) {
+        private func printResult(_ replay: QueueReplay) {
             let count = Replay.count(replay.published)
             print(format.isJSON ? replay.json.description : "Replayed \(count) to '\(replay.destination)'.")
             if replay.skipped > 0 {
-                complain("skipped \(Replay.count(replay.skipped)) in compressed sub-batches or in an invalid format")
+                printError("skipped \(Replay.count(replay.skipped)) in compressed sub-batches or in an invalid format")
             }
-            if replay.removed > 0 { complain("retention had already removed \(Replay.count(replay.removed))") }
+            if replay.removed > 0 { printError("retention had already removed \(Replay.count(replay.removed))") }
             guard replay.left > 0 else { return }
-            complain(
+            printError(
                 "the replay stopped with up to \(Replay.count(replay.left)) left. To resume it, replace the range "
                     + "with: --from-offset \(replay.nextOffset) --end-offset \(replay.endOffset) --id \(replay.id)")
         }

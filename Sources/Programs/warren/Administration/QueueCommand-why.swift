@@ -18,11 +18,11 @@ extension QueueCommand {
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let found = try await finding(queue.description) { () throws(ManagementFailure) in
+            let findings = try await namingNotFound(queue.description) { () throws(ManagementFailure) in
                 try await QueueFindings(client, queue: queue.path)
             }
-            print(format.isJSON ? found.json.description : found.text)
-            if !format.isJSON, found.concernsDeadLetters, let state = try? await client.get(queue.path),
+            print(format.isJSON ? findings.json.description : findings.text)
+            if !format.isJSON, findings.concernsDeadLetters, let state = try? await client.get(queue.path),
                 QueueSummary(json: state).hasParkedMessages
             {
                 fflush(nil)

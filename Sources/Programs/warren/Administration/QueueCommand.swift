@@ -54,15 +54,15 @@ struct QueueCommand: AsyncParsableCommand {
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let found = try await finding(queue.description) { () throws(ManagementFailure) in
+            let queueInfo = try await namingNotFound(queue.description) { () throws(ManagementFailure) in
                 try await client.get(queue.path)
             }
             guard let field else {
-                print(format.isJSON ? found.description : QueueListing.details(found))
+                print(format.isJSON ? queueInfo.description : QueueListing.details(queueInfo))
                 return true
             }
-            guard let value = found[field], value != .null else {
-                complain("queue '\(queue.name)' has no \(field)")
+            guard let value = queueInfo[field], value != .null else {
+                printError("queue '\(queue.name)' has no \(field)")
                 return false
             }
             print(format.isJSON ? value.description : value.text)
@@ -123,12 +123,12 @@ struct QueueCommand: AsyncParsableCommand {
 
         /// A queue that cannot be counted must still be deletable.
         private func contents(_ client: ManagementClient) async throws(ManagementFailure) -> String? {
-            let unknown = "their number is unknown"
+            let unknownCountText = "their number is unknown"
             do {
-                let found = QueueSummary(json: try await client.get(queue.path))
-                return QueueListing.contents(of: found) ?? (found.state == "running" ? nil : unknown)
+                let queueInfo = QueueSummary(json: try await client.get(queue.path))
+                return QueueListing.contents(of: queueInfo) ?? (queueInfo.state == "running" ? nil : unknownCountText)
             } catch .refused {
-                return unknown
+                return unknownCountText
             }
         }
     }

@@ -35,13 +35,15 @@ struct ShovelCommand: AsyncParsableCommand {
             } catch {
                 // The API has no definition of a static shovel, but its status names the two ends.
                 let status = try await link.staticShovel(after: error, client)
-                let ends = status.filter { $0.key.hasPrefix("src_") || $0.key.hasPrefix("dest_") || $0.key == "type" }
+                let endpointFields = status.filter {
+                    $0.key.hasPrefix("src_") || $0.key.hasPrefix("dest_") || $0.key == "type"
+                }
                 let json = JSON.object(status)
-                print(format.isJSON ? json.description : LinkListing.shovel(json, definition: .object(ends)))
+                print(format.isJSON ? json.description : LinkListing.shovel(json, definition: .object(endpointFields)))
                 return true
             }
-            let all = try await client.get(["shovels", link.vhost.name]).array ?? []
-            guard case .object(var status)? = all.first(where: { $0["name"]?.string == link.name }) else {
+            let shovels = try await client.get(["shovels", link.vhost.name]).array ?? []
+            guard case .object(var status)? = shovels.first(where: { $0["name"]?.string == link.name }) else {
                 throw .refused(status: 404, reason: "there is no \(link.described(as: "shovel"))")
             }
             let definition = parameter["value"] ?? .null
@@ -121,9 +123,9 @@ struct ShovelCommand: AsyncParsableCommand {
             if let deleteAfter {
                 keys["src-delete-after"] = Int64(deleteAfter).map(JSON.integer) ?? JSON.string(deleteAfter)
             }
-            let here = JSON.string("amqp:///" + link.vhost.name.percentEncoded)
-            let body = options.body(keys, defaults: ["src-uri": here, "dest-uri": here])
-            try await finding("virtual host '\(link.vhost.name)'") { () throws(ManagementFailure) in
+            let localURI = JSON.string("amqp:///" + link.vhost.name.percentEncoded)
+            let body = options.body(keys, defaults: ["src-uri": localURI, "dest-uri": localURI])
+            try await namingNotFound("virtual host '\(link.vhost.name)'") { () throws(ManagementFailure) in
                 try await client.put(["parameters", "shovel"] + link.path, body)
             }
             return true
@@ -182,9 +184,9 @@ extension LinkArguments {
     ) async throws(ManagementFailure) -> [String: JSON] {
         guard case .refused(404, _) = failure else { throw failure }
         // A user who may change shovels may not be allowed to list them.
-        let all = (try? await client.get(["shovels"]))?.array ?? []
-        let found = all.first { $0["name"]?.string == name && $0["type"]?.string == "static" }
-        guard case .object(let status)? = found else {
+        let shovels = (try? await client.get(["shovels"]))?.array ?? []
+        let matchingShovel = shovels.first { $0["name"]?.string == name && $0["type"]?.string == "static" }
+        guard case .object(let status)? = matchingShovel else {
             throw .refused(status: 404, reason: "there is no \(described(as: "shovel"))")
         }
         return status

@@ -26,18 +26,19 @@ struct StreamCommands: AsyncParsableCommand {
 
     /// A position in a stream, as the name and value of an API request's parameter.
     struct Position: ExpressibleByArgument {
-        static let forms = "first, last (the newest chunk), next, an offset, or a time such as \(LocalClock.examples)"
+        static let acceptedFormats =
+            "first, last (the newest chunk), next, an offset, or a time such as \(LocalClock.examples)"
 
-        let member: String
+        let parameterName: String
         let value: String
 
         init?(argument: String) {
             if ["first", "last", "next"].contains(argument) {
-                (member, value) = ("offset", argument)
+                (parameterName, value) = ("offset", argument)
             } else if let offset = Int64(argument), offset >= 0 {
-                (member, value) = ("offset", "\(offset)")
+                (parameterName, value) = ("offset", "\(offset)")
             } else if let time = LocalClock().time(argument) {
-                (member, value) = ("timestamp", "\(time)")
+                (parameterName, value) = ("timestamp", "\(time)")
             } else {
                 return nil
             }
@@ -77,7 +78,9 @@ struct StreamCommands: AsyncParsableCommand {
         @OptionGroup var stream: Name
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: ArgumentHelp("Where to start: \(Position.forms). The default is first.", valueName: "position"))
+        @Option(
+            help: ArgumentHelp(
+                "Where to start: \(Position.acceptedFormats). The default is first.", valueName: "position"))
         var from: Position?
 
         @Option(help: "The maximum number of messages. The default is \(Read.defaultCount), or no limit with --follow.")
@@ -103,12 +106,12 @@ struct StreamCommands: AsyncParsableCommand {
             let isJSON = json || format.isJSON
             let limit = count ?? (follow ? Int.max : Read.defaultCount)
             let isArray = isJSON && !follow
-            var position = from.map { "\($0.member)=\($0.value)" } ?? "offset=first"
-            var printed = 0
+            var position = from.map { "\($0.parameterName)=\($0.value)" } ?? "offset=first"
+            var printedCount = 0
             var end: Int64?
-            while printed < limit {
-                let query = "\(position)&count=\(limit - printed)" + (truncate.map { "&truncate=\($0)" } ?? "")
-                let page = try await finding(stream.description) { () throws(ManagementFailure) in
+            while printedCount < limit {
+                let query = "\(position)&count=\(limit - printedCount)" + (truncate.map { "&truncate=\($0)" } ?? "")
+                let page = try await namingNotFound(stream.description) { () throws(ManagementFailure) in
                     try await client.get(stream.path + ["messages"], query: query)
                 }
                 guard let messages = page["messages"]?.array, let next = page["next_offset"]?.integer else {
@@ -116,8 +119,8 @@ struct StreamCommands: AsyncParsableCommand {
                 }
                 for message in messages {
                     let text = isJSON ? message.description : StreamListing.line(message, clock)
-                    print(isArray ? (printed == 0 ? "[" : ",") + text : text)
-                    printed += 1
+                    print(isArray ? (printedCount == 0 ? "[" : ",") + text : text)
+                    printedCount += 1
                 }
                 fflush(nil)
                 position = "offset=\(next)"
@@ -126,7 +129,7 @@ struct StreamCommands: AsyncParsableCommand {
                 guard follow || (next < end ?? 0 && !messages.isEmpty) else { break }
                 if messages.isEmpty { try? await Task.sleep(for: Read.pollInterval) }
             }
-            if isArray { print(printed == 0 ? "[]" : "]") }
+            if isArray { print(printedCount == 0 ? "[]" : "]") }
             return true
         }
     }
@@ -154,7 +157,7 @@ struct StreamCommands: AsyncParsableCommand {
 
         @OptionGroup var format: FormatOption
 
-        var purpose: CommandPurpose { consumer == nil ? .reading : .change }
+        var effect: CommandEffect { consumer == nil ? .reading : .change }
 
         func validate() throws {
             guard (newOffset == nil ? 0 : 1) + (deletes ? 1 : 0) == (consumer == nil ? 0 : 1) else {
@@ -164,7 +167,7 @@ struct StreamCommands: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let path = stream.path + ["offsets"]
-            let (stored, queue) = try await finding(stream.description) { () throws(ManagementFailure) in
+            let (storedOffsets, queue) = try await namingNotFound(stream.description) { () throws(ManagementFailure) in
                 if let consumer, let newOffset {
                     try await client.put(path + [consumer], ["offset": .integer(newOffset)])
                 } else if let consumer {
@@ -172,7 +175,7 @@ struct StreamCommands: AsyncParsableCommand {
                 }
                 return (try await client.get(path), try await client.get(["queues", stream.vhost, stream.name]))
             }
-            guard case .object(var members) = stored else { throw .malformed("the answer has no offsets") }
+            guard case .object(var members) = storedOffsets else { throw .malformed("the answer has no offsets") }
             members["consumers"] = .array((queue["consumer_details"]?.array ?? []).compactMap(Offsets.row))
             print(format.isJSON ? JSON.object(members).description : StreamListing.offsets(.object(members)))
             return true
@@ -198,15 +201,16 @@ struct StreamCommands: AsyncParsableCommand {
         @OptionGroup var stream: Name
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: ArgumentHelp("The first message to keep: \(Position.forms).", valueName: "position"))
+        @Option(help: ArgumentHelp("The first message to keep: \(Position.acceptedFormats).", valueName: "position"))
         var before: Position
 
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             // A second node would resolve `next` later, and remove messages that were published in between.
-            let result = try await finding(stream.description) { () throws(ManagementFailure) in
-                try await client.post(stream.path + ["truncate"], [before.member: .string(before.value)], isOnce: true)
+            let result = try await namingNotFound(stream.description) { () throws(ManagementFailure) in
+                try await client.post(
+                    stream.path + ["truncate"], [before.parameterName: .string(before.value)], isOnce: true)
             }
             let removed = result["removed"]?.integer ?? 0
             let first = result["first_offset"]?.text ?? ""
@@ -236,7 +240,7 @@ struct StreamCommands: AsyncParsableCommand {
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let result = try await finding(stream.description) { () throws(ManagementFailure) in
+            let result = try await namingNotFound(stream.description) { () throws(ManagementFailure) in
                 try await client.post(
                     stream.path + ["give-up"], ["from": .integer(from), "to": .integer(to)], isOnce: true)
             }

@@ -3,24 +3,24 @@ import ManagementClient
 
 /// The terminal in full-screen mode. `restore` returns it to its original mode.
 struct Terminal {
-    private let original: termios
-    private static let enter = "\u{1b}[?1049h\u{1b}[?25l\u{1b}[?7l"
-    private static let leave = "\u{1b}[?7h\u{1b}[?25h\u{1b}[?1049l"
+    private let originalSettings: termios
+    private static let enterFullScreen = "\u{1b}[?1049h\u{1b}[?25l\u{1b}[?7l"
+    private static let leaveFullScreen = "\u{1b}[?7h\u{1b}[?25h\u{1b}[?1049l"
 
     /// Fails if standard input or output is not a terminal.
     init?() {
         var settings = termios()
-        guard Terminal.isOutput, tcgetattr(STDIN_FILENO, &settings) == 0 else { return nil }
-        original = settings
+        guard Terminal.isStandardOutput, tcgetattr(STDIN_FILENO, &settings) == 0 else { return nil }
+        originalSettings = settings
         // Keys are read unbuffered and without echo. Ctrl-C and Ctrl-Z arrive as bytes instead of signals.
         settings.c_lflag &= ~tcflag_t(ICANON | ECHO | ISIG)
         guard tcsetattr(STDIN_FILENO, TCSANOW, &settings) == 0 else { return nil }
-        Terminal.write(Terminal.enter)
+        Terminal.write(Terminal.enterFullScreen)
     }
 
-    static var isOutput: Bool { isatty(STDOUT_FILENO) != 0 }
+    static var isStandardOutput: Bool { isatty(STDOUT_FILENO) != 0 }
 
-    static var isInteractive: Bool { isOutput && isatty(STDIN_FILENO) != 0 }
+    static var isInteractive: Bool { isStandardOutput && isatty(STDIN_FILENO) != 0 }
 
     static var size: (width: Int, height: Int) {
         var size = winsize()
@@ -31,8 +31,8 @@ struct Terminal {
     }
 
     func restore() {
-        Terminal.write(Terminal.leave)
-        var settings = original
+        Terminal.write(Terminal.leaveFullScreen)
+        var settings = originalSettings
         tcsetattr(STDIN_FILENO, TCSANOW, &settings)
     }
 
@@ -49,7 +49,7 @@ struct Terminal {
     private static func write(_ text: String) { FileHandle.standardOutput.write(Data(text.utf8)) }
 
     /// Starts a thread that calls `onKey` for each typed byte, until the input ends.
-    static func keys(_ onKey: @escaping @Sendable (UInt8) -> Void) {
+    static func readKeys(_ onKey: @escaping @Sendable (UInt8) -> Void) {
         let thread = Thread {
             var byte: UInt8 = 0
             while read(STDIN_FILENO, &byte, 1) == 1 { onKey(byte) }

@@ -50,18 +50,19 @@ struct TopCommand: ReadingCommand {
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         let start = ContinuousClock.now
         var view = TopView(order: sort, page: page ?? 1)
-        let printed = page.map { QueuePage.Paging(number: $0, size: pageSize, order: sort) }
-        let first = once || !Terminal.isInteractive ? printed : view.pageRequest(height: Terminal.size.height)
-        view.update(try await TopSample(client, first, clock: start))
+        let printedPaging = page.map { QueuePage.Paging(number: $0, size: pageSize, order: sort) }
+        let firstRequest =
+            once || !Terminal.isInteractive ? printedPaging : view.pageRequest(height: Terminal.size.height)
+        view.update(try await TopSample(client, firstRequest, clock: start))
         guard !once, let terminal = Terminal() else {
             // A rate needs two samples.
             try? await Task.sleep(for: .seconds(interval))
-            view.update(try await TopSample(client, printed, clock: start))
+            view.update(try await TopSample(client, printedPaging, clock: start))
             for line in view.lines(width: .max, height: .max) { print(line.text) }
             return true
         }
         defer { terminal.restore() }
-        await watch(&view, terminal, client, since: start)
+        await runInteractively(&view, terminal, client, since: start)
         return true
     }
 
@@ -69,7 +70,7 @@ struct TopCommand: ReadingCommand {
         case sample(TopSample)
         case failure(String)
         /// The update interval has elapsed.
-        case due
+        case updateDue
         case key(UInt8)
         case resized
         case end
@@ -77,16 +78,16 @@ struct TopCommand: ReadingCommand {
 
     /// Redraws the screen until the user quits. A new page is requested at once, unless a request is in flight: a key
     /// that is held down must not make the node sort all queues thirty times a second.
-    private func watch(
+    private func runInteractively(
         _ view: inout TopView, _ terminal: Terminal, _ client: ManagementClient, since start: ContinuousClock.Instant
     ) async {
         let (events, sink) = AsyncStream.makeStream(of: Event.self)
-        Terminal.keys { sink.yield(.key($0)) }
+        Terminal.readKeys { sink.yield(.key($0)) }
         let signals = await UnixSignalsSequence(trapping: .sigint, .sigterm, .sighup, .sigwinch)
-        let listener = Task { for await signal in signals { sink.yield(signal == .sigwinch ? .resized : .end) } }
-        defer { listener.cancel() }
+        let signalWatcher = Task { for await signal in signals { sink.yield(signal == .sigwinch ? .resized : .end) } }
+        defer { signalWatcher.cancel() }
         var keys = TopKeys()
-        var asked: QueuePage.Paging?
+        var lastRequest: QueuePage.Paging?
         // The timer of the next update, or nil while a request is in flight.
         var timer: Task<Void, Never>? = scheduleUpdate(sink)
         // The page size is recomputed, because the first sample shows how many lines the node table takes.
@@ -99,7 +100,7 @@ struct TopCommand: ReadingCommand {
             case .failure(let reason):
                 view.lastError = reason
                 timer = scheduleUpdate(sink)
-            case .due: asked = nil
+            case .updateDue: lastRequest = nil
             case .key(let byte):
                 guard let command = keys.handle(byte) else { continue }
                 if command == .quit { return }
@@ -109,10 +110,10 @@ struct TopCommand: ReadingCommand {
             }
             let size = Terminal.size
             let request = view.pageRequest(height: size.height)
-            if timer != nil, request != asked {
+            if timer != nil, request != lastRequest {
                 timer?.cancel()
                 timer = nil
-                asked = request
+                lastRequest = request
                 Task { _ = sink.yield(await TopCommand.fetchSample(client, request, since: start)) }
             }
             terminal.show(view.lines(width: size.width, height: size.height, keys: view.keys(height: size.height)))
@@ -123,7 +124,7 @@ struct TopCommand: ReadingCommand {
         let time = Duration.seconds(interval)
         return Task {
             try? await Task.sleep(for: time)
-            if !Task.isCancelled { sink.yield(.due) }
+            if !Task.isCancelled { sink.yield(.updateDue) }
         }
     }
 

@@ -25,9 +25,9 @@ struct TraceCommand: NodeCommand {
     @OptionGroup var connection: NodeOptions
     @OptionGroup var format: FormatOption
 
-    private static let members = ["trace", "time", "step", "node", "queue", "index", "member", "connection"]
+    private static let columns = ["trace", "time", "step", "node", "queue", "index", "member", "connection"]
 
-    var purpose: CommandPurpose { every == nil ? .reading : .change }
+    var effect: CommandEffect { every == nil ? .reading : .change }
 
     func validate() throws {
         guard every ?? 0 >= 0 else { throw ValidationError("--every must be 0 or greater.") }
@@ -41,7 +41,7 @@ struct TraceCommand: NodeCommand {
         let query = name.flatMap { $0.addingPercentEncoding(withAllowedCharacters: .alphanumerics) }
         let answer = try await client.get(["warren", "traces"], query: query.map { "name=" + $0 } ?? "")
         for node in answer["silent_nodes"]?.array ?? [] {
-            complain("\(node.text) did not respond, so its steps are missing")
+            printError("\(node.text) did not respond, so its steps are missing")
         }
         let traces = answer["traces"]?.array ?? []
         guard !format.isJSON else {
@@ -49,10 +49,10 @@ struct TraceCommand: NodeCommand {
             return !traces.isEmpty
         }
         guard !traces.isEmpty else {
-            complain(name.map { "no node has a trace of message \($0)" } ?? "no node has a trace of any message")
+            printError(name.map { "no node has a trace of message \($0)" } ?? "no node has a trace of any message")
             return false
         }
-        print(ObjectListing.table(traces.flatMap(TraceCommand.rows), TraceCommand.members))
+        print(ObjectListing.table(traces.flatMap(TraceCommand.rows), TraceCommand.columns))
         return true
     }
 

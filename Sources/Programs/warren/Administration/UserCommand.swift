@@ -9,7 +9,7 @@ struct UserCommand: AsyncParsableCommand {
         subcommands: [List.self, Add.self, ChangePassword.self, SetTags.self, Test.self, Delete.self])
 
     /// Lets a request change a user that has the tag `protected`.
-    private static let force = "force=true"
+    private static let forceQuery = "force=true"
 
     struct Name: ParsableArguments {
         @Argument(help: "The user's name.")
@@ -21,7 +21,7 @@ struct UserCommand: AsyncParsableCommand {
 
     /// Reads a line from the terminal without showing it, or from standard input.
     static func readSecret(prompt: String) -> String {
-        if isatty(STDIN_FILENO) != 0, let typed = getpass(prompt) { return String(cString: typed) }
+        if isatty(STDIN_FILENO) != 0, let input = getpass(prompt) { return String(cString: input) }
         return PasswordInput.firstLine(of: Array((readLine() ?? "").utf8), from: "standard input")
     }
 
@@ -39,7 +39,7 @@ struct UserCommand: AsyncParsableCommand {
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists users.")
-        static let members = ["name", "tags", "limits"]
+        static let columns = ["name", "tags", "limits"]
 
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption
@@ -69,14 +69,14 @@ struct UserCommand: AsyncParsableCommand {
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             if try await client.get(["users"]).array?.contains(where: { $0["name"] == .string(subject.name) }) ?? false
             {
-                complain("\(subject.description) already exists")
+                printError("\(subject.description) already exists")
                 return false
             }
             var body: [String: JSON] = ["tags": .string(tags)]
             if !withoutPassword {
                 let secret = password.read()
                 guard !secret.isEmpty else {
-                    complain("a password must not be empty")
+                    printError("a password must not be empty")
                     return false
                 }
                 body["password"] = .string(secret)
@@ -96,15 +96,16 @@ struct UserCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let user = try await finding(subject.description) { () throws(ManagementFailure) in
+            let user = try await namingNotFound(subject.description) { () throws(ManagementFailure) in
                 try await client.get(subject.path)
             }
             let secret = password.read()
             guard !secret.isEmpty else {
-                complain("a password must not be empty")
+                printError("a password must not be empty")
                 return false
             }
-            try await client.put(subject.path, ["tags": user["tags"] ?? [], "password": .string(secret)], query: force)
+            try await client.put(
+                subject.path, ["tags": user["tags"] ?? [], "password": .string(secret)], query: forceQuery)
             return true
         }
     }
@@ -124,12 +125,13 @@ struct UserCommand: AsyncParsableCommand {
         var tags: [String] = []
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let user = try await finding(subject.description) { () throws(ManagementFailure) in
+            let user = try await namingNotFound(subject.description) { () throws(ManagementFailure) in
                 try await client.get(subject.path)
             }
             try await client.put(
                 subject.path,
-                ["tags": .array(tags.map { .string($0) }), "password_hash": user["password_hash"] ?? ""], query: force)
+                ["tags": .array(tags.map { .string($0) }), "password_hash": user["password_hash"] ?? ""],
+                query: forceQuery)
             return true
         }
     }
@@ -143,7 +145,7 @@ struct UserCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await delete(subject.description, at: subject.path, query: force, by: client)
+            try await delete(subject.description, at: subject.path, query: forceQuery, by: client)
 
         }
     }

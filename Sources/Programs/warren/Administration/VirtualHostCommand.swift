@@ -9,7 +9,7 @@ struct VirtualHostCommand: AsyncParsableCommand {
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists virtual hosts.")
-        static let members = ["name", "description", "default_queue_type", "messages_ready", "messages_unacknowledged"]
+        static let columns = ["name", "description", "default_queue_type", "messages_ready", "messages_unacknowledged"]
 
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption

@@ -65,22 +65,22 @@ struct AdminTool: AsyncParsableCommand {
     func run() async throws {
         do {
             switch (words.first, words.dropFirst().first) {
-            case ("declare", let kind?), ("delete", let kind?): try await change(kind)
+            case ("declare", let kind?), ("delete", let kind?): try await declareOrDelete(kind)
             case ("list", let kinds?): try await list(kinds)
             case ("import", let file?) where words.count == 2:
                 _ = try await client().post(definitionsPath, try DefinitionsArgument.read(file))
                 if !quiet { print("Imported definitions from \"\(file)\"") }
             case ("export", let file?) where words.count == 2:
                 try DefinitionsArgument.write(try await client().get(definitionsPath), to: file)
-            default: throw Self.unsupported
+            default: throw Self.unsupportedCommandError
             }
         } catch let failure as ManagementFailure {
-            complain(failure.description)
+            printError(failure.description)
             throw ExitCode.failure
         }
     }
 
-    private static var unsupported: ValidationError {
+    private static var unsupportedCommandError: ValidationError {
         let kinds = routes.keys.sorted().joined(separator: ", ")
         return ValidationError(
             "Only import, export, list, declare and delete are supported, for: \(kinds). "
@@ -91,9 +91,9 @@ struct AdminTool: AsyncParsableCommand {
 
     private func client() throws -> ManagementClient {
         guard host != nil || port != nil || ssl else {
-            var local = try LocalNode.ofImage()
-            local.login = (username ?? local.login.user, password ?? local.login.password)
-            return try local.client(timeout: .seconds(60), logsIn: true)
+            var localNode = try LocalNode.inContainerImage()
+            localNode.login = (username ?? localNode.login.user, password ?? localNode.login.password)
+            return try localNode.client(timeout: .seconds(60), logsIn: true)
         }
         let name = host.map { $0.contains(":") ? "[\($0)]" : $0 } ?? "localhost"
         guard let address = NodeAddress("\(ssl ? "https" : "http")://\(name):\(port ?? 15672)") else {
@@ -105,19 +105,21 @@ struct AdminTool: AsyncParsableCommand {
     }
 
     private func list(_ kinds: String) async throws {
-        guard let usual = Self.columns[kinds] else { throw Self.unsupported }
+        guard let defaultColumns = Self.columns[kinds] else { throw Self.unsupportedCommandError }
         guard [nil, "table", "tsv", "raw_json"].contains(format) else {
             throw ValidationError("--format must be table, tsv or raw_json.")
         }
-        let isInHost = ["queues", "exchanges", "bindings", "policies"].contains(kinds)
-        let items = try await client().list([kinds] + [isInHost ? vhost : nil].compactMap(\.self))
+        let isPerVirtualHost = ["queues", "exchanges", "bindings", "policies"].contains(kinds)
+        let items = try await client().list([kinds] + [isPerVirtualHost ? vhost : nil].compactMap(\.self))
         try ToolListing(isJSON: format == "raw_json", isFramed: format ?? "table" == "table")
-            .print(items, named: kinds, columns: words.count > 2 ? Array(words.dropFirst(2)) : usual)
+            .print(items, named: kinds, columns: words.count > 2 ? Array(words.dropFirst(2)) : defaultColumns)
     }
 
-    private func change(_ kind: String) async throws {
+    private func declareOrDelete(_ kind: String) async throws {
         // Deleting a binding is unsupported, because it needs the `properties_key` from a listing.
-        guard let route = Self.routes[kind], words[0] == "declare" || kind != "binding" else { throw Self.unsupported }
+        guard let route = Self.routes[kind], words[0] == "declare" || kind != "binding" else {
+            throw Self.unsupportedCommandError
+        }
         var fields = try fields()
         let path = try route.split(separator: "/").map { part -> String in
             guard part.hasPrefix("{") else { return String(part) }

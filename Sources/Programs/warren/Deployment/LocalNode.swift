@@ -15,36 +15,36 @@ struct LocalNode {
 
     /// Errors in the configuration are ignored, because an edited file must not fail the probes of a running node.
     init(_ sources: ConfigurationSources) {
-        let checked = sources.checked(readsDefinitions: false)
-        configuration = checked.configuration
-        isValid = checked.problems.isEmpty
-        plugins = checked.settings.last { $0.key == EnabledPlugins.fileName }
+        let checkResult = sources.checked(readsDefinitions: false)
+        configuration = checkResult.configuration
+        isValid = checkResult.problems.isEmpty
+        plugins = checkResult.settings.last { $0.key == EnabledPlugins.fileName }
         login = (configuration.firstUser.name, configuration.firstUser.password)
         var address = configuration.plainManagement ?? configuration.secureManagement ?? configuration.management
         if [ListenAddress.everywhere, "0.0.0.0"].contains(address.host) { address.host = "127.0.0.1" }
         url = "\(configuration.plainManagement == nil ? "https" : "http")://\(address)"
     }
 
-    private static let installedFile = "/etc/warren/warren.conf"
+    private static let installedConfigPath = "/etc/warren/warren.conf"
 
     /// Whether this machine has an installed broker's configuration. The package closes its directory to other users.
-    static var isInstalled: Bool { access(installedFile, F_OK) == 0 || errno == EACCES }
+    static var isInstalled: Bool { access(installedConfigPath, F_OK) == 0 || errno == EACCES }
 
     /// The node that the container image starts.
-    static func ofImage() throws -> LocalNode {
-        let file = installedFile
+    static func inContainerImage() throws -> LocalNode {
+        let file = installedConfigPath
         return LocalNode(
             try ConfigurationSources.parse(FileManager.default.fileExists(atPath: file) ? ["--config", file] : []))
     }
 
     static func isServer(_ process: pid_t) -> Bool {
-        let words = FileManager.default.contents(atPath: "/proc/\(process)/cmdline")?.split(separator: 0) ?? []
-        return words.count > 1 && String(decoding: words[0], as: UTF8.self).hasSuffix("warren")
-            && words[1].elementsEqual("server".utf8)
+        let arguments = FileManager.default.contents(atPath: "/proc/\(process)/cmdline")?.split(separator: 0) ?? []
+        return arguments.count > 1 && String(decoding: arguments[0], as: UTF8.self).hasSuffix("warren")
+            && arguments[1].elementsEqual("server".utf8)
     }
 
     /// The same node, with the login of its `ToolToken` if it has one.
-    var asOperator: LocalNode {
+    var withToolLogin: LocalNode {
         var node = self
         node.login = ToolToken(of: configuration)?.login ?? login
         return node

@@ -43,22 +43,22 @@ enum RabbitMQProbe: Equatable {
                 return nil
             case .running, .startup:
                 guard try await client.check(["is-in-service"]).isOk else { return nil }
-                return try await closedPort(of: configuration.clientListeners.filter(\.isRequired), client)
+                return try await closedPortFailure(of: configuration.clientListeners.filter(\.isRequired), client)
             case .ports:
                 // A listener that an invalid setting has closed is not in the configuration.
-                let verdict = try await client.check(["listeners"])
-                guard verdict.isOk else { return verdict.reason }
-                return try await closedPort(of: configuration.clientListeners, client)
+                let result = try await client.check(["listeners"])
+                guard result.isOk else { return result.reason }
+                return try await closedPortFailure(of: configuration.clientListeners, client)
             case .route(let path):
-                let verdict = try await client.check(path)
-                return verdict.isOk ? nil : ([verdict.reason] + path.dropFirst()).joined(separator: ": ")
+                let result = try await client.check(path)
+                return result.isOk ? nil : ([result.reason] + path.dropFirst()).joined(separator: ": ")
             }
         } catch {
             return error.description
         }
     }
 
-    private func closedPort(
+    private func closedPortFailure(
         of listeners: [ConfiguredListener], _ client: ManagementClient
     ) async throws(ManagementFailure) -> String? {
         for port in listeners.map(\.address.port) where port != 0 {

@@ -56,35 +56,36 @@ struct RabbitMQTool: AsyncParsableCommand {
 
     func run() async throws {
         guard let subcommand = words.first else { throw ValidationError("Missing subcommand.") }
-        let local = try LocalNode.ofImage()
+        let localNode = try LocalNode.inContainerImage()
         do {
-            if Self.name == "rabbitmq-plugins", let tool = PluginsTool(words, on: local) {
+            if Self.name == "rabbitmq-plugins", let tool = PluginsTool(words, on: localNode) {
                 try await tool.run()
             } else if let probe = RabbitMQProbe(words) {
-                try await check(probe, on: local)
+                try await check(probe, on: localNode)
                 if !quiet && !silent { print(subcommand == "ping" ? "Ping succeeded" : "ok") }
             } else if words == ["cluster_status"] {
-                try await check(.running, on: local)
+                try await check(.running, on: localNode)
                 // As a probe, this must not fail because another node is down.
-                try? await runWarren(["cluster", "status"], on: local)
+                try? await runWarren(["cluster", "status"], on: localNode)
             } else if Self.name == "rabbitmqctl", let action = try setup?.action() {
-                try await check(.alive, on: local)
-                try await check(.startup, on: local)
-                try await action(try local.asOperator.client(timeout: .seconds(try seconds(default: 60)), logsIn: true))
+                try await check(.alive, on: localNode)
+                try await check(.startup, on: localNode)
+                try await action(
+                    try localNode.withToolLogin.client(timeout: .seconds(try seconds(default: 60)), logsIn: true))
             } else if ["stop", "shutdown"].contains(subcommand) {
-                try await stop(local)
+                try await stop(localNode)
             } else if let arguments = try warrenArguments() {
-                try await runWarren(arguments, on: local)
+                try await runWarren(arguments, on: localNode)
             } else {
-                let isKnown = RabbitMQProbe([subcommand]) != nil || RabbitMQProbe([subcommand, ""]) != nil
+                let isKnownProbe = RabbitMQProbe([subcommand]) != nil || RabbitMQProbe([subcommand, ""]) != nil
                 let hasOption = words.contains { $0.hasPrefix("--") }
-                let form = isKnown ? " in this form" : hasOption ? " with these options" : ""
-                complain("'\(Self.name) \(subcommand)' is not supported\(form).")
-                complain(RabbitMQEquivalents.advice(for: subcommand, of: Self.name))
+                let qualifier = isKnownProbe ? " in this form" : hasOption ? " with these options" : ""
+                printError("'\(Self.name) \(subcommand)' is not supported\(qualifier).")
+                printError(RabbitMQEquivalents.advice(for: subcommand, of: Self.name))
                 throw ExitCode(EX_USAGE)
             }
         } catch let failure as ManagementFailure {
-            complain(failure.description)
+            printError(failure.description)
             throw ExitCode(EX_UNAVAILABLE)
         }
     }
@@ -93,10 +94,10 @@ struct RabbitMQTool: AsyncParsableCommand {
         SetupCommand(words, vhost: vhost, listing: ToolListing(hasTitle: !quiet && !silent, hasHeader: !silent))
     }
 
-    private func stop(_ local: LocalNode) async throws {
-        guard let process = ToolToken(of: local.configuration)?.process else {
-            try await check(.alive, on: local)
-            complain(RabbitMQEquivalents.advice(for: "stop", of: Self.name))
+    private func stop(_ localNode: LocalNode) async throws {
+        guard let process = ToolToken(of: localNode.configuration)?.process else {
+            try await check(.alive, on: localNode)
+            printError(RabbitMQEquivalents.advice(for: "stop", of: Self.name))
             throw ExitCode(EX_USAGE)
         }
         let limit = try seconds(default: 120)
@@ -104,12 +105,13 @@ struct RabbitMQTool: AsyncParsableCommand {
             _ = try await Polling.wait(seconds: limit) { !LocalNode.isServer(process) }
         }
         guard LocalNode.isServer(process) else { return }
-        complain("the node has not stopped")
+        printError("the node has not stopped")
         throw ExitCode(EX_TEMPFAIL)
     }
 
-    private func runWarren(_ arguments: [String], on local: LocalNode) async throws {
-        var command = try Warren.parseAsRoot(arguments + local.asOperator.commandOptions) as? any AsyncParsableCommand
+    private func runWarren(_ arguments: [String], on localNode: LocalNode) async throws {
+        var command =
+            try Warren.parseAsRoot(arguments + localNode.withToolLogin.commandOptions) as? any AsyncParsableCommand
         try await command?.run()
     }
 
@@ -123,22 +125,22 @@ struct RabbitMQTool: AsyncParsableCommand {
         }
     }
 
-    private func check(_ probe: RabbitMQProbe, on local: LocalNode) async throws {
+    private func check(_ probe: RabbitMQProbe, on localNode: LocalNode) async throws {
         let limit = try seconds(default: probe == .startup ? 300 : 60)
-        let client = try local.client(timeout: .seconds(limit))
+        let client = try localNode.client(timeout: .seconds(limit))
         var failure: String?
         _ = try await Polling.wait(seconds: limit) {
-            failure = await probe.failure(of: client, configuration: local.configuration)
+            failure = await probe.failure(of: client, configuration: localNode.configuration)
             return failure == nil || probe != .startup
         }
         if let failure {
-            complain(failure)
+            printError(failure)
             throw ExitCode(EX_UNAVAILABLE)
         }
     }
 
-    private func seconds(default standard: Int) throws -> Int {
-        guard let timeout else { return standard }
+    private func seconds(default defaultSeconds: Int) throws -> Int {
+        guard let timeout else { return defaultSeconds }
         let year = 365 * 86_400
         guard let seconds = timeout == "infinity" ? year : Int(timeout), seconds > 0 else {
             throw ValidationError("--timeout must be a positive number of seconds, or 'infinity'.")

@@ -41,12 +41,12 @@ struct SetupCommand {
     }
 
     /// Nil if the subcommand is not supported with these arguments.
-    func action() throws -> Action? { try userAction() ?? hostAction() ?? policyAction() ?? listAction() }
+    func action() throws -> Action? { try userAction() ?? vhostAction() ?? policyAction() ?? listAction() }
 
     private func put(_ path: [String], _ body: JSON) -> Action { { try await $0.put(path, body) } }
     private func delete(_ path: String...) -> Action { { try await $0.delete(path) } }
 
-    private func document(_ text: String) throws -> JSON {
+    private func parseJSON(_ text: String) throws -> JSON {
         do { return try JSONText.value(inBytes: Array(text.utf8)) } catch {
             throw ValidationError("The definition is not JSON: \(error)")
         }
@@ -64,10 +64,12 @@ struct SetupCommand {
         /// A `PUT` replaces the whole user.
         func change(_ field: String, to value: JSON) -> Action {
             { client in
-                let old = try await client.get(path)
-                var fields = ["tags": old["tags"] ?? []]
+                let storedUser = try await client.get(path)
+                var fields = ["tags": storedUser["tags"] ?? []]
                 fields[field] = value
-                for kept in field == "tags" ? ["password_hash", "hashing_algorithm"] : [] { fields[kept] = old[kept] }
+                for preservedField in field == "tags" ? ["password_hash", "hashing_algorithm"] : [] {
+                    fields[preservedField] = storedUser[preservedField]
+                }
                 try await client.put(path, .object(fields))
             }
         }
@@ -96,17 +98,17 @@ struct SetupCommand {
         case ("set_topic_permissions", 3):
             let body: JSON = ["exchange": .string(rest[0]), "write": .string(rest[1]), "read": .string(rest[2])]
             return put(["topic-permissions", vhost, user], body)
-        case ("set_user_limits", 1): return try limits(rest[0], at: ["user-limits", user])
+        case ("set_user_limits", 1): return try setLimitsAction(rest[0], at: ["user-limits", user])
         default: return nil
         }
     }
 
-    private func limits(_ text: String, at path: [String]) throws -> Action? {
-        guard case .object(let limits) = try document(text) else { return nil }
+    private func setLimitsAction(_ text: String, at path: [String]) throws -> Action? {
+        guard case .object(let limits) = try parseJSON(text) else { return nil }
         return { for (name, value) in limits { try await $0.put(path + [name], ["value": value]) } }
     }
 
-    private func hostAction() throws -> Action? {
+    private func vhostAction() throws -> Action? {
         switch (name, arguments.count) {
         case ("add_vhost", 1):
             let fields = [
@@ -119,7 +121,7 @@ struct SetupCommand {
                 if !exists || !fields.isEmpty { try await client.put(["vhosts", arguments[0]], .object(fields)) }
             }
         case ("delete_vhost", 1): return delete("vhosts", arguments[0])
-        case ("set_vhost_limits", 1): return try limits(arguments[0], at: ["vhost-limits", vhost])
+        case ("set_vhost_limits", 1): return try setLimitsAction(arguments[0], at: ["vhost-limits", vhost])
         case ("set_cluster_name", 1): return put(["cluster-name"], ["name": .string(arguments[0])])
         case ("import_definitions", 0...1):
             let definitions = try DefinitionsArgument.read(arguments.first)
@@ -141,12 +143,12 @@ struct SetupCommand {
             return put(
                 [policies, vhost, arguments[0]],
                 [
-                    "pattern": .string(arguments[1]), "definition": try document(arguments[2]),
-                    "priority": try document(options["priority"] ?? "0"), "apply-to": .string(scope),
+                    "pattern": .string(arguments[1]), "definition": try parseJSON(arguments[2]),
+                    "priority": try parseJSON(options["priority"] ?? "0"), "apply-to": .string(scope),
                 ])
         case ("clear_policy", 1), ("clear_operator_policy", 1): return delete(policies, vhost, arguments[0])
         case ("set_parameter", 3):
-            return put(["parameters", arguments[0], vhost, arguments[1]], ["value": try document(arguments[2])])
+            return put(["parameters", arguments[0], vhost, arguments[1]], ["value": try parseJSON(arguments[2])])
         case ("clear_parameter", 2): return delete("parameters", arguments[0], vhost, arguments[1])
         default: return nil
         }
@@ -155,8 +157,9 @@ struct SetupCommand {
     private func listAction() -> Action? {
         /// - Parameter columns: RabbitMQ's default columns. The arguments replace them unless `isFixed` is set.
         func list(_ path: [String], _ columns: [String], isFixed: Bool = false) -> Action {
-            let shown = isFixed || arguments.isEmpty ? columns : arguments.flatMap { $0.components(separatedBy: ",") }
-            return { try listing.print(try await $0.list(path), named: name.dropFirst(5), columns: shown) }
+            let selectedColumns =
+                isFixed || arguments.isEmpty ? columns : arguments.flatMap { $0.components(separatedBy: ",") }
+            return { try listing.print(try await $0.list(path), named: name.dropFirst(5), columns: selectedColumns) }
         }
         let patterns = ["configure", "write", "read"]
         return switch (name, arguments.count) {

@@ -20,19 +20,19 @@ struct ToolListing {
             return Swift.print(JSON.array(objects.map(JSON.object)))
         }
         let cells = rows.map { $0.map { Self.text(of: $0 ?? .null).printable } }
-        guard !isFramed else { return Swift.print(rows.isEmpty ? "No items" : Self.framed([columns] + cells)) }
+        guard !isFramed else { return Swift.print(rows.isEmpty ? "No items" : Self.borderedTable([columns] + cells)) }
         if hasTitle { Swift.print("Listing \(title) ...") }
         if hasHeader && !rows.isEmpty { Swift.print(columns.joined(separator: "\t")) }
         for row in cells { Swift.print(row.joined(separator: "\t")) }
     }
 
-    private static func framed(_ rows: [[String]]) -> String {
+    private static func borderedTable(_ rows: [[String]]) -> String {
         let widths = rows[0].indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
-        let rule = "+" + widths.map { String(repeating: "-", count: $0 + 2) + "+" }.joined()
+        let borderLine = "+" + widths.map { String(repeating: "-", count: $0 + 2) + "+" }.joined()
         let lines = rows.map { row in
             "|" + zip(row, widths).map { " \($0)\(String(repeating: " ", count: $1 - $0.count)) |" }.joined()
         }
-        return ([rule, lines[0], rule] + lines.dropFirst() + [rule]).joined(separator: "\n")
+        return ([borderLine, lines[0], borderLine] + lines.dropFirst() + [borderLine]).joined(separator: "\n")
     }
 
     private static func text(of value: JSON) -> String {

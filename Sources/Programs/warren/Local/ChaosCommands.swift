@@ -33,14 +33,14 @@ struct ChaosCommands: AsyncParsableCommand {
                     try await roles.target("leader", in: cluster).node
                 }
             let id = try node.requireProcessID()
-            let before = LocalLoad(cluster).totalsBeforeFault
+            let totalsBefore = LocalLoad(cluster).totalsBeforeFault
             cluster.announce(.fault, "kill-leader (node \(node.number))", node: node.number)
             try node.kill(isFault: true)
             let queue = (name ?? roles.queue).map { "queue '\($0)'" } ?? "the measured queue"
             Output.say(
                 "Killed node \(node.number) (pid \(id)), the leader of \(queue). "
                     + "\(Invocation.chaos("heal")) restarts it.")
-            LocalLoad(cluster).reportRecovery(since: before)
+            LocalLoad(cluster).reportRecovery(since: totalsBefore)
         }
     }
 
@@ -54,17 +54,19 @@ struct ChaosCommands: AsyncParsableCommand {
         @OptionGroup var roles: RoleOptions
 
         func run(on cluster: Cluster) async throws {
-            let random = cluster.members.filter(\.isRunning).randomElement().map { FaultTarget(node: $0, role: nil) }
-            guard let target = node == "random" ? random : try await roles.target(node, in: cluster) else {
+            let randomTarget = cluster.members.filter(\.isRunning).randomElement().map {
+                FaultTarget(node: $0, role: nil)
+            }
+            guard let target = node == "random" ? randomTarget : try await roles.target(node, in: cluster) else {
                 throw LocalFailure.failed("no node is running")
             }
             let node = target.node
             guard let id = node.processID else { return Output.say("Node \(node.number) is already down.") }
-            let before = LocalLoad(cluster).totalsBeforeFault
+            let totalsBefore = LocalLoad(cluster).totalsBeforeFault
             cluster.announce(.fault, "kill-node \(target.label)", node: node.number)
             try node.kill(isFault: true)
             Output.say("Killed node \(node.number) (pid \(id)). \(Invocation.chaos("heal")) restarts it.")
-            LocalLoad(cluster).reportRecovery(since: before)
+            LocalLoad(cluster).reportRecovery(since: totalsBefore)
         }
     }
 
@@ -84,15 +86,15 @@ struct ChaosCommands: AsyncParsableCommand {
                 name = try await roles.target(name, in: cluster).node.zone ?? name
             }
             let zone = try cluster.zone(named: name)
-            let running = zone.nodes.filter(\.isRunning).map { "\($0.number)" }
-            guard !running.isEmpty else { return Output.say("All nodes of \(zone.name) are already down.") }
-            let before = LocalLoad(cluster).totalsBeforeFault
+            let runningNodes = zone.nodes.filter(\.isRunning).map { "\($0.number)" }
+            guard !runningNodes.isEmpty else { return Output.say("All nodes of \(zone.name) are already down.") }
+            let totalsBefore = LocalLoad(cluster).totalsBeforeFault
             cluster.announce(.fault, "kill-zone \(zone.name)")
-            try zone.armKill()()
+            try zone.prepareKill()()
             Output.say(
-                "Killed \(zone.name) (\(running.count == 1 ? "node" : "nodes") \(running.joined(separator: ", "))). "
+                "Killed \(zone.name) (\(runningNodes.count == 1 ? "node" : "nodes") \(runningNodes.joined(separator: ", "))). "
                     + "\(Invocation.chaos("heal")) restarts it.")
-            LocalLoad(cluster).reportRecovery(since: before)
+            LocalLoad(cluster).reportRecovery(since: totalsBefore)
         }
     }
 
@@ -113,7 +115,7 @@ struct ChaosCommands: AsyncParsableCommand {
             let target = try await roles.target(node, in: cluster)
             let node = target.node
             let id = try node.requireProcessID()
-            try HeldFault.hold("pause-node", on: target.label, in: cluster) { _ in
+            try LastingFault.hold("pause-node", on: target.label, in: cluster) { _ in
                 try node.pause()
                 Output.say("The process of node \(node.number) (pid \(id)) is paused for \(seconds) s.")
                 try Interruption.wait(seconds.interval)

@@ -26,8 +26,8 @@ struct ChaosRunCommand: AsyncParsableCommand {
             It can also run 'warren' commands, which then address this cluster.
             """)
 
-    /// The variable that marks the command's processes. A node would read a `WARREN_` variable as a setting.
-    private static let marker = "CHAOS_RUN_DIRECTORY"
+    /// The environment variable that marks the command's processes. It has no `WARREN_` prefix, which means a setting.
+    private static let processMarkerVariable = "CHAOS_RUN_DIRECTORY"
 
     @Option(
         name: [.customLong("faults"), .customLong("fault")],
@@ -96,16 +96,18 @@ struct ChaosRunCommand: AsyncParsableCommand {
     @Argument(parsing: .postTerminator, help: "The command and its arguments, after --.")
     var command: [String] = []
 
-    private func kinds() throws -> [RunFaultKind] {
+    private func selectedFaultKinds() throws -> [RunFaultKind] {
         guard let faults else { return RunFaultKind.defaults }
-        let offered = StormFaultKind.allCases.filter { $0 != .disconnect }
+        let availableKinds = StormFaultKind.allCases.filter { $0 != .disconnect }
         guard !faults.isAll else {
             let hasRoot = Privileges.hasRoot
-            return offered.filter { (hasRoot || !$0.needsDedicatedDisk) && ($0 != .ring || (4...5).contains(nodes)) }
-                .map(
-                    RunFaultKind.node)
+            return availableKinds.filter {
+                (hasRoot || !$0.needsDedicatedDisk) && ($0 != .ring || (4...5).contains(nodes))
+            }
+            .map(
+                RunFaultKind.node)
         }
-        return faults.isNone ? [] : try validating { try RunFaultKind.named(in: faults, among: offered) }
+        return faults.isNone ? [] : try validating { try RunFaultKind.named(in: faults, among: availableKinds) }
     }
 
     func validate() throws {
@@ -117,7 +119,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         guard (0...86_400).contains(calm ?? 0) else { throw ValidationError("--calm must be from 0 to 86400 seconds.") }
         guard latency ?? 0 <= 400 else { throw ValidationError("--latency must be from 0 to 400 milliseconds.") }
         guard minFaults ?? 0 >= 0 else { throw ValidationError("--min-faults must not be negative.") }
-        guard try !kinds().contains(.node(.ring)) || (4...5).contains(nodes) else {
+        guard try !selectedFaultKinds().contains(.node(.ring)) || (4...5).contains(nodes) else {
             throw ValidationError("The fault 'ring' needs --nodes 4 or 5.")
         }
     }
@@ -125,7 +127,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
     func run() async throws {
         let environment = try output.begin(alsoWriting: [json])
         let status = try await reportingLocalFailures {
-            let nodeFaults = try kinds().compactMap(\.stormKind)
+            let nodeFaults = try selectedFaultKinds().compactMap(\.stormKind)
             if nodeFaults.contains(where: \.needsDedicatedDisk) {
                 try Privileges.requireRoot("disks can be filled, frozen or cut off")
             }
@@ -139,7 +141,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
             do {
                 try await start(cluster, for: nodeFaults)
                 if let review = try await runCommand(on: cluster, seed: seed) {
-                    let status = try conclude(review, seed: seed, environment)
+                    let status = try reportReview(review, seed: seed, environment)
                     hasFailed = status != 0 && review.outcome != .interrupted(status)
                     result = .success(status)
                 }
@@ -153,7 +155,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
             if keep || hasFailed {
                 Output.warn("the nodes' \(keep ? "data and " : "")logs are in \(cluster.directory)")
             }
-            if hasFailed { Output.warn("to repeat this run: \(repetition(seed: seed))") }
+            if hasFailed { Output.warn("to repeat this run: \(repeatCommandLine(seed: seed))") }
             return try result.get()
         }
         guard status == 0 else { throw ExitCode(status) }
@@ -173,7 +175,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
 
     /// Whether the seed also determines the target nodes. Scripts that list only node faults rely on that.
     private var seedFixesNodes: Bool {
-        !aim && faults?.isNone == false && (try? kinds())?.allSatisfy { $0.stormKind != nil } == true
+        !aim && faults?.isNone == false && (try? selectedFaultKinds())?.allSatisfy { $0.stormKind != nil } == true
     }
 
     /// The options that repeat this run's faults.
@@ -181,7 +183,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         ["--seed", "\(seed)"] + (self.seed == nil && seedFixesNodes ? ["--aim"] : [])
     }
 
-    private func repetition(seed: UInt64) -> String {
+    private func repeatCommandLine(seed: UInt64) -> String {
         var words = ["warren"] + CommandLine.arguments.dropFirst()
         if self.seed == nil, faults?.isNone != true, let end = words.firstIndex(of: "--") {
             words.insert(contentsOf: options(seed: seed), at: end)
@@ -191,7 +193,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
 
     /// - Returns: nil if the command cannot be started.
     private func runCommand(on cluster: Cluster, seed: UInt64) async throws -> RunReview? {
-        let kinds = try kinds()
+        let kinds = try selectedFaultKinds()
         let watch = RunWatch(cluster)
         let child: pid_t
         do {
@@ -209,16 +211,18 @@ struct ChaosRunCommand: AsyncParsableCommand {
                 calm: calm, aims: self.seed == nil || !seedFixesNodes)
             tasks.append(Task { await sequence.run() })
         }
-        let crashes = worker.map { command in
+        let workerTask = worker.map { command in
             let worker = CrashingWorker(process(["/bin/sh", "-c", command], for: cluster), on: cluster, watch: watch)
             return Task { await worker.run() }
         }
         let outcome = try await wait(for: child)
         for task in tasks { task.cancel() }
         let evidence = await watch.finish()
-        crashes?.cancel()
-        await crashes?.value
-        if outcome == .timedOut { Subprocess.terminate(child, markedBy: "\(Self.marker)=\(cluster.directory)") }
+        workerTask?.cancel()
+        await workerTask?.value
+        if outcome == .timedOut {
+            Subprocess.terminate(child, markedBy: "\(Self.processMarkerVariable)=\(cluster.directory)")
+        }
         for task in tasks { await task.value }
         return RunReview(evidence, outcome: outcome, ignoring: ignore)
     }
@@ -228,7 +232,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
     }
 
     /// Prints and writes the review, and returns the exit status.
-    private func conclude(_ review: RunReview, seed: UInt64, _ environment: RunEnvironment) throws -> Int32 {
+    private func reportReview(_ review: RunReview, seed: UInt64, _ environment: RunEnvironment) throws -> Int32 {
         let failureReasons = review.failureReasons(isStrict: strict, minimumFaults: minFaults)
         let status = review.outcome.status == 0 && !failureReasons.isEmpty ? 1 : review.outcome.status
         // Scripts use a run without faults as a plain cluster, and read their command's output.
@@ -240,12 +244,12 @@ struct ChaosRunCommand: AsyncParsableCommand {
             Output.warn("the command \(end) after \(review.faultCount.counted("fault"))\(options)")
         }
         if !failureReasons.isEmpty { Output.warn("the run has failed: \(failureReasons.joined(separator: "; "))") }
-        let repetition = repetition(seed: seed)
+        let repeatCommand = repeatCommandLine(seed: seed)
         if let json {
-            try ReportFile.write("\(review.json(seed: seed, exitCode: status, repetition: repetition))\n", to: json)
+            try ReportFile.write("\(review.json(seed: seed, exitCode: status, repetition: repeatCommand))\n", to: json)
         }
         if let path = output.report {
-            try ReportFile.write(review.html(repetition: repetition, environment: environment), to: path)
+            try ReportFile.write(review.html(repetition: repeatCommand, environment: environment), to: path)
             Output.warn("the report is in \(path)")
         }
         return status
@@ -257,7 +261,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         let addresses = [
             "AMQP_URL": cluster.members[0].amqpURL, "AMQP_URLS": list(\.amqpURL), "MANAGEMENT_URLS": list(\.httpURL),
             "MQTT_ADDRESSES": list { $0.address(.mqtt) }, "STOMP_ADDRESSES": list { $0.address(.stomp) },
-            "STREAM_ADDRESSES": list { $0.address(.stream) }, Self.marker: cluster.directory,
+            "STREAM_ADDRESSES": list { $0.address(.stream) }, Self.processMarkerVariable: cluster.directory,
         ]
         process.environment.merge(addresses.merging(cluster.variables) { $1 }) { $1 }
         return process

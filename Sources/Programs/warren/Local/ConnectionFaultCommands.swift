@@ -5,8 +5,8 @@ import Gateway
 import LocalCluster
 
 /// Which of the clients' open connections a fault affects.
-struct ConnectionChoice: ParsableArguments {
-    static let requirement = """
+struct ConnectionSelection: ParsableArguments {
+    static let requirementHelp = """
         It affects the connections that are open now, and fails if there is none. It works inside 'warren chaos run', \
         and after 'warren local up --relay-clients'.
         """
@@ -51,15 +51,15 @@ struct ConnectionChoice: ParsableArguments {
         return (fault, connections.summary(for: fault))
     }
 
-    func hold(
+    func injectLasting(
         _ kind: ConnectionFault, _ verb: String, amount: Int? = nil, for duration: FaultDuration, in cluster: Cluster
     ) async throws {
         let target = try await target(in: cluster)
         var fault: FaultRecord?
         try duration.inject(kind.rawValue, on: target?.label ?? "all", in: cluster) {
-            let begun = try begin(kind, amount: amount, on: target, in: cluster)
-            fault = begun.fault
-            return "\(verb) \(begun.connections)"
+            let startedFault = try begin(kind, amount: amount, on: target, in: cluster)
+            fault = startedFault.fault
+            return "\(verb) \(startedFault.connections)"
         } end: {
             if let fault { try ClientRelayControl(cluster).end(fault) }
         }
@@ -68,9 +68,9 @@ struct ConnectionChoice: ParsableArguments {
 
 struct ResetCommand: LocalSubcommand {
     static let configuration = CommandConfiguration(
-        commandName: "reset", abstract: "Resets clients' connections.", discussion: ConnectionChoice.requirement)
+        commandName: "reset", abstract: "Resets clients' connections.", discussion: ConnectionSelection.requirementHelp)
 
-    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var choice: ConnectionSelection
 
     func run(on cluster: Cluster) async throws {
         Output.say("Reset \(try await choice.inject(.reset, in: cluster)).")
@@ -85,10 +85,10 @@ struct LoseConfirmsCommand: LocalSubcommand {
             The node stores the messages, but the publisher does not learn that. A client that has asked for no \
             confirm loses its next deliveries instead. The command returns at once, and the fault waits for a message.
 
-            \(ConnectionChoice.requirement)
+            \(ConnectionSelection.requirementHelp)
             """)
 
-    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var choice: ConnectionSelection
 
     func run(on cluster: Cluster) async throws {
         let connections = try await choice.inject(.loseConfirms, in: cluster)
@@ -103,10 +103,10 @@ struct LoseAcksCommand: LocalSubcommand {
             The consumer has processed the messages, but gets them again. A client that has had nothing to acknowledge \
             loses its next publishes instead. The command returns at once, and the fault waits for a message.
 
-            \(ConnectionChoice.requirement)
+            \(ConnectionSelection.requirementHelp)
             """)
 
-    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var choice: ConnectionSelection
 
     func run(on cluster: Cluster) async throws {
         let connections = try await choice.inject(.loseAcks, in: cluster)
@@ -117,13 +117,13 @@ struct LoseAcksCommand: LocalSubcommand {
 struct SilenceCommand: LocalSubcommand {
     static let configuration = CommandConfiguration(
         commandName: "silence", abstract: "Lets nothing pass on clients' connections, which stay open.",
-        discussion: ConnectionChoice.requirement)
+        discussion: ConnectionSelection.requirementHelp)
 
-    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var choice: ConnectionSelection
     @OptionGroup var duration: FaultDuration
 
     func run(on cluster: Cluster) async throws {
-        try await choice.hold(.silence, "Silenced", for: duration, in: cluster)
+        try await choice.injectLasting(.silence, "Silenced", for: duration, in: cluster)
     }
 }
 
@@ -134,26 +134,28 @@ struct BlockCommand: LocalSubcommand {
             An AMQP 0-9-1 client gets connection.blocked, and is not read from its next publish on. Other clients are \
             not read at all.
 
-            \(ConnectionChoice.requirement)
+            \(ConnectionSelection.requirementHelp)
             """)
 
-    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var choice: ConnectionSelection
     @OptionGroup var duration: FaultDuration
 
-    func run(on cluster: Cluster) async throws { try await choice.hold(.block, "Blocked", for: duration, in: cluster) }
+    func run(on cluster: Cluster) async throws {
+        try await choice.injectLasting(.block, "Blocked", for: duration, in: cluster)
+    }
 }
 
 struct LatencyCommand: LocalSubcommand {
     static let configuration = CommandConfiguration(
         commandName: "latency", abstract: "Delays everything on clients' connections.",
-        discussion: ConnectionChoice.requirement)
+        discussion: ConnectionSelection.requirementHelp)
 
     @Option(
         help: ArgumentHelp("The delay in each direction.", valueName: "milliseconds"),
         transform: DurationArgument.wholeMilliseconds)
     var by: UInt32
 
-    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var choice: ConnectionSelection
     @OptionGroup var duration: FaultDuration
 
     func validate() throws {
@@ -161,7 +163,7 @@ struct LatencyCommand: LocalSubcommand {
     }
 
     func run(on cluster: Cluster) async throws {
-        try await choice.hold(
+        try await choice.injectLasting(
             .latency, "Added \(by) ms in each direction to", amount: Int(by), for: duration, in: cluster)
     }
 }
@@ -169,14 +171,14 @@ struct LatencyCommand: LocalSubcommand {
 struct BandwidthCommand: LocalSubcommand {
     static let configuration = CommandConfiguration(
         commandName: "bandwidth", abstract: "Limits the bytes per second on each of the clients' connections.",
-        discussion: ConnectionChoice.requirement)
+        discussion: ConnectionSelection.requirementHelp)
 
     @Option(
         help: ArgumentHelp("Bytes per second in each direction, such as 5000, 64KiB or 1MB.", valueName: "size"),
         transform: BandwidthCommand.bytes)
     var limit: Int
 
-    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var choice: ConnectionSelection
     @OptionGroup var duration: FaultDuration
 
     @Sendable private static func bytes(_ text: String) throws -> Int {
@@ -189,6 +191,6 @@ struct BandwidthCommand: LocalSubcommand {
 
     func run(on cluster: Cluster) async throws {
         let verb = "Allowed \(limit.counted("byte")) per second to"
-        try await choice.hold(.bandwidth, verb, amount: limit, for: duration, in: cluster)
+        try await choice.injectLasting(.bandwidth, verb, amount: limit, for: duration, in: cluster)
     }
 }

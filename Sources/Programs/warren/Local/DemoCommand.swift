@@ -38,7 +38,7 @@ struct DemoCommand: LocalSubcommand {
         MeasuringOutput.status("")
         if cluster.ui.isRunning { Output.say("Live view, with buttons for faults: \(ui.url)") }
         Output.say("Clients: \(cluster.members[0].amqpURL)   Console: \(cluster.members[0].httpURL)")
-        suggest()
+        printSuggestions()
     }
 
     private func measure(_ cluster: Cluster) async throws {
@@ -59,7 +59,7 @@ struct DemoCommand: LocalSubcommand {
         }
     }
 
-    private func suggest() {
+    private func printSuggestions() {
         Output.say("\nThe cluster keeps running under a light, checked load. Things to try:")
         let hints = [
             (Invocation.chaos("kill-leader \(LocalLoad.queue)"), "kill the leader of the load's queue"),

@@ -3,23 +3,23 @@ import LocalCluster
 import LogStore
 import Primitives
 
-private let ownDiskNote = """
+private let dedicatedDiskHelp = """
     The fault needs the node's data on its own file system. On first use, the node is stopped, its data is moved to a \
     loop-mounted ext4 image, and it is started again. 'warren local down' moves the data back.
     """
 
 extension RoleOptions {
     /// Finds the target and gives it its own file system. That restarts the node, so its role may move to another node.
-    fileprivate func targetWithOwnDisk(
+    fileprivate func targetWithDedicatedDisk(
         _ word: String, in cluster: Cluster, check: () throws -> Void = {}
     ) async throws -> FaultTarget {
         var target = try await target(word, in: cluster)
         try check()
         try await target.node.disk.create()
         for _ in cluster.members where target.role != nil {
-            let present = try await self.target(word, in: cluster)
-            guard present.node.number != target.node.number else { break }
-            target = present
+            let currentTarget = try await self.target(word, in: cluster)
+            guard currentTarget.node.number != target.node.number else { break }
+            target = currentTarget
             try await target.node.disk.create()
         }
         return target
@@ -29,7 +29,7 @@ extension RoleOptions {
 struct SlowDiskCommand: LocalSubcommand {
     static let configuration = CommandConfiguration(
         commandName: "slow-disk", abstract: "Slows down or stalls a node's disk by freezing it. Needs root.",
-        discussion: ownDiskNote)
+        discussion: dedicatedDiskHelp)
 
     @Argument(help: "\(RoleOptions.nodeHelp).")
     var node: String
@@ -67,13 +67,13 @@ struct SlowDiskCommand: LocalSubcommand {
     }
 
     func run(on cluster: Cluster) async throws {
-        let target = try await roles.targetWithOwnDisk(node, in: cluster) {
+        let target = try await roles.targetWithDedicatedDisk(node, in: cluster) {
             try Privileges.requireRoot("a disk can be frozen")
         }
         let node = target.node
         guard !prepare, let seconds else { return Output.say("Node \(node.number) has its own file system.") }
-        var freezes = 0
-        try HeldFault.hold("slow-disk", on: target.label, in: cluster) { fault in
+        var freezeCount = 0
+        try LastingFault.hold("slow-disk", on: target.label, in: cluster) { fault in
             try node.disk.thaw()
             if !stall {
                 Output.say(
@@ -82,7 +82,7 @@ struct SlowDiskCommand: LocalSubcommand {
             }
             repeat {
                 try node.disk.freeze()
-                freezes += 1
+                freezeCount += 1
                 if stall { Output.say("Node \(node.number): its disk stalls for \(seconds) s.") }
                 try Interruption.wait(stall ? seconds.interval : .milliseconds(UInt64(freeze)))
                 try node.disk.thaw()
@@ -90,7 +90,8 @@ struct SlowDiskCommand: LocalSubcommand {
             } while fault.elapsed < seconds.interval
         } cleanUp: { fault in
             try node.disk.thaw()
-            Output.say("Node \(node.number): its disk was thawed after \(fault.elapsedText) s (freezes: \(freezes)).")
+            Output.say(
+                "Node \(node.number): its disk was thawed after \(fault.elapsedText) s (freezes: \(freezeCount)).")
         }
     }
 }
@@ -98,7 +99,7 @@ struct SlowDiskCommand: LocalSubcommand {
 struct FillDiskCommand: LocalSubcommand {
     static let configuration = CommandConfiguration(
         commandName: "fill-disk", abstract: "Fills a node's disk to the last block, and keeps it full. Needs root.",
-        discussion: ownDiskNote)
+        discussion: dedicatedDiskHelp)
 
     @Argument(help: "\(RoleOptions.nodeHelp).")
     var node: String
@@ -109,10 +110,10 @@ struct FillDiskCommand: LocalSubcommand {
     var seconds: Seconds
 
     func run(on cluster: Cluster) async throws {
-        let target = try await roles.targetWithOwnDisk(node, in: cluster)
+        let target = try await roles.targetWithDedicatedDisk(node, in: cluster)
         let (node, disk) = (target.node, target.node.disk)
         try node.reclaimDisk()
-        try HeldFault.hold("fill-disk", on: target.label, in: cluster) { fault in
+        try LastingFault.hold("fill-disk", on: target.label, in: cluster) { fault in
             let before = disk.freeBytes
             // The node may free some space in the meantime.
             repeat {
@@ -145,7 +146,7 @@ struct CutPowerCommand: LocalSubcommand {
             load is on, the command then waits for the messages that were at risk. The exit status is 1 if one is \
             missing, or if a node does not start.
 
-            \(ownDiskNote)
+            \(dedicatedDiskHelp)
             """)
 
     @Argument(help: "\(RoleOptions.nodeHelp), or 'all'.")
@@ -162,36 +163,38 @@ struct CutPowerCommand: LocalSubcommand {
     func run(on cluster: Cluster) async throws {
         var target: FaultTarget?
         if RoleOptions.isRole(node) {
-            target = try await roles.targetWithOwnDisk(node, in: cluster) { try PowerCut(cluster.members).check() }
+            target = try await roles.targetWithDedicatedDisk(node, in: cluster) {
+                try PowerCut(cluster.members).check()
+            }
         } else if node != "all" {
             target = try await roles.target(node, in: cluster)
         }
         let nodes = try target.map { [$0.node] } ?? cluster.requireMembers().filter(\.isRunning)
-        let cut = PowerCut(nodes)
-        try cut.check()
+        let powerCut = PowerCut(nodes)
+        try powerCut.check()
         guard nodes.contains(where: \.isRunning) else {
             throw LocalFailure.failed(node == "all" ? "no node is running" : "node \(nodes[0].number) is not running")
         }
         try PortCheck(cluster).run(for: nodes)
-        try await cut.prepare()
+        try await powerCut.prepare()
         let load = LocalLoad(cluster)
         let before = load.totalsBeforeFault
-        let victims = node == "all" ? "all nodes" : "node \(nodes[0].number)"
-        try HeldFault.hold("cut-power", on: target?.label ?? "all", in: cluster) { _ in
-            try cut.strike()
-            Output.say("Cut the power of \(victims).")
+        let targetDescription = node == "all" ? "all nodes" : "node \(nodes[0].number)"
+        try LastingFault.hold("cut-power", on: target?.label ?? "all", in: cluster) { _ in
+            try powerCut.inject()
+            Output.say("Cut the power of \(targetDescription).")
             try Interruption.wait(seconds?.interval ?? .zero)
         } cleanUp: { _ in
-            try cut.restore()
+            try powerCut.restore()
             for node in nodes { try node.launch() }
         }
         guard !noWait else { return }
         let members = cluster.members
         guard 2 * members.count(where: \.isRunning) > members.count else {
-            return Output.say("Started \(victims) again, but a majority of the nodes is still down.")
+            return Output.say("Started \(targetDescription) again, but a majority of the nodes is still down.")
         }
         for node in nodes { if let remark = try await node.waitUntilReady() { Output.warn(remark) } }
-        Output.say("Started \(victims) again.")
+        Output.say("Started \(targetDescription) again.")
         if before == nil { Output.say("No message was checked, because the load is not running.") }
         guard load.reportRecovery(since: before, within: .seconds(30)) else { throw ExitCode.failure }
     }
@@ -263,7 +266,7 @@ struct CorruptCommand: LocalSubcommand {
         }
         let seed = seed ?? .random(in: 0..<1 << 30)
         cluster.announce(.fault, "corrupt \(target.label)")
-        let result = Result { try inflict(on: node, seed: seed) }
+        let result = Result { try applyDamage(on: node, seed: seed) }
         if case .success = result { Output.say("To repeat this damage, use --seed \(seed).") }
         if stop { try await node.start() }
         try result.get()
@@ -273,13 +276,13 @@ struct CorruptCommand: LocalSubcommand {
                 : "Start the node with \(Invocation.local("node \(node.number) start")).")
     }
 
-    private func inflict(on node: ClusterNode, seed: UInt64) throws {
+    private func applyDamage(on node: ClusterNode, seed: UInt64) throws {
         try node.disk.mount()
         try node.reclaimFiles()
         try node.awaitRelease()
         let segments: [Corruption.Segment]
         do {
-            segments = try StoreInspection(disk: try ReadOnlyDisk(path: node.data)).contents().segments.map {
+            segments = try DirectoryInspection(disk: try ReadOnlyDisk(path: node.data)).contents().segments.map {
                 Corruption.Segment(number: UInt64($0.number), usedBytes: Int($0.usedBytes), isSealed: $0.isSealed)
             }
         } catch {

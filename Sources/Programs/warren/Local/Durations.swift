@@ -21,10 +21,10 @@ enum DurationArgument {
 
     @Sendable static func wholeMilliseconds(_ text: String) throws -> UInt32 {
         let value = try milliseconds(text)
-        guard let whole = UInt32(exactly: value.rounded()), abs(value - Double(whole)) < 1e-6 else {
+        guard let wholeValue = UInt32(exactly: value.rounded()), abs(value - Double(wholeValue)) < 1e-6 else {
             throw ValidationError("expected a whole number of milliseconds")
         }
-        return whole
+        return wholeValue
     }
 }
 

@@ -22,8 +22,10 @@ struct RoleOptions: ParsableArguments {
 
     static func isRole(_ word: String) -> Bool { ["leader", "follower"].contains(word.lowercased()) }
 
-    /// - Parameter other: a node that `follower` must not resolve to.
-    func target(_ word: String, in cluster: Cluster, besides other: ClusterNode? = nil) async throws -> FaultTarget {
+    /// - Parameter excludedNode: a node that `follower` must not resolve to.
+    func target(_ word: String, in cluster: Cluster, besides excludedNode: ClusterNode? = nil) async throws
+        -> FaultTarget
+    {
         guard Self.isRole(word) || word.contains(where: \.isNumber) else {
             throw LocalFailure.failed("expected a node number, not '\(word)'; 'leader' and 'follower' also name a node")
         }
@@ -31,7 +33,7 @@ struct RoleOptions: ParsableArguments {
         let (queue, vhost) = try chosenQueue(in: cluster)
         let (leader, followers) = try await cluster.roles(in: queue, vhost: vhost)
         guard word.lowercased() == "follower" else { return FaultTarget(node: leader, role: "leader") }
-        guard let follower = followers.first(where: { $0.number != other?.number }) else {
+        guard let follower = followers.first(where: { $0.number != excludedNode?.number }) else {
             throw LocalFailure.failed("queue '\(queue)' has no \(followers.isEmpty ? "" : "other ")running follower")
         }
         return FaultTarget(node: follower, role: "follower")
@@ -40,10 +42,10 @@ struct RoleOptions: ParsableArguments {
     private func chosenQueue(in cluster: Cluster) throws -> (name: String, vhost: String) {
         _ = try cluster.requireMembers()
         if let queue { return (queue, vhost) }
-        if let measured = cluster.measurements.filter(\.namesRoles).compactMap({ one in
-            one.queue.map { ($0, one.vhost) }
+        if let measuredQueue = cluster.measurements.filter(\.providesRoleTargets).compactMap({ measurement in
+            measurement.queue.map { ($0, measurement.vhost) }
         }).first {
-            return measured
+            return measuredQueue
         }
         guard cluster.load.isRunning else {
             throw LocalFailure.failed("no queue is being measured; name the queue whose node you mean with --queue")

@@ -36,7 +36,7 @@ struct LoadCommand: LocalSubcommand {
     func run(on cluster: Cluster) async throws {
         let load = LocalLoad(cluster)
         guard !serve else { return try await load.serve() }
-        load.switches.noteViewer()
+        load.switches.recordViewerRequest()
         if action == .on { try load.start(needsViewer: false) }
         if action == .off { try cluster.load.stop() }
         let isOn = cluster.load.isRunning
@@ -52,8 +52,9 @@ struct LoadCommand: LocalSubcommand {
         } else {
             let state = !isOn ? "off" : load.switches.isPaused ? "paused" : "on"
             Output.say("The load is \(state). \(totals.account(isRunning: isOn))")
-            let recent = isOn && totals.recentWait > 0 ? ", and \(totals.recentWaitText) for a recent one" : ""
-            Output.say("The longest wait for a confirm was \(totals.longestWaitText)\(recent).")
+            let recentWaitClause =
+                isOn && totals.recentWait > 0 ? ", and \(totals.recentWaitText) for a recent one" : ""
+            Output.say("The longest wait for a confirm was \(totals.longestWaitText)\(recentWaitClause).")
             if let remark = totals.buildRemark { Output.say(remark) }
         }
         if action != .on && totals.lost + (isOn ? 0 : totals.pending) > 0 { throw ExitCode.failure }

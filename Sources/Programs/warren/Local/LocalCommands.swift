@@ -88,15 +88,17 @@ struct LocalCommands: AsyncParsableCommand {
                 guard !cluster.members.isEmpty else {
                     return Output.say("There is no cluster in \(cluster.directory).")
                 }
-                let isGone = try await Shutdown(cluster).erase()
+                let isDirectoryRemoved = try await Shutdown(cluster).erase()
                 return Output.say(
-                    "Deleted the cluster" + (isGone ? "." : "; \(cluster.directory) still has other files."))
+                    "Deleted the cluster" + (isDirectoryRemoved ? "." : "; \(cluster.directory) still has other files.")
+                )
             }
-            let running = cluster.members.count(where: \.isRunning)
+            let runningCount = cluster.members.count(where: \.isRunning)
             try await Shutdown(cluster).stop()
             guard Invocation.script == nil else { return }
             Output.say(
-                running == 0 ? "No node was running." : "Stopped the cluster. Its data is in \(cluster.directory).")
+                runningCount == 0 ? "No node was running." : "Stopped the cluster. Its data is in \(cluster.directory)."
+            )
         }
     }
 
@@ -207,9 +209,9 @@ struct LocalCommands: AsyncParsableCommand {
         func run(on cluster: Cluster) async throws {
             _ = try cluster.requireMembers()
             try await cluster.refreshMembership()
-            let chosen = nodes.isEmpty ? cluster.members : try nodes.map(cluster.member(named:))
-            try PortCheck(cluster).run(for: chosen)
-            for node in chosen {
+            let nodesToRestart = nodes.isEmpty ? cluster.members : try nodes.map(cluster.member(named:))
+            try PortCheck(cluster).run(for: nodesToRestart)
+            for node in nodesToRestart {
                 try await node.restartSafely()
                 Output.say("Restarted node \(node.number).")
             }

@@ -36,7 +36,7 @@ struct LocalLoad {
         try await LocalLoad.queue(through: nodes).declare()
     }
 
-    var switches: LoadSwitches { LoadSwitches(cluster) }
+    var switches: LoadControlFiles { LoadControlFiles(cluster) }
 
     /// Starts the process unless it is running. While the UI runs, the new process continues the previous totals.
     ///
@@ -72,11 +72,11 @@ struct LocalLoad {
         let checkpoint: CheckedLoad.Checkpoint? = read(cluster.loadCheckpoint)
         // If this process is killed, the next one must not use the same message numbers again.
         try Files.remove(cluster.loadCheckpoint)
-        var written: LoadTotals?
+        var writtenTotals: LoadTotals?
         try await CheckedLoad.run(queue: queue, from: checkpoint) { totals in
             guard cluster.load.isThisProcess else { return .stop }
-            if totals != written { try write(totals, to: file) }
-            written = totals
+            if totals != writtenTotals { try write(totals, to: file) }
+            writtenTotals = totals
             guard Interruption.take() == nil, !switches.isUnwatched else { return .stop }
             return switches.isPaused ? .pause : .run
         } save: {
@@ -109,7 +109,7 @@ struct LocalLoad {
 
     /// Nil unless the load is publishing.
     var totalsBeforeFault: LoadTotals? {
-        switches.noteViewer()
+        switches.recordViewerRequest()
         return cluster.load.isRunning && !switches.isPaused ? totals : nil
     }
 
@@ -121,17 +121,19 @@ struct LocalLoad {
     func reportRecovery(since before: LoadTotals?, within limit: Interval = .seconds(5)) -> Bool {
         guard let before else { return true }
         // The totals file is up to 100 ms old, so its next increase may include confirms from before the fault.
-        let present = totals ?? before
-        let enough = present.confirmed + UInt64(LoadShape.light.rate / 2)
-        guard Interruption.poll(for: limit, until: { totals?.confirmed ?? 0 >= enough }), let served = totals else {
-            let verdict = present.verdict(since: before, through: present)
+        let totalsAtFault = totals ?? before
+        let confirmsAfterRecovery = totalsAtFault.confirmed + UInt64(LoadShape.light.rate / 2)
+        guard Interruption.poll(for: limit, until: { totals?.confirmed ?? 0 >= confirmsAfterRecovery }),
+            let recoveredTotals = totals
+        else {
+            let verdict = totalsAtFault.verdict(since: before, through: totalsAtFault)
             Output.say("The load has had no confirms for \(limit.inSeconds.fixed(0)) s. \(verdict.text)")
             return false
         }
-        Interruption.poll(for: limit) { totals?.accounts(for: present) == true }
-        let verdict = (totals ?? served).verdict(since: before, through: present)
-        Output.say("The load waited at most \(served.recentWaitText) for a confirm. \(verdict.text)")
-        if let remark = served.buildRemark { Output.say(remark) }
+        Interruption.poll(for: limit) { totals?.accounts(for: totalsAtFault) == true }
+        let verdict = (totals ?? recoveredTotals).verdict(since: before, through: totalsAtFault)
+        Output.say("The load waited at most \(recoveredTotals.recentWaitText) for a confirm. \(verdict.text)")
+        if let remark = recoveredTotals.buildRemark { Output.say(remark) }
         return verdict.isClean
     }
 }

@@ -17,12 +17,12 @@ struct NetworkFaultOptions: ParsableArguments {
 
     @OptionGroup var roles: RoleOptions
 
-    /// - Parameter whole: the word that stands for the whole cluster.
+    /// - Parameter clusterKeyword: the word that stands for the whole cluster.
     /// - Returns: the affected traffic, the numbers of the named nodes, and the label for a measurement's report.
     private func scope(
-        of word: String, whole: String, in cluster: Cluster
-    ) async throws -> (scope: NetworkScope, ends: [Int], label: String) {
-        guard word == whole else {
+        of word: String, clusterKeyword: String, in cluster: Cluster
+    ) async throws -> (scope: NetworkScope, nodeNumbers: [Int], label: String) {
+        guard word == clusterKeyword else {
             let target = try await roles.target(word, in: cluster)
             var peer: FaultTarget?
             if let from { peer = try await roles.target(from, in: cluster, besides: target.node) }
@@ -32,19 +32,21 @@ struct NetworkFaultOptions: ParsableArguments {
                 target.label + (peer.map { " from \($0.label)" } ?? "") + (oneWay.map { ", \($0) only" } ?? "")
             )
         }
-        guard from == nil, oneWay == nil else { throw ValidationError("--from and --one-way do not go with \(whole)") }
+        guard from == nil, oneWay == nil else {
+            throw ValidationError("--from and --one-way do not go with \(clusterKeyword)")
+        }
         try await cluster.refreshMembership()
-        return (try NetworkScope(cluster, isRing: whole == "ring"), [], whole)
+        return (try NetworkScope(cluster, isRing: clusterKeyword == "ring"), [], clusterKeyword)
     }
 
     /// Like `scope`, for a fault whose preparation may restart nodes, and so move the leader.
     func scope(
-        of word: String, whole: String, in cluster: Cluster, after prepare: () async throws -> Void
-    ) async throws -> (scope: NetworkScope, ends: [Int], label: String) {
-        let first = try await scope(of: word, whole: whole, in: cluster)
+        of word: String, clusterKeyword: String, in cluster: Cluster, after prepare: () async throws -> Void
+    ) async throws -> (scope: NetworkScope, nodeNumbers: [Int], label: String) {
+        let initialScope = try await scope(of: word, clusterKeyword: clusterKeyword, in: cluster)
         try await prepare()
-        guard RoleOptions.isRole(word) || RoleOptions.isRole(from ?? "") else { return first }
-        return try await scope(of: word, whole: whole, in: cluster)
+        guard RoleOptions.isRole(word) || RoleOptions.isRole(from ?? "") else { return initialScope }
+        return try await scope(of: word, clusterKeyword: clusterKeyword, in: cluster)
     }
 }
 
@@ -67,7 +69,7 @@ struct FaultDuration: ParsableArguments {
             return Output.say("\(Invocation.chaos("heal")) ends the \(name).")
         }
         var hasBegun = false
-        try HeldFault.hold(name, on: target, in: cluster) { _ in
+        try LastingFault.hold(name, on: target, in: cluster) { _ in
             Output.say("\(try begin()) for \(seconds) s.")
             hasBegun = true
             try Interruption.wait(seconds.interval)
@@ -96,10 +98,10 @@ struct PartitionCommand: LocalSubcommand {
 
     func run(on cluster: Cluster) async throws {
         let partitioner = Partitioner(cluster)
-        let (scope, ends, label) = try await options.scope(of: node, whole: "ring", in: cluster) {
+        let (scope, nodeNumbers, label) = try await options.scope(of: node, clusterKeyword: "ring", in: cluster) {
             try await partitioner.prepare()
         }
-        let fault = FaultRecord(kind: "partition", text: scope.cut, nodes: ends)
+        let fault = FaultRecord(kind: "partition", text: scope.cut, nodes: nodeNumbers)
         try options.duration.inject("partition", on: label, in: cluster) {
             try ClientRelayControl(cluster).begin(fault)
             try partitioner.cut(scope)
@@ -146,7 +148,7 @@ struct DelayCommand: LocalSubcommand {
         }
     }
 
-    private var effect: String {
+    private var effectDescription: String {
         let delay = by + jitter == 0 ? nil : "delayed by \(by) ms" + (jitter > 0 ? " ± \(jitter) ms" : "")
         let percent = loss == loss.rounded() ? "\(Int(loss))" : "\(loss)"
         return [delay, loss > 0 ? "lost at a rate of \(percent) %" : nil].compactMap(\.self).joined(separator: " and ")
@@ -154,12 +156,12 @@ struct DelayCommand: LocalSubcommand {
 
     func run(on cluster: Cluster) async throws {
         let relay = RelayControl(cluster)
-        let (scope, _, label) = try await options.scope(of: node, whole: "all", in: cluster) {
+        let (scope, _, label) = try await options.scope(of: node, clusterKeyword: "all", in: cluster) {
             try await relay.insert()
         }
         try options.duration.inject("delay", on: label, in: cluster) {
             try relay.delay(scope, by: NetworkCondition(delay: by, jitter: jitter, loss: loss / 100))
-            return "\(scope.traffic) are \(effect)"
+            return "\(scope.traffic) are \(effectDescription)"
         } end: {
             try relay.endDelay(of: scope)
         }

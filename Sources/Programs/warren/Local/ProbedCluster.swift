@@ -13,20 +13,20 @@ struct ProbedCluster {
     }
 
     private let cluster: Cluster
-    private let file: MeasurementFile
+    private let measurementFile: MeasurementFile
     private let conditions: Conditions
     private let members: [ClusterNode]
     /// The nodes that had their own file systems before the measurement, and keep them afterwards.
-    private let hadOwnDisk: Set<Int>
+    private let nodesWithDedicatedDisk: Set<Int>
 
     /// Heals the cluster and starts all of its nodes. An existing relay is kept, and a new one is added only if a delay
     /// or a partition needs it.
     ///
     /// - Throws: if another command is measuring the cluster with faults of its own.
-    init(for command: String, hasCuts: Bool, conditions: Conditions = Conditions()) async throws {
+    init(for command: String, hasPartitions: Bool, conditions: Conditions = Conditions()) async throws {
         let cluster = try Cluster.current()
         _ = try cluster.requireMembers()
-        file = try MeasurementFile(for: command, in: cluster, injectsFaults: true)
+        measurementFile = try MeasurementFile(for: command, in: cluster, injectsFaults: true)
         if RelayControl(cluster).hasDelays {
             Output.warn(
                 "a measurement ends all faults; to measure with a delay, use \(Invocation.local("up --latency"))")
@@ -39,15 +39,15 @@ struct ProbedCluster {
         for node in members { if let remark = try await node.waitUntilReady() { Output.warn(remark) } }
         try PortCheck(cluster).run(for: members)
         if conditions.latency > 0 { try await RelayControl(cluster).insert() }
-        if hasCuts { try await Partitioner(cluster).prepare() }
-        hadOwnDisk = Set(members.filter(\.disk.isMounted).map(\.number))
+        if hasPartitions { try await Partitioner(cluster).prepare() }
+        nodesWithDedicatedDisk = Set(members.filter(\.disk.isMounted).map(\.number))
         guard cluster.exportForProbe() else { return }
         let numbers = members.map { "\($0.number)" }.joined(separator: " ")
         let positions = (1...members.count).map(String.init).joined(separator: " ")
         StandardError.write("The results refer to the cluster's nodes \(numbers) as nodes \(positions).")
     }
 
-    private func list<Value: ExpressibleByArgument>(_ address: (ClusterNode) -> String) -> Value? {
+    private func addressList<Value: ExpressibleByArgument>(_ address: (ClusterNode) -> String) -> Value? {
         Value(argument: members.map(address).joined(separator: ","))
     }
 
@@ -60,20 +60,20 @@ struct ProbedCluster {
 
     /// Returns what other commands have done to the cluster since the last call.
     var disturbances: @Sendable () -> [String] {
-        { [file] in file.take().filter { $0.kind != .mark }.prefix(10).map(\.description) }
+        { [measurementFile] in measurementFile.take().filter { $0.kind != .mark }.prefix(10).map(\.description) }
     }
 
     var zones: [String?] { members.map(\.zone) }
-    var amqp: AMQPAddresses? { list(\.amqpURL) }
-    var http: NodeList? { list(\.httpURL) }
-    var streamProtocol: HostPortAddresses? { list { $0.address(.stream) } }
-    var mqtt: HostPortAddresses? { list { $0.address(.mqtt) } }
+    var amqp: AMQPAddresses? { addressList(\.amqpURL) }
+    var http: NodeList? { addressList(\.httpURL) }
+    var streamProtocol: HostPortAddresses? { addressList { $0.address(.stream) } }
+    var mqtt: HostPortAddresses? { addressList { $0.address(.mqtt) } }
 
     /// Runs a measurement with the delays added and the load paused. Afterwards it removes the delays, and the file
     /// systems that were created for faults.
     func measuring(_ measurement: () async throws -> Void) async throws {
         let relay = RelayControl(cluster)
-        defer { file.remove() }
+        defer { measurementFile.remove() }
         var failure: (any Error)?
         do {
             Interruption.trap()
@@ -87,7 +87,7 @@ struct ProbedCluster {
         }
         try SyncTime(cluster).end()
         if conditions.latency > 0 { try relay.endDelays() }
-        for node in members where !hadOwnDisk.contains(node.number) { try await node.disk.remove() }
+        for node in members where !nodesWithDedicatedDisk.contains(node.number) { try await node.disk.remove() }
         if let failure { throw failure }
     }
 }
@@ -132,7 +132,7 @@ struct HoldFaultCommand: LocalSubcommand {
             let partitioner = Partitioner(cluster)
             let name = "\(node.number)/failover"
             try await partitioner.prepare()
-            try HeldFault.hold("failover", in: cluster) { _ in
+            try LastingFault.hold("failover", in: cluster) { _ in
                 try hold(try partitioner.arm(scope, name: name))
             } cleanUp: { _ in
                 try partitioner.heal(scope, name: name)
@@ -143,7 +143,7 @@ struct HoldFaultCommand: LocalSubcommand {
                 let command = Invocation.chaos("slow-disk \(node.number) --prepare")
                 throw LocalFailure.failed("node \(node.number) does not have its own file system; run \(command)")
             }
-            try HeldFault.hold("failover", in: cluster) { _ in
+            try LastingFault.hold("failover", in: cluster) { _ in
                 try node.disk.thaw()
                 try hold(node.disk.freeze)
             } cleanUp: { _ in
@@ -152,16 +152,16 @@ struct HoldFaultCommand: LocalSubcommand {
         case .zone:
             guard let name = node.zone else { throw LocalFailure.failed("node \(node.number) has no zone") }
             let zone = try cluster.zone(named: name)
-            try HeldFault.hold("failover", in: cluster) { _ in
-                try hold(zone.armKill())
+            try LastingFault.hold("failover", in: cluster) { _ in
+                try hold(zone.prepareKill())
             } cleanUp: { _ in
                 for node in zone.nodes where node.state == .killed { try node.launch() }
             }
         case .power:
             let cut = PowerCut([node])
             try await cut.prepare()
-            try HeldFault.hold("failover", in: cluster) { _ in
-                try hold(cut.strike)
+            try LastingFault.hold("failover", in: cluster) { _ in
+                try hold(cut.inject)
             } cleanUp: { _ in
                 try cut.restore()
                 try node.launch()
@@ -170,10 +170,10 @@ struct HoldFaultCommand: LocalSubcommand {
         }
     }
 
-    private func hold(_ strike: () throws -> Void) throws {
+    private func hold(_ inject: () throws -> Void) throws {
         Output.say("armed")
         guard try Interruption.awaitLine() else { return }
-        try strike()
+        try inject()
         Output.say("struck")
         while try Interruption.awaitLine() {}
     }

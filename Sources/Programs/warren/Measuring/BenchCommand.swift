@@ -119,10 +119,10 @@ struct BenchCommand: MeasuringCommand {
     @Option(help: ArgumentHelp("Write a throughput chart of a comparison to this file.", valueName: "file"))
     var svg: String?
 
-    private var isSingle: Bool { !suite && other.compare == nil && runs == 1 }
+    private var isSingleRun: Bool { !suite && other.compare == nil && runs == 1 }
 
     func validate() throws {
-        if suite && isDescribingLoad {
+        if suite && hasCustomLoadOptions {
             throw ValidationError("--suite defines its own loads; the only load option that it accepts is --seconds.")
         }
         if !only.isEmpty && !suite { throw ValidationError("--only requires --suite.") }
@@ -140,14 +140,14 @@ struct BenchCommand: MeasuringCommand {
         if (other.compareMqtt != nil) != (other.compare != nil && protocols.mqtt != nil) {
             throw ValidationError("A comparison over MQTT requires --mqtt, --compare and --compare-mqtt.")
         }
-        if svg != nil && isSingle { throw ValidationError("--svg requires --suite, --compare or --runs.") }
-        if !label.isEmpty && !isSingle { throw ValidationError("--label applies only to a single run.") }
+        if svg != nil && isSingleRun { throw ValidationError("--svg requires --suite, --compare or --runs.") }
+        if !label.isEmpty && !isSingleRun { throw ValidationError("--label applies only to a single run.") }
     }
 
     func run() async throws {
         guard let cluster = Cluster.running else { return try await runMeasurement() }
         if RelayControl(cluster).mode.latency != nil {
-            complain("the local cluster's nodes talk through the relay, which slows them down")
+            printError("the local cluster's nodes talk through the relay, which slows them down")
         }
         guard cluster.load.isRunning else { return try await runMeasurement() }
         try await reportingLocalFailures { try await LocalLoad(cluster).pausing(runMeasurement) }
@@ -155,9 +155,9 @@ struct BenchCommand: MeasuringCommand {
 
     func measure() async throws -> Bool {
         let environment = try output.begin(alsoWriting: [json, svg])
-        guard isSingle else { return try await measureSeveral(environment) }
+        guard isSingleRun else { return try await measureSeveral(environment) }
         let bench = try LoadBench(options: options)
-        let report = try await MeasuringOutput.counting("measuring") { try await bench.run() }
+        let report = try await MeasuringOutput.showingElapsedTime("measuring") { try await bench.run() }
         MeasuringOutput.print(report.text)
         if let json { try ReportFile.write(report.json + "\n", to: json) }
         try output.write(report.html(environment))
@@ -165,12 +165,13 @@ struct BenchCommand: MeasuringCommand {
     }
 
     private func measureSeveral(_ environment: RunEnvironment) async throws -> Bool {
-        let known = LoadScenario.suite
-        for name in only where !known.contains(where: { $0.name == name }) {
+        let suiteScenarios = LoadScenario.suite
+        for name in only where !suiteScenarios.contains(where: { $0.name == name }) {
             throw BenchError.invalidOption(
                 "--only names the unknown load '\(name)'; the loads are \(LoadScenario.names)")
         }
-        let scenarios = suite ? known.filter { only.isEmpty || only.contains($0.name) } : [LoadScenario(options)]
+        let scenarios =
+            suite ? suiteScenarios.filter { only.isEmpty || only.contains($0.name) } : [LoadScenario(options)]
         let comparison = try LoadComparison(
             ComparedBroker(
                 addresses: amqp.addresses, stompAddresses: options.stompAddresses,
@@ -183,7 +184,7 @@ struct BenchCommand: MeasuringCommand {
             },
             scenarios: scenarios, runs: runs, seconds: seconds)
         MeasuringOutput.print("Starting \(comparison.runCount.counted("run")):")
-        let report = try await MeasuringOutput.counting("measuring") {
+        let report = try await MeasuringOutput.showingElapsedTime("measuring") {
             try await comparison.run { MeasuringOutput.print($0.progressText) }
         }
         MeasuringOutput.print("\n" + report.text)
@@ -194,12 +195,12 @@ struct BenchCommand: MeasuringCommand {
     }
 
     /// Whether any load option other than `--seconds` differs from its default.
-    private var isDescribingLoad: Bool {
-        var plain = LoadOptions(addresses: amqp.addresses)
-        plain.processes = processes
-        plain.label = label
-        if let seconds { plain.seconds = seconds }
-        return options != plain
+    private var hasCustomLoadOptions: Bool {
+        var defaultOptions = LoadOptions(addresses: amqp.addresses)
+        defaultOptions.processes = processes
+        defaultOptions.label = label
+        if let seconds { defaultOptions.seconds = seconds }
+        return options != defaultOptions
     }
 
     private var options: LoadOptions {

@@ -13,8 +13,8 @@ struct ChaosScript {
         guard let program = command.first, program != "warren" else { return }
         let path = (Invocation.variable("PATH") ?? "/usr/bin:/bin").split(
             separator: ":", omittingEmptySubsequences: false)
-        let places = program.contains("/") ? [program] : path.map { "\($0.isEmpty ? "." : $0)/\(program)" }
-        guard !places.contains(where: { access($0, X_OK) == 0 }) else { return }
+        let candidatePaths = program.contains("/") ? [program] : path.map { "\($0.isEmpty ? "." : $0)/\(program)" }
+        guard !candidatePaths.contains(where: { access($0, X_OK) == 0 }) else { return }
         let hint =
             !Files.exists(program)
             ? "there is no such program" : program.contains("/") ? "it is not executable" : "write ./\(program)"
@@ -25,13 +25,13 @@ struct ChaosScript {
     ///
     /// - Returns: the command's exit status; nil if the deadline or a signal to this process ended it.
     func run(until deadline: Instant) async -> Int32? {
-        let tools = FileManager.default.temporaryDirectory.appending(path: "warren-\(UUID())").path
-        defer { try? FileManager.default.removeItem(atPath: tools) }
+        let binDirectory = FileManager.default.temporaryDirectory.appending(path: "warren-\(UUID())").path
+        defer { try? FileManager.default.removeItem(atPath: binDirectory) }
         var process = Subprocess(command[0] == "warren" ? [Invocation.executable] + command.dropFirst() : command)
         process.keepsRoot = true
         // A later command of the script may run as the cluster's owner, so others must be able to enter the directory.
-        if mkdir(tools, 0o755) == 0, symlink(Invocation.executable, tools + "/warren") == 0 {
-            process.environment["PATH"] = tools + ":" + (process.environment["PATH"] ?? "/usr/bin:/bin")
+        if mkdir(binDirectory, 0o755) == 0, symlink(Invocation.executable, binDirectory + "/warren") == 0 {
+            process.environment["PATH"] = binDirectory + ":" + (process.environment["PATH"] ?? "/usr/bin:/bin")
         }
         process.environment["WARREN_CLUSTER_DIR"] = cluster.directory
         let child: pid_t

@@ -26,8 +26,8 @@ struct CompareCommand: MeasuringCommand {
     func run() async throws { try await runMeasurement() }
 
     func measure() async throws -> Bool {
-        let short = files.map { URL(filePath: $0).deletingPathExtension().lastPathComponent }
-        let names = Set(short).count == files.count ? short : files
+        let baseNames = files.map { URL(filePath: $0).deletingPathExtension().lastPathComponent }
+        let names = Set(baseNames).count == files.count ? baseNames : files
         let comparison = RunComparison(try zip(files, names).flatMap(Self.runs))
         let environment = try output.begin(alsoWriting: [])
         MeasuringOutput.print(comparison.text)

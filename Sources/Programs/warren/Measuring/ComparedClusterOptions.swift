@@ -49,10 +49,10 @@ struct ComparedClusterOptions: ParsableArguments {
         }
     }
 
-    /// The same load as `own`, directed at the compared cluster.
-    func options(like own: FailoverOptions) -> FailoverOptions? {
+    /// The same load as `primaryOptions`, directed at the compared cluster.
+    func options(like primaryOptions: FailoverOptions) -> FailoverOptions? {
         guard let compare else { return nil }
-        var options = own
+        var options = primaryOptions
         options.isCompared = true
         options.addresses = compare.addresses
         options.streamAddresses = compareStreamProtocol?.settings(like: compare) ?? []

@@ -222,14 +222,14 @@ struct FailoverCommand: MeasuringCommand {
                 _ = Privileges.askForRoot("a disk can be frozen or cut off")
             }
             let cluster = try await ProbedCluster(
-                for: "failover", hasCuts: faults.contains(.partition) && faultCommand.isEmpty,
-                conditions: conditions.ofCluster)
-            try await cluster.measuring(directed(at: cluster).runMeasurement)
+                for: "failover", hasPartitions: faults.contains(.partition) && faultCommand.isEmpty,
+                conditions: conditions.clusterConditions)
+            try await cluster.measuring(withDefaults(from: cluster).runMeasurement)
         }
     }
 
     /// Supplies the addresses and commands that the user has not given.
-    private func directed(at cluster: ProbedCluster) -> FailoverCommand {
+    private func withDefaults(from cluster: ProbedCluster) -> FailoverCommand {
         var command = self
         command.disturbances.value = cluster.disturbances
         command.amqp = amqp ?? cluster.amqp
@@ -252,7 +252,7 @@ struct FailoverCommand: MeasuringCommand {
         let isBrief = demoTrials.value != nil
         try suite.validate()
         let environment = try output.begin(alsoWriting: [json, svg])
-        try await awaitService()
+        try await requireNodesReady()
         if isBrief { MeasuringOutput.print(FailoverTrialReport.briefHeading) }
         let report = try await suite.run { progress in
             switch progress {
@@ -261,17 +261,17 @@ struct FailoverCommand: MeasuringCommand {
             case .briefRow(let text): if isBrief { MeasuringOutput.print(text) }
             }
         }
-        let shown = report.presented
+        let presentedReport = report.forPresentation
         if isBrief && report.isClean {
-            MeasuringOutput.print(shown.brief)
-            try output.write(shown.html(environment))
+            MeasuringOutput.print(presentedReport.brief)
+            try output.write(presentedReport.html(environment))
             return true
         }
-        MeasuringOutput.print(shown.text(hasDetails: details))
-        try output.conclude(with: shown.verdictText) {
+        MeasuringOutput.print(presentedReport.text(hasDetails: details))
+        try output.conclude(with: presentedReport.verdictText) {
             try output.write(json: report.json, to: json, isInterrupted: report.isInterrupted)
-            if let svg { try ReportFile.write(shown.svg, to: svg) }
-            try output.write(shown.html(environment))
+            if let svg { try ReportFile.write(presentedReport.svg, to: svg) }
+            try output.write(presentedReport.html(environment))
         }
         if report.isInterrupted { throw CancellationError() }
         if let failure = report.failure { throw failure }
@@ -299,7 +299,7 @@ struct FailoverCommand: MeasuringCommand {
         options.bodySize = conditions.size
         options.interval = conditions.messageInterval
         options.backlog = conditions.backlog
-        options.syncTime = conditions.ofCluster.syncTime
+        options.syncTime = conditions.clusterConditions.syncTime
         var suite = FailoverSuite(faults: try faults.trialFaults(), cluster: options)
         suite.trials = demoTrials.value ?? [:]
         suite.targets = target.targets
@@ -324,12 +324,12 @@ struct FailoverCommand: MeasuringCommand {
         }
     }
 
-    private func awaitService() async throws {
+    private func requireNodesReady() async throws {
         for node in nodes?.addresses ?? [] {
             let client = ManagementClient(nodes: [node], user: "", password: "", silenceLimit: .seconds(10))
             do {
-                let verdict = try await client.check(["ready-to-serve-clients"])
-                guard verdict.isOk else { throw BenchError.setupFailed("\(node): \(verdict.reason)") }
+                let readiness = try await client.check(["ready-to-serve-clients"])
+                guard readiness.isOk else { throw BenchError.setupFailed("\(node): \(readiness.reason)") }
             } catch let error as ManagementFailure {
                 throw BenchError.setupFailed("\(error)")
             }

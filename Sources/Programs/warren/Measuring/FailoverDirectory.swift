@@ -22,8 +22,8 @@ struct FailoverDirectory: ClusterDirectory {
     }
 
     func leader(of queue: String) async throws -> QueueLeader? {
-        let described = QueueSummary(json: try await get(["queues", amqp[0].virtualHost, queue], from: 0))
-        guard let name = described.leader else { return nil }
+        let summary = QueueSummary(json: try await get(["queues", amqp[0].virtualHost, queue], from: 0))
+        guard let name = summary.leader else { return nil }
         for index in nodes.indices {
             guard ClusterOverview(json: try await get(["overview"], from: index)).node == name else { continue }
             let node = NodeStatus(json: try await get(["nodes", name], from: index))

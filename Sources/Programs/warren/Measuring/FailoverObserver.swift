@@ -67,16 +67,16 @@ struct FailoverObserver: ClusterObserver {
     }
 
     func unreachableNodes() async -> [String] {
-        var missing: [String] = []
+        var problems: [String] = []
         for address in addresses {
             do {
                 for node in try await client(address).listNodes() where !node.running {
-                    missing.append("\(address) cannot reach \(node.name.isEmpty ? "a node" : node.name)")
+                    problems.append("\(address) cannot reach \(node.name.isEmpty ? "a node" : node.name)")
                 }
             } catch {
-                missing.append("\(address): \(error)")
+                problems.append("\(address): \(error)")
             }
         }
-        return missing
+        return problems
     }
 }

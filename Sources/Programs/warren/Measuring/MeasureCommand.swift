@@ -27,7 +27,7 @@ struct MeasureCommand: AsyncParsableCommand {
             """)
 
     /// How long the load goes on after the faults, so that the last one shows its effect.
-    private static let tail = 1.0
+    private static let trailingSeconds = 1.0
 
     @OptionGroup var addresses: MeasuredAddresses
 
@@ -90,10 +90,10 @@ struct MeasureCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let given = try addresses.settings()
+        let explicitAddresses = try addresses.settings()
         try await reportingMeasurementFailures {
             let environment = try output.begin(alsoWriting: [json], hiding: command.dropFirst().count)
-            let report = try await reportingLocalFailures { try await measure(given) }
+            let report = try await reportingLocalFailures { try await measure(explicitAddresses) }
             MeasuringOutput.print("\n" + report.text)
             try output.conclude(with: report.verdictText) {
                 try output.write(json: report.json, to: json)
@@ -103,13 +103,14 @@ struct MeasureCommand: AsyncParsableCommand {
         }
     }
 
-    private func measure(_ given: [ClientSettings]?) async throws -> MeasureReport {
+    private func measure(_ explicitAddresses: [ClientSettings]?) async throws -> MeasureReport {
         let cluster = try isLocal ? Cluster.current() : Cluster.forAnnouncements()
         let options = options(
-            for: try given ?? ClientSettings.list(urls: cluster.requireMembers().map(\.amqpURL).joined(separator: ",")))
-        let local = Set(cluster.members.map { $0.address(.amqp) })
+            for: try explicitAddresses
+                ?? ClientSettings.list(urls: cluster.requireMembers().map(\.amqpURL).joined(separator: ",")))
+        let localAddresses = Set(cluster.members.map { $0.address(.amqp) })
         let isOfLocalCluster = options.addresses.contains {
-            local.contains("\($0)".replacing("localhost", with: "127.0.0.1"))
+            localAddresses.contains("\($0)".replacing("localhost", with: "127.0.0.1"))
         }
         Interruption.trap()
         let file = try MeasurementFile(
@@ -147,7 +148,7 @@ struct MeasureCommand: AsyncParsableCommand {
         let deadline = seconds.map { Instant.now() + $0.interval } ?? .distantFuture
         guard command.isEmpty else {
             let status = await ChaosScript(command: command, cluster: cluster).run(until: deadline)
-            try? await pause(seconds: Self.tail)
+            try? await pause(seconds: Self.trailingSeconds)
             return status
         }
         if seconds == nil { MeasuringOutput.print("Ctrl-C ends the measurement and checks every message.") }

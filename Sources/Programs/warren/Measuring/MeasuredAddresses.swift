@@ -15,7 +15,7 @@ struct MeasuredAddresses: ParsableArguments {
         help: ArgumentHelp(
             "A file whose first line is the password for addresses that have none. Without it, a terminal asks.",
             valueName: "file"), transform: PasswordInput.firstLine(ofFile:))
-    private var passwordFile: String?
+    private var passwordFile: String?  // The password itself, read from the file.
 
     @Option(help: ArgumentHelp("For amqps://, trust the certificates in this PEM file.", valueName: "file"))
     private var cacert: String?
@@ -37,15 +37,17 @@ struct MeasuredAddresses: ParsableArguments {
         }
         // An address without a password gets the default password, which is valid only for the default user.
         let defaults = ClientSettings()
-        let hasNone = !amqp.contains(":\(defaults.password)@")
-        let lacking = addresses.indices.filter { hasNone && addresses[$0].password == defaults.password }
+        let omitsDefaultPassword = !amqp.contains(":\(defaults.password)@")
+        let indicesWithoutPassword = addresses.indices.filter {
+            omitsDefaultPassword && addresses[$0].password == defaults.password
+        }
         var password = passwordFile
         if password == nil, isatty(STDIN_FILENO) == 1,
-            let user = lacking.map({ addresses[$0].user }).first(where: { $0 != defaults.user })
+            let user = indicesWithoutPassword.map({ addresses[$0].user }).first(where: { $0 != defaults.user })
         {
             password = getpass("Password of \(user): ").map { String(cString: $0) }
         }
-        for index in lacking { addresses[index].password = password ?? defaults.password }
+        for index in indicesWithoutPassword { addresses[index].password = password ?? defaults.password }
         return addresses
     }
 }

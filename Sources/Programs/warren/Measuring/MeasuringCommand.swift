@@ -79,15 +79,15 @@ private func untilSignalled<Value: Sendable>(
     _ body: @escaping @Sendable () async throws -> Value
 ) async throws -> Value {
     Interruption.trap()
-    let work = Task { try await body() }
-    let watch = Task {
+    let bodyTask = Task { try await body() }
+    let signalWatcher = Task {
         while Interruption.take() == nil { try await Task.sleep(for: .milliseconds(50)) }
-        work.cancel()
+        bodyTask.cancel()
     }
-    defer { watch.cancel() }
+    defer { signalWatcher.cancel() }
     do {
-        return try await work.value
-    } catch BenchError.setupFailed where work.isCancelled {
+        return try await bodyTask.value
+    } catch BenchError.setupFailed where bodyTask.isCancelled {
         // A cancelled request fails with the same error as one that the broker did not answer.
         throw CancellationError()
     }

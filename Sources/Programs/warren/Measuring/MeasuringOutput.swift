@@ -14,11 +14,12 @@ struct ReportOptions: ParsableArguments {
 
     /// Checks that the output files can be written, so that a long run is not wasted, and describes the run.
     ///
-    /// - Parameter hidden: the number of trailing arguments to hide, because another program's may contain passwords.
-    func begin(alsoWriting others: [String?], hiding hidden: Int = 0) throws(BenchError) -> RunEnvironment {
-        for case let path? in [report] + others { try ReportFile.checkWritable(path) }
-        var arguments = ["warren"] + CommandLine.arguments.dropFirst().dropLast(hidden) + (hidden > 0 ? ["..."] : [])
-        if let mark = arguments.firstIndex(of: "--invoked-as") { arguments.removeFirst(mark + 1) }
+    /// - Parameter hiddenCount: trailing arguments to hide, because another program's may contain passwords.
+    func begin(alsoWriting otherPaths: [String?], hiding hiddenCount: Int = 0) throws(BenchError) -> RunEnvironment {
+        for case let path? in [report] + otherPaths { try ReportFile.checkWritable(path) }
+        var arguments =
+            ["warren"] + CommandLine.arguments.dropFirst().dropLast(hiddenCount) + (hiddenCount > 0 ? ["..."] : [])
+        if let optionIndex = arguments.firstIndex(of: "--invoked-as") { arguments.removeFirst(optionIndex + 1) }
         let date = Date().ISO8601Format().prefix(16).replacing("T", with: " ") + " UTC"
         return RunEnvironment(date: String(date), version: Release.version, arguments: arguments)
     }
@@ -36,9 +37,9 @@ struct ReportOptions: ParsableArguments {
         let attributes = try? FileManager.default.attributesOfItem(
             atPath: URL(filePath: path).resolvingSymlinksInPath().path)
         if isInterrupted, attributes?[.type] as? FileAttributeType == .typeRegular, attributes?[.size] as? UInt64 != 0 {
-            let kept = path
+            let existingPath = path
             path = (path.hasSuffix(".json") ? String(path.dropLast(5)) : path) + ".interrupted.json"
-            MeasuringOutput.print("\n\(kept) stays as it is; the interrupted run is in \(path)")
+            MeasuringOutput.print("\n\(existingPath) stays as it is; the interrupted run is in \(path)")
         }
         try ReportFile.write(json() + "\n", to: path)
     }
@@ -70,7 +71,8 @@ enum MeasuringOutput {
     }
 
     /// Runs `body` while the status line counts the seconds.
-    static func counting<Value>(_ activity: String, _ body: () async throws -> Value) async rethrows -> Value {
+    static func showingElapsedTime<Value>(_ activity: String, _ body: () async throws -> Value) async rethrows -> Value
+    {
         let ticker = Task {
             for second in 0... {
                 status("\(activity): \(second) s")

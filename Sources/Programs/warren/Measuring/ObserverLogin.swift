@@ -11,7 +11,7 @@ struct ObserverLogin: ParsableArguments {
     @Option(
         help: ArgumentHelp("A file whose first line is used instead of --password.", valueName: "file"),
         transform: PasswordInput.firstLine(ofFile:))
-    private var passwordFile: String?
+    private var passwordFile: String?  // The password itself, read from the file.
 
     func observer(of nodes: NodeList) -> FailoverObserver {
         FailoverObserver(addresses: nodes.addresses, user: user, password: passwordFile ?? password)

@@ -138,7 +138,7 @@ struct StormCommand: MeasuringCommand {
         guard isLocal else { return try await runMeasurement() }
         try await reportingLocalFailures {
             let cluster = try await ProbedCluster(
-                for: "storm", hasCuts: try namedKinds()?.contains(where: \.isCut) ?? true)
+                for: "storm", hasPartitions: try namedKinds()?.contains(where: \.isCut) ?? true)
             var command = self
             command.amqp = amqp ?? cluster.amqp
             command.nodes = nodes ?? cluster.http
@@ -189,7 +189,7 @@ struct StormCommand: MeasuringCommand {
         }
         let storm = try Storm(options: options) { MeasuringOutput.print($0) }
         let environment = try output.begin(alsoWriting: [json])
-        var report = try await MeasuringOutput.counting("storm running") { try await storm.run() }
+        var report = try await MeasuringOutput.showingElapsedTime("storm running") { try await storm.run() }
         report.disturbances = disturbances.value?() ?? []
         MeasuringOutput.print("\n" + report.text(hasDetails: details))
         try output.conclude(with: report.verdictText) {
@@ -208,17 +208,17 @@ extension StormManagement {
             ManagementClient(nodes: [$0], user: user.user, password: user.password, silenceLimit: .seconds(10))
         }
         self.init(
-            change: { try await clients[$1 - 1].make($0) },
-            description: { try await clients[$1 - 1].find(["vhosts", $0])?["description"]?.string },
+            change: { try await clients[$1 - 1].applyChange($0) },
+            description: { try await clients[$1 - 1].getOrNil(["vhosts", $0])?["description"]?.string },
             maxLength: {
-                let policy = try await clients[$2 - 1].find(["policies", $1, $0])
+                let policy = try await clients[$2 - 1].getOrNil(["policies", $1, $0])
                 return (policy?["definition"]?["max-length"]?.integer).flatMap { UInt64(exactly: $0) }
             })
     }
 }
 
 extension ManagementClient {
-    fileprivate func make(_ change: StormManagement.Change) async throws(ManagementFailure) {
+    fileprivate func applyChange(_ change: StormManagement.Change) async throws(ManagementFailure) {
         switch change {
         case .putVirtualHost(let name, let description):
             try await put(["vhosts", name], ["description": .string(description)])
@@ -237,7 +237,7 @@ extension ManagementClient {
     }
 
     /// Fetches the object at an API path. Returns nil if it does not exist.
-    fileprivate func find(_ path: [String]) async throws(ManagementFailure) -> JSON? {
+    fileprivate func getOrNil(_ path: [String]) async throws(ManagementFailure) -> JSON? {
         do {
             return try await get(path)
         } catch {

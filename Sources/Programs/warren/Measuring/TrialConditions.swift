@@ -33,7 +33,7 @@ struct TrialConditions: ParsableArguments {
     var messageInterval: Interval { Interval(nanoseconds: UInt64(milliseconds * 1e6)) }
     var needsLocalCluster: Bool { latency > 0 || syncTime > 0 }
 
-    var ofCluster: ProbedCluster.Conditions {
+    var clusterConditions: ProbedCluster.Conditions {
         ProbedCluster.Conditions(latency: latency, syncTime: Interval(nanoseconds: UInt64(syncTime * 1e6)))
     }
 

@@ -20,7 +20,7 @@ extension ChangeCommand {
     var queue: QueueCommand.Name { options.queue }
     var selection: SelectionOptions { options.selection }
     var connection: NodeOptions { options.connection }
-    var purpose: CommandPurpose { options.dryRun.isOn ? .reading : .change }
+    var effect: CommandEffect { options.dryRun.isOn ? .reading : .change }
 
     static var changeHelp: String {
         """
@@ -33,22 +33,22 @@ extension ChangeCommand {
 
     func change(_ messages: QueueMessages) async throws -> Bool {
         // A dry run fixes the last ID, so that neither a repeated request nor a resumed command selects more.
-        var plan = MessageChange(action, of: selection.query(), isDryRun: true)
-        var progress = ProgressLines()
+        var dryRunPass = MessageChange(action, of: selection.query(), isDryRun: true)
+        var progress = ProgressReporter()
         repeat {
-            try await plan.step(messages)
-            progress.report("\(plan.changed) selected, \(plan.query.scanned) scanned")
-        } while !plan.query.isFinished && (options.dryRun.isOn || selection.count != nil)
-        guard !options.dryRun.isOn else { return await finish(plan, messages) }
-        guard let end = plan.query.end else { throw ManagementFailure.malformed("the selection has no 'end'") }
-        return try await interruptibly { try await apply(to: messages, until: end) }
+            try await dryRunPass.step(messages)
+            progress.report("\(dryRunPass.changed) selected, \(dryRunPass.query.scanned) scanned")
+        } while !dryRunPass.query.isFinished && (options.dryRun.isOn || selection.count != nil)
+        guard !options.dryRun.isOn else { return await finish(dryRunPass, messages) }
+        guard let end = dryRunPass.query.end else { throw ManagementFailure.malformed("the selection has no 'end'") }
+        return try await cancellingOnSignal { try await apply(to: messages, until: end) }
     }
 
     private func apply(to messages: QueueMessages, until end: String) async throws -> Bool {
         var query = selection.query()
         query.end = end
         var change = MessageChange(action, of: query, isDryRun: false)
-        var progress = ProgressLines()
+        var progress = ProgressReporter()
         do {
             while !change.query.isFinished {
                 try Task.checkCancellation()
@@ -58,7 +58,7 @@ extension ChangeCommand {
             }
         } catch {
             report(change)
-            complain("to resume, repeat the command with: \(change.query.continuation)")
+            printError("to resume, repeat the command with: \(change.query.continuation)")
             throw error
         }
         return await finish(change, messages)
@@ -67,29 +67,32 @@ extension ChangeCommand {
     /// - Returns: whether no message was skipped.
     private func finish(_ change: MessageChange, _ messages: QueueMessages) async -> Bool {
         report(change)
-        if change.changed == 0 && change.skipped == 0 { await explainEmpty(selection, messages) }
+        if change.changed == 0 && change.skipped == 0 { await explainEmptySelection(selection, messages) }
         return change.skipped == 0
     }
 
     private func report(_ change: MessageChange) {
-        print(options.output.isJSON ? change.json.description : sentence(change).printable)
+        print(options.output.isJSON ? change.json.description : resultSentence(change).printable)
         if change.skipped > 0 {
             let ids = change.skippedIDs.prefix(10).map(\.text) + (change.skipped > 10 ? ["…"] : [])
             let verb = options.dryRun.isOn ? "would skip" : "skipped"
-            complain("\(verb) \(plural(change.skipped, "message")): \(ids.joined(separator: ", "))".printable)
+            printError("\(verb) \(plural(change.skipped, "message")): \(ids.joined(separator: ", "))".printable)
         }
-        for note in change.notes { complain(note.text.replacing("'trust_headers'", with: "--trust-headers").printable) }
+        for note in change.notes {
+            printError(note.text.replacing("'trust_headers'", with: "--trust-headers").printable)
+        }
     }
 
-    private func sentence(_ change: MessageChange) -> String {
-        let (verb, past, place) =
+    private func resultSentence(_ change: MessageChange) -> String {
+        let (verb, pastTense, locationPhrase) =
             switch action {
             case .remove: ("remove", "Removed", "from '\(queue.name)'")
             case .requeue: ("requeue", "Requeued", "in '\(queue.name)'")
             case .move(let destination, _): ("move", "Moved", "to '\(destination)'")
             case .redrive: ("return", "Returned", selection.origin.map { "to '\($0)'" } ?? "from '\(queue.name)'")
             }
-        let start = options.dryRun.isOn ? "Would \(verb)" : change.query.isFinished ? past : "\(past) at least"
-        return "\(start) \(plural(change.changed, "\(selection.effectiveState) message")) \(place)."
+        let start =
+            options.dryRun.isOn ? "Would \(verb)" : change.query.isFinished ? pastTense : "\(pastTense) at least"
+        return "\(start) \(plural(change.changed, "\(selection.effectiveState) message")) \(locationPhrase)."
     }
 }

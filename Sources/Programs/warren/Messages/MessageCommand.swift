@@ -19,12 +19,12 @@ struct DryRunOption: ParsableArguments {
 }
 
 /// Writes the progress of a long operation to standard error, at most every two seconds.
-struct ProgressLines {
-    private var last = ContinuousClock.now
+struct ProgressReporter {
+    private var lastReportAt = ContinuousClock.now
 
     mutating func report(_ line: String) {
-        guard last.duration(to: .now) >= .seconds(2) else { return }
-        last = .now
+        guard lastReportAt.duration(to: .now) >= .seconds(2) else { return }
+        lastReportAt = .now
         StandardError.write(line)
     }
 }
@@ -41,30 +41,32 @@ extension MessageCommand {
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         // This request is not repeated, so a wrong name or address fails at once.
         try await requireQueue(client)
-        let messages = QueueMessages(client, queue: queue.path) { complain("\($0); trying again".printable) }
+        let messages = QueueMessages(client, queue: queue.path) { printError("\($0); trying again".printable) }
         do {
             return try await run(on: messages)
         } catch let failure as ManagementFailure {
             guard case .refused(let status, let reason) = failure else { throw failure }
             guard failure.lacksSingleMessages else { throw .refused(status: status, reason: reason.printable) }
             try await requireQueue(client)
-            complain("this broker cannot work on single messages: all nodes must run this release of Warren")
+            printError("this broker cannot work on single messages: all nodes must run this release of Warren")
         } catch {
-            complain(error is CancellationError ? "interrupted" : "\(error)".printable)
+            printError(error is CancellationError ? "interrupted" : "\(error)".printable)
         }
         return false
     }
 
     private func requireQueue(_ client: ManagementClient) async throws(ManagementFailure) {
-        _ = try await finding(queue.description) { () throws(ManagementFailure) in try await client.get(queue.path) }
+        _ = try await namingNotFound(queue.description) { () throws(ManagementFailure) in
+            try await client.get(queue.path)
+        }
     }
 
     /// Says where else to look, after a selection has matched no message.
-    func explainEmpty(_ selection: SelectionOptions, _ messages: QueueMessages) async {
+    func explainEmptySelection(_ selection: SelectionOptions, _ messages: QueueMessages) async {
         fflush(nil)
-        if selection.filter != nil { complain("nothing matches --where. \(SelectionOptions.fieldHelp)") }
-        guard let others = await contents(of: messages, except: selection.effectiveState) else { return }
-        complain("the queue has messages in other states: \(others); --state selects them")
+        if selection.filter != nil { printError("nothing matches --where. \(SelectionOptions.fieldHelp)") }
+        guard let otherCounts = await contents(of: messages, except: selection.effectiveState) else { return }
+        printError("the queue has messages in other states: \(otherCounts); --state selects them")
     }
 
     /// The numbers of messages in the other states; nil if there are none.
@@ -75,11 +77,11 @@ extension MessageCommand {
     }
 
     /// Runs `work`, and cancels it on SIGINT or SIGTERM, so that it can clean up and say how to resume.
-    func interruptibly(_ work: @escaping @Sendable () async throws -> Bool) async throws -> Bool {
+    func cancellingOnSignal(_ work: @escaping @Sendable () async throws -> Bool) async throws -> Bool {
         let signals = await UnixSignalsSequence(trapping: [.sigint, .sigterm])
         let task = Task { try await work() }
-        let watch = Task { for await _ in signals { task.cancel() } }
-        defer { watch.cancel() }
+        let signalWatcher = Task { for await _ in signals { task.cancel() } }
+        defer { signalWatcher.cancel() }
         do {
             return try await task.value
         } catch {

@@ -23,24 +23,24 @@ extension QueueCommand {
 
         func run(on messages: QueueMessages) async throws -> Bool {
             var query = selection.query(defaultCount: Self.defaultCount)
-            let preview = details || output.isJSON ? nil : MessageText.previewBytes
-            query.members["truncate"] = (truncate.map { Int64($0) } ?? preview).map(JSON.integer)
-            var progress = ProgressLines()
-            var found = 0
+            let previewLimit = details || output.isJSON ? nil : MessageText.previewBytes
+            query.members["truncate"] = (truncate.map { Int64($0) } ?? previewLimit).map(JSON.integer)
+            var progress = ProgressReporter()
+            var foundCount = 0
             while !query.isFinished {
-                progress.report("\(found) found, \(query.scanned) scanned")
+                progress.report("\(foundCount) found, \(query.scanned) scanned")
                 let page = try await messages.page(&query)
-                if !page.isEmpty { show(page, isFirst: found == 0) }
-                found += page.count
+                if !page.isEmpty { show(page, isFirst: foundCount == 0) }
+                foundCount += page.count
             }
             if output.isJSON {
-                print(found == 0 ? "[]" : "]")
-            } else if found == 0 {
+                print(foundCount == 0 ? "[]" : "]")
+            } else if foundCount == 0 {
                 print("No \(selection.effectiveState) messages found.")
             } else if !query.isAtEnd, let after = query.after {
                 print("\nTo continue, add --after \(after.printable)")
             }
-            if found == 0 { await explainEmpty(selection, messages) }
+            if foundCount == 0 { await explainEmptySelection(selection, messages) }
             return true
         }
 

@@ -71,10 +71,10 @@ extension QueueCommand {
         func validate() throws { if selection.isExplicit { try selection.validateChange() } }
 
         func run(on messages: QueueMessages) async throws -> Bool {
-            guard !selection.isExplicit else { return try await withMatchingDeath(messages).change(messages) }
+            guard !selection.isExplicit else { return try await withFirstDeathFallback(messages).change(messages) }
             var query = selection.query()
             var summary = OriginSummary()
-            var progress = ProgressLines()
+            var progress = ProgressReporter()
             while !query.isFinished {
                 progress.report("\(query.scanned) scanned")
                 let answer = try await messages.get(["messages", "origins"], query.request)
@@ -88,32 +88,35 @@ extension QueueCommand {
             } else {
                 print("\(summary.table)\n\nTo return messages, add --origin QUEUE, --reason REASON or --all.")
             }
-            if summary.origins.isEmpty { await explainEmpty(selection, messages) }
+            if summary.origins.isEmpty { await explainEmptySelection(selection, messages) }
             return true
         }
 
         /// Adds `--first-death` if nothing matches without it. Scripts written for release 0.3.0 expect that behaviour.
-        private func withMatchingDeath(_ messages: QueueMessages) async throws -> Redrive {
+        private func withFirstDeathFallback(_ messages: QueueMessages) async throws -> Redrive {
             // A resumed command may find nothing because it has finished.
-            guard selection.namesDeath, selection.firstDeath == nil, selection.after == nil, selection.end == nil,
+            guard selection.hasOriginOrReason, selection.firstDeath == nil, selection.after == nil,
+                selection.end == nil,
                 try await !selectsAny(messages)
             else { return self }
-            var other = self
-            other.options.selection.firstDeath = true
-            guard try await other.selectsAny(messages) else { return self }
-            complain("no message's last failure matches; using the messages' first deaths instead (--first-death)")
-            return other
+            var firstDeathCommand = self
+            firstDeathCommand.options.selection.firstDeath = true
+            guard try await firstDeathCommand.selectsAny(messages) else { return self }
+            printError("no message's last failure matches; using the messages' first deaths instead (--first-death)")
+            return firstDeathCommand
         }
 
         private func selectsAny(_ messages: QueueMessages) async throws -> Bool {
-            var plan = MessageChange(action, of: selection.query(), isDryRun: true)
+            var dryRunPass = MessageChange(action, of: selection.query(), isDryRun: true)
             do {
-                while !plan.query.isFinished && plan.changed + plan.skipped == 0 { try await plan.step(messages) }
+                while !dryRunPass.query.isFinished && dryRunPass.changed + dryRunPass.skipped == 0 {
+                    try await dryRunPass.step(messages)
+                }
             } catch {
                 // A cluster with a node of an older release refuses `first_death`.
                 guard selection.firstDeath == true, case .refused(status: 400, _) = error else { throw error }
             }
-            return plan.changed + plan.skipped > 0
+            return dryRunPass.changed + dryRunPass.skipped > 0
         }
     }
 
@@ -130,7 +133,7 @@ extension QueueCommand {
         @OptionGroup var output: MessageOutputOptions
         @OptionGroup var connection: NodeOptions
 
-        var purpose: CommandPurpose { dryRun.isOn ? .reading : .change }
+        var effect: CommandEffect { dryRun.isOn ? .reading : .change }
 
         func run(on messages: QueueMessages) async throws -> Bool {
             let answer = try await messages.cancel(key: key, isDryRun: dryRun.isOn)
@@ -141,7 +144,7 @@ extension QueueCommand {
                 print("\(dryRun.isOn ? "Would cancel" : "Cancelled") the job '\(key.printable)'.")
             } else {
                 let advice = "if an import or a restore took a job's key, use 'warren queue remove --where'"
-                complain("no job with the key '\(key)' is waiting in \(queue.description); \(advice)".printable)
+                printError("no job with the key '\(key)' is waiting in \(queue.description); \(advice)".printable)
             }
             return isFound
         }

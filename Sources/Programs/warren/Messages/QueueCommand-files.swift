@@ -34,13 +34,13 @@ extension QueueCommand {
             }
             // An earlier export may be the only copy of its messages.
             guard force || access(file, F_OK) != 0 else {
-                complain("\(file) already exists; --force replaces it")
+                printError("\(file) already exists; --force replaces it")
                 return false
             }
-            return try await interruptibly {
-                let partial = try PartialFile(for: file)
-                let count = try await export(messages) { try partial.append($0) }
-                try partial.finish()
+            return try await cancellingOnSignal {
+                let partialFile = try PartialFile(for: file)
+                let count = try await export(messages) { try partialFile.append($0) }
+                try partialFile.finish()
                 report(count)
                 return true
             }
@@ -51,7 +51,7 @@ extension QueueCommand {
             if dryRun.isOn { query.members["truncate"] = .integer(0) } else { query.members["raw"] = true }
             // With a count, the export has to select the same messages as the other commands.
             if query.count == nil, await messages.supportsPlaceOrder() { query.members["order"] = "place" }
-            var progress = ProgressLines()
+            var progress = ProgressReporter()
             var count: Int64 = 0
             while !query.isFinished {
                 try Task.checkCancellation()
@@ -66,14 +66,14 @@ extension QueueCommand {
 
         /// An operator may delete the queue next, in the belief that the export is complete.
         private func reportOmissions(_ messages: QueueMessages, exported: Int64) async {
-            let wanted = min(Int64(Set(selection.ids).count), selection.count ?? .max)
-            if exported < wanted {
-                complain("no \(selection.effectiveState) message matches \(wanted - exported) of the IDs")
+            let requestedCount = min(Int64(Set(selection.ids).count), selection.count ?? .max)
+            if exported < requestedCount {
+                printError("no \(selection.effectiveState) message matches \(requestedCount - exported) of the IDs")
             }
             guard selection.id.isEmpty, selection.state == nil, !selection.parked,
-                let others = await contents(of: messages, except: .ready)
+                let otherCounts = await contents(of: messages, except: .ready)
             else { return }
-            complain("messages in other states were left out: \(others); --state selects them")
+            printError("messages in other states were left out: \(otherCounts); --state selects them")
         }
 
         private func report(_ count: Int64) {
@@ -105,30 +105,30 @@ extension QueueCommand {
         @Option(help: ArgumentHelp("The ID of the interrupted import to resume.", valueName: "id"))
         var resume: UInt64?
 
-        var purpose: CommandPurpose { dryRun.isOn ? .reading : .change }
+        var effect: CommandEffect { dryRun.isOn ? .reading : .change }
 
         func run(on messages: QueueMessages) async throws -> Bool {
             let id = resume ?? .random(in: 1..<1 << 53)
             let source = try MessageImport(path: file, id: id)
-            var progress = ProgressLines()
+            var progress = ProgressReporter()
             let total: Int
             do {
-                let checked = try await source.check(messages) { progress.report("\($0) checked") }
-                for note in checked.notes { complain(note.printable) }
-                total = checked.count
+                let checkResult = try await source.check(messages) { progress.report("\($0) checked") }
+                for note in checkResult.notes { printError(note.printable) }
+                total = checkResult.count
             } catch let failure as MessageFileFailure {
-                complain("\(file == "-" ? "standard input" : file), \(failure); nothing was imported".printable)
+                printError("\(file == "-" ? "standard input" : file), \(failure); nothing was imported".printable)
                 return false
             }
             guard !dryRun.isOn else { return report(total, id: nil) }
-            return try await interruptibly {
+            return try await cancellingOnSignal {
                 StandardError.write("Importing \(plural(total, "message")). After an interruption, add --resume \(id)")
-                var progress = ProgressLines()
+                var progress = ProgressReporter()
                 do {
                     let count = try await source.store(messages) { progress.report("\($0) of \(total) stored") }
                     return report(count, id: id)
                 } catch {
-                    complain("to resume, repeat the command with the same file and: --resume \(id)")
+                    printError("to resume, repeat the command with the same file and: --resume \(id)")
                     throw error
                 }
             }

@@ -65,7 +65,7 @@ struct SelectionOptions: ParsableArguments {
     /// Whether the user has selected messages explicitly. A state or a range alone is not enough.
     var isExplicit: Bool { all || count != nil || !id.isEmpty || !conditions.isEmpty }
 
-    var namesDeath: Bool { origin != nil || !reason.isEmpty }
+    var hasOriginOrReason: Bool { origin != nil || !reason.isEmpty }
 
     private var conditions: [String: String] {
         ["filter": filter, "text": text.first, "origin": origin, "reason": reason.first].compactMapValues { $0 }
@@ -74,11 +74,11 @@ struct SelectionOptions: ParsableArguments {
     var ids: [Substring] { id.flatMap { $0.split { $0 == "," || $0.isWhitespace } } }
 
     func validate() throws {
-        let uses = [
+        let optionCounts = [
             ("where", filters.count), ("text", text.count), ("state", states.count), ("origin", origins.count),
             ("reason", reason.count), ("count", counts.count),
         ]
-        for (option, times) in uses where times > 1 {
+        for (option, times) in optionCounts where times > 1 {
             throw ValidationError("Give --\(option) only once." + (option == "where" ? " Use AND or OR in it." : ""))
         }
         guard !parked || state ?? .parked == .parked else {
@@ -92,8 +92,8 @@ struct SelectionOptions: ParsableArguments {
         guard reason.allSatisfy({ Self.knownReasons.contains($0) }) else {
             throw ValidationError("--reason must be one of \(Self.knownReasons.joined(separator: ", ")).")
         }
-        if let wrong = ids.first(where: { UInt64($0) == nil }) {
-            throw ValidationError("'\(wrong)' is not an ID. Use the numbers that 'warren queue browse' shows.")
+        if let invalidID = ids.first(where: { UInt64($0) == nil }) {
+            throw ValidationError("'\(invalidID)' is not an ID. Use the numbers that 'warren queue browse' shows.")
         }
         guard ids.count <= Self.idLimit else { throw ValidationError("--id takes at most \(Self.idLimit) IDs.") }
     }

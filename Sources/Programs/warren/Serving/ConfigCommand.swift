@@ -22,19 +22,19 @@ struct ConfigCommand: AsyncParsableCommand {
 
         func run() throws {
             let (settings, configuration, problems) = sources.checked(readsDefinitions: true)
-            for warning in configuration.warnings { complain("warning", warning) }
+            for warning in configuration.warnings { printError("warning", warning) }
             guard problems.isEmpty else {
-                for problem in problems { complain("error", problem.description) }
+                for problem in problems { printError("error", problem.description) }
                 throw ExitCode.failure
             }
             for setting in ServerConfiguration.effective(settings) { print(setting.line) }
             if strict && !configuration.warnings.isEmpty {
-                complain("error", "--strict allows no warnings")
+                printError("error", "--strict allows no warnings")
                 throw ExitCode.failure
             }
         }
 
-        private func complain(_ kind: String, _ line: String) {
+        private func printError(_ kind: String, _ line: String) {
             StandardError.write("\(kind): \(line)")
         }
     }

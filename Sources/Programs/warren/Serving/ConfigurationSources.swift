@@ -36,19 +36,19 @@ struct ConfigurationSources: ParsableArguments {
     func checked(
         readsDefinitions: Bool
     ) -> (settings: [Setting], configuration: ServerConfiguration, problems: [ConfigurationError]) {
-        let found = read(readsDefinitions: readsDefinitions)
-        return (found.settings, found.configuration, found.problems)
+        let loadResult = read(readsDefinitions: readsDefinitions)
+        return (loadResult.settings, loadResult.configuration, loadResult.problems)
     }
 
-    private struct Reading {
+    private struct LoadResult {
         let settings: [Setting]
         let configuration: ServerConfiguration
         var problems: [ConfigurationError] = []
-        /// See `UpgradeFallback.alone`.
+        /// The configuration to use instead if the data directory belongs to a single-node cluster.
         var alone: (settings: [Setting], configuration: ServerConfiguration)?
     }
 
-    private func read(readsDefinitions: Bool) -> Reading {
+    private func read(readsDefinitions: Bool) -> LoadResult {
         let variables = ProcessInfo.processInfo.environment
         // A file may be a pipe, which can be read only once.
         var contents: [String: [UInt8]] = [:]
@@ -60,13 +60,13 @@ struct ConfigurationSources: ParsableArguments {
             },
             names: { try? FileManager.default.contentsOfDirectory(atPath: $0) }, variables: variables)
         var argumentProblems: [ConfigurationError] = []
-        let own =
+        let overrideSettings =
             ConfigurationFile.environment(variables, keys: ServerConfiguration.keys) + arguments(&argumentProblems)
-        let merged = SettingsLoader.load(config: config, overrides: own, reader: reader) {
+        let merged = SettingsLoader.load(config: config, overrides: overrideSettings, reader: reader) {
             access($0, F_OK) == 0 || errno == EACCES
         }
         func check(_ settings: [Setting]) -> CheckedConfiguration {
-            CheckedConfiguration(settings, variables: variables, on: .this) { configuration, known in
+            CheckedConfiguration(settings, variables: variables, on: .this) { configuration, knownProblems in
                 configuration.warnings += merged.warnings
                 if let base = configuration.log.directory,
                     settings.last(where: { $0.key == "log.dir" })?.origin == "RABBITMQ_LOG_BASE",
@@ -80,46 +80,51 @@ struct ConfigurationSources: ParsableArguments {
                 configuration.closeListenersWithoutCertificates()
                 configuration.resolveStaticShovels(problem: StaticShovel.problem)
                 merged.limitGuest(in: &configuration)
-                let alone = MembershipCheck(merged, on: .this).problem(
+                let membershipProblem = MembershipCheck(merged, on: .this).problem(
                     of: &configuration, hasData: configuration.hasData)
                 guard configuration.hasData else {
-                    return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions)
-                        + [alone].compactMap(\.self)
+                    return configuration.problemsAtStart(besides: knownProblems, readsDefinitions: readsDefinitions)
+                        + [membershipProblem].compactMap(\.self)
                 }
                 // `UpgradeFallback` needs every problem now, including those that would only fail the startup later.
                 let isImported = merged.importsDefinitions(of: configuration)
-                return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions || isImported)
+                return configuration.problemsAtStart(
+                    besides: knownProblems, readsDefinitions: readsDefinitions || isImported)
                     + UpgradeFallback.foreignAddresses(of: configuration, in: merged, on: .this)
             }
         }
         let checked = check(merged.settings)
         let problems = merged.problems + argumentProblems + checked.problems
-        var found = Reading(settings: checked.settings, configuration: checked.configuration, problems: problems)
-        guard argumentProblems.isEmpty, checked.configuration.hasData else { return found }
+        var loadResult = LoadResult(
+            settings: checked.settings, configuration: checked.configuration, problems: problems)
+        guard argumentProblems.isEmpty, checked.configuration.hasData else { return loadResult }
         let fallback = UpgradeFallback(all: merged, own: SettingsLoader.loadOwnFiles(config: config, reader: reader))
         if problems.isEmpty {
-            found.alone = fallback.alone(insteadOf: checked.configuration, check: check)
+            loadResult.alone = fallback.alone(insteadOf: checked.configuration, check: check)
         } else if let resolved = fallback.resolve(check: check) {
-            found = Reading(settings: resolved.settings, configuration: resolved.configuration)
+            loadResult = LoadResult(settings: resolved.settings, configuration: resolved.configuration)
         }
-        return found
+        return loadResult
     }
 
     /// Returns the server's configuration, and the fallback for a single-node cluster's data directory if that differs.
     ///
     /// - Throws: an error that lists all problems, one per line.
     func load() throws(ConfigurationError) -> (ServerConfiguration, alone: ServerConfiguration?) {
-        func listing(_ settings: [Setting], _ loaded: ServerConfiguration) -> ServerConfiguration {
+        func withReportedSettings(_ settings: [Setting], _ loaded: ServerConfiguration) -> ServerConfiguration {
             var configuration = loaded
             configuration.managementOptions.settings = ServerConfiguration.effective(settings).map(ReportedSetting.init)
             return configuration
         }
-        let found = read(readsDefinitions: false)
-        guard found.problems.isEmpty else {
+        let loadResult = read(readsDefinitions: false)
+        guard loadResult.problems.isEmpty else {
             // The argument parser prints "Error: " before the first line.
-            throw ConfigurationError(found.problems.map(\.description).joined(separator: "\nError: "))
+            throw ConfigurationError(loadResult.problems.map(\.description).joined(separator: "\nError: "))
         }
-        return (listing(found.settings, found.configuration), found.alone.map(listing))
+        return (
+            withReportedSettings(loadResult.settings, loadResult.configuration),
+            loadResult.alone.map(withReportedSettings)
+        )
     }
 }
 

@@ -6,7 +6,7 @@ import NIOCore
 /// Returns freed memory to the system when the node is idle or short of memory.
 struct HeapTrimmer {
     /// The uptime at which code pages are released. Half of the code that runs at startup never runs again.
-    private static let startSeconds = 10
+    private static let startupSeconds = 10
     /// The minimum interval between trims that are not caused by heap growth.
     private static let minimumPauseSeconds = 5.0
     /// A trim that frees nothing is followed by a pause of this multiple of its duration. A trim locks the heap while
@@ -38,23 +38,23 @@ struct HeapTrimmer {
         let load = processorSeconds() - cpuSeconds
         cpuSeconds += load
         let isQuiet = load < 0.1
-        if isStarting && seconds >= HeapTrimmer.startSeconds && isQuiet {
+        if isStarting && seconds >= HeapTrimmer.startupSeconds && isQuiet {
             isStarting = false
             warren_release_program()
         }
         seconds += 1
-        // The setting is reset in every idle second, because the reader of stream files also turns it on.
+        // The allocator keeps free memory only under load. The stream reader also turns that on, so reset it.
         if isQuiet || wasQuiet { warren_keep_free_memory(isQuiet ? 0 : 1) }
         wasQuiet = isQuiet
         guard trimming.isDue(resident: resident, load: load) || (isQuiet && nextIdleTrim <= .now) else { return }
 
-        let began = processorSeconds()
+        let cpuSecondsBefore = processorSeconds()
         warren_trim_heap()
-        let took = processorSeconds() - began
+        let trimSeconds = processorSeconds() - cpuSecondsBefore
         for loop in loops { loop.execute { warren_trim_thread() } }
-        let left = measure()
-        trimming.trimmed(resident: left)
-        let pause = left + (1 << 20) <= resident ? 0 : took * HeapTrimmer.pausePerFruitlessSecond
+        let residentAfterTrim = measure()
+        trimming.trimmed(resident: residentAfterTrim)
+        let pause = residentAfterTrim + (1 << 20) <= resident ? 0 : trimSeconds * HeapTrimmer.pausePerFruitlessSecond
         nextIdleTrim = .now + .seconds(max(HeapTrimmer.minimumPauseSeconds, pause))
     }
 }

@@ -7,7 +7,7 @@ import Synchronization
 final class LogThread: TextOutputStream, @unchecked Sendable {
     /// The most bytes that are buffered. Simultaneous elections of all queues can log tens of thousands of lines.
     private static let limit = 4 << 20
-    private static let partSize = 16 << 10
+    private static let chunkSize = 16 << 10
 
     private let condition = NSCondition()
     // `condition` guards the next three properties.
@@ -27,7 +27,7 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
         let thread = Thread { self.run() }
         thread.name = "log output"
         thread.start()
-        LogThread.all.withLock { $0.append(self) }
+        LogThread.allThreads.withLock { $0.append(self) }
     }
 
     /// Buffers a line, or counts it as dropped if the buffer is full.
@@ -40,7 +40,7 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
 
     private func run() {
         while true {
-            let batch = next()
+            let batch = nextBatch()
             batch.text.withUnsafeBytes { write($0) }
             if batch.omitted > 0 { reportOmitted(batch.omitted) }
         }
@@ -48,15 +48,15 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
 
     /// Writes in chunks, so that `finishAll` can tell a slow reader from a stalled one.
     private func write(_ text: UnsafeRawBufferPointer) {
-        for start in stride(from: 0, to: text.count, by: LogThread.partSize) {
-            output.write(UnsafeRawBufferPointer(rebasing: text[start..<min(start + LogThread.partSize, text.count)]))
+        for start in stride(from: 0, to: text.count, by: LogThread.chunkSize) {
+            output.write(UnsafeRawBufferPointer(rebasing: text[start..<min(start + LogThread.chunkSize, text.count)]))
             condition.lock()
             writtenChunks += 1
             condition.unlock()
         }
     }
 
-    private func next() -> LineBacklog.Portion {
+    private func nextBatch() -> LineBacklog.Portion {
         condition.lock()
         defer { condition.unlock() }
         isWriting = false
@@ -68,7 +68,7 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
 
     // MARK: Process exit
 
-    private static let all = Mutex<[LogThread]>([])
+    private static let allThreads = Mutex<[LogThread]>([])
     /// How long an exiting process waits for log output that makes no progress.
     private static let stallTimeout: TimeInterval = 1
     /// How long an exiting process waits for log output in total.
@@ -77,18 +77,18 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
     /// Waits until all buffered lines are written, the output stalls, or `longestWait` has passed.
     static func finishAll() {
         let end = Date(timeIntervalSinceNow: longestWait)
-        for thread in all.withLock({ $0 }) { thread.finish(until: end) }
+        for thread in allThreads.withLock({ $0 }) { thread.finish(until: end) }
     }
 
     private func finish(until end: Date) {
         condition.lock()
         defer { condition.unlock() }
-        var seen = writtenChunks
+        var lastChunkCount = writtenChunks
         var deadline = Date(timeIntervalSinceNow: LogThread.stallTimeout)
         while isWriting || !backlog.isEmpty {
             if condition.wait(until: min(deadline, end)) { continue }
-            guard writtenChunks > seen, Date() < end else { return }
-            seen = writtenChunks
+            guard writtenChunks > lastChunkCount, Date() < end else { return }
+            lastChunkCount = writtenChunks
             deadline = Date(timeIntervalSinceNow: LogThread.stallTimeout)
         }
     }

@@ -7,12 +7,12 @@ extension Machine {
     /// The machine that this process runs on.
     static var this: Machine {
         Machine(
-            hostName: ownName(),
+            hostName: localHostName(),
             nodeName: ProcessInfo.processInfo.environment["RABBITMQ_NODENAME"].flatMap { $0.isEmpty ? nil : $0 },
             isHere: { host in isOwnAddress(of: host) })
     }
 
-    private static func ownName() -> String {
+    private static func localHostName() -> String {
         var name = [CChar](repeating: 0, count: 256)
         guard gethostname(&name, name.count - 1) == 0 else { return "" }
         return String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)

@@ -10,8 +10,8 @@ import NIOPosix
 final class ResourceWatch: Sendable {
     private static let interval = DispatchTimeInterval.milliseconds(250)
 
-    private let stopping = DispatchSemaphore(value: 0)
-    private let stopped = DispatchSemaphore(value: 0)
+    private let stopRequested = DispatchSemaphore(value: 0)
+    private let threadExited = DispatchSemaphore(value: 0)
 
     /// - Parameters:
     ///   - loops: the node's event loops, whose heaps are trimmed.
@@ -20,22 +20,22 @@ final class ResourceWatch: Sendable {
         directory: String, memoryLimit: UInt64, loops: [any EventLoop],
         observe: @escaping @Sendable (ResourceReading) -> Void
     ) {
-        let thread = Thread { [stopping, stopped] in
+        let thread = Thread { [stopRequested, threadExited] in
             let managementLoops = Array(MultiThreadedEventLoopGroup.singleton.makeIterator())
             var memory = HeapTrimmer(limit: memoryLimit, loops: loops + managementLoops)
-            var turn = 0
+            var tick = 0
             repeat {
                 var reading = ResourceReading(measuring: directory)
-                if turn % 4 == 0, let used = reading.memoryUsed {
+                if tick % 4 == 0, let used = reading.memoryUsed {
                     memory.trimIfDue(resident: used) {
                         reading = ResourceReading(measuring: directory)
                         return reading.memoryUsed ?? used
                     }
                 }
-                turn += 1
+                tick += 1
                 observe(reading)
-            } while stopping.wait(timeout: .now() + Self.interval) == .timedOut
-            stopped.signal()
+            } while stopRequested.wait(timeout: .now() + Self.interval) == .timedOut
+            threadExited.signal()
         }
         thread.name = "resources"
         thread.start()
@@ -43,8 +43,8 @@ final class ResourceWatch: Sendable {
 
     /// Returns when the thread no longer uses the event loops.
     func stop() async throws {
-        stopping.signal()
-        try await NIOThreadPool.singleton.runIfActive { [stopped] in stopped.wait() }
+        stopRequested.signal()
+        try await NIOThreadPool.singleton.runIfActive { [threadExited] in threadExited.wait() }
     }
 }
 
@@ -57,8 +57,8 @@ extension ResourceReading {
         let memory = readText("/proc/self/statm").flatMap { SystemMemory.resident(statm: $0, pageSize: pageSize) }
         var space = statvfs()
         // `f_bavail` is the space available without privileges, as in `df`. Some file systems report no blocks.
-        let isKnown = statvfs(directory, &space) == 0 && space.f_blocks > 0
-        let free = isKnown ? UInt64(space.f_bavail) * UInt64(space.f_frsize) : nil
+        let hasSpaceInfo = statvfs(directory, &space) == 0 && space.f_blocks > 0
+        let free = hasSpaceInfo ? UInt64(space.f_bavail) * UInt64(space.f_frsize) : nil
         self.init(memoryUsed: memory, diskFree: free)
     }
 }

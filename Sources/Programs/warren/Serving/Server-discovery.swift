@@ -29,7 +29,7 @@ extension PeerDiscovery {
             }.get()
         } follow: { record in
             node.eventLoop.execute { node.value.follow(record.nodes, configuration: configuration) }
-        } onForeignNodes: {
+        } onNodesOfOtherCluster: {
             await view.foreignNodes.update($0)
         }
     }
@@ -39,7 +39,7 @@ extension RunningNode {
     fileprivate func follow(_ nodes: [ConfiguredNode], configuration: ServerConfiguration) {
         for node in nodes {
             if node.id == replication.shard.node {
-                broker.announceAddresses(of: configuration.record(of: node, store: replication.shard.store))
+                broker.announceAddresses(of: configuration.record(of: node, directoryID: replication.shard.directoryID))
             } else {
                 replication.setAddress(node.peerAddress, of: node.id)
             }
@@ -49,8 +49,8 @@ extension RunningNode {
 
 extension DiscoveryOptions {
     /// The address for replication traffic. It does not depend on the recorded address, which may be out of date.
-    func listenAddress(for own: ConfiguredNode) -> PeerAddress {
-        let isIPv6 = own.peerAddress.host.utf8.contains(UInt8(ascii: ":"))
+    func listenAddress(for localNode: ConfiguredNode) -> PeerAddress {
+        let isIPv6 = localNode.peerAddress.host.utf8.contains(UInt8(ascii: ":"))
         return PeerAddress(host: listenHost ?? (isIPv6 ? "::" : "0.0.0.0"), port: port)
     }
 }

@@ -44,8 +44,9 @@ struct ServerCertificates {
                 case .stream: StreamConnection.self
                 case .amqp091, .amqp10, .http: ClientConnection.self
                 }
-            let others: [any ProtocolAdapter.Type] = listener.clientProtocol == .amqp091 ? [AMQP10Connection.self] : []
-            var description = ListenerDescription(listener.address, adapter, sharedWith: others)
+            let sharedAdapters: [any ProtocolAdapter.Type] =
+                listener.clientProtocol == .amqp091 ? [AMQP10Connection.self] : []
+            var description = ListenerDescription(listener.address, adapter, sharedWith: sharedAdapters)
             description.expectsProxyHeader = listener.expectsProxyHeader
             description.webSocket = listener.webSocket
             description.certificates = listener.tls.flatMap { clients[$0.section] }

@@ -38,16 +38,16 @@ extension ServerConfiguration {
             guard let options = listener.tls, let error = failure({ _ = try TLSCertificates(options) }) else {
                 continue
             }
-            closeListeners(because: located("\(error)").description) { $0 == listener }
+            closeListeners(because: errorWithOrigin("\(error)").description) { $0 == listener }
         }
     }
 
     /// The configured listeners and the configuration's known faults, for the health checks.
     var faults: ConfigurationFaults {
-        let known = managementOptions.faults
+        let recordedFaults = managementOptions.faults
         return ConfigurationFaults(
-            listeners: clientListeners.map { ($0.kind, $0.address) }, closed: known.closedListeners,
-            misspelt: known.misspelt, ignored: known.ignored)
+            listeners: clientListeners.map { ($0.kind, $0.address) }, closed: recordedFaults.closedListeners,
+            misspelt: recordedFaults.misspelt, ignored: recordedFaults.ignored)
     }
 
     /// Checks the files that the settings name, as the startup would.
@@ -55,21 +55,21 @@ extension ServerConfiguration {
     /// - Parameters:
     ///   - known: the problems already found, which are not reported again.
     ///   - readsDefinitions: false if the startup reads the definitions itself, since a pipe can be read only once.
-    func problemsAtStart(besides known: [ConfigurationError], readsDefinitions: Bool) -> [ConfigurationError] {
+    func problemsAtStart(besides knownProblems: [ConfigurationError], readsDefinitions: Bool) -> [ConfigurationError] {
         var checks: [() throws -> Void] = []
         if (try? ownNode()) != nil { checks.append { try checkPeerEncryption() } }
         if readsDefinitions, !definitions.path.isEmpty { checks.append { _ = try BootDefinitions(definitions.path) } }
         checks.append { try checkLogDirectory() }
         // Certificates are not loaded if a required setting, such as a file name, is missing.
-        let hasNames = !known.contains { $0.description.contains(": needs ") }
-        if hasNames { checks.append { _ = try ServerCertificates(self) } }
+        let hasRequiredSettings = !knownProblems.contains { $0.description.contains(": needs ") }
+        if hasRequiredSettings { checks.append { _ = try ServerCertificates(self) } }
         checks.append {
             var logins = broker.logins
             try loginBackends.install(in: &logins, logger: Logger(label: "check") { _ in SwiftLogNoOpLogHandler() })
         }
         // The error about the secret gets no source location, because programs match its exact text.
         return [failure { _ = try peerSecrets() }].compactMap { $0.map { ConfigurationError("\($0)") } }
-            + checks.compactMap { failure($0).map { located("\($0)") } }
+            + checks.compactMap { failure($0).map { errorWithOrigin("\($0)") } }
     }
 }
 

@@ -20,9 +20,9 @@ extension Logger {
         }
         if handlers.isEmpty {
             // Even with logging turned off, the operator must learn why a node has exited.
-            var last = log.handler(log.console, name: name, to: DescriptorStream(descriptor: STDERR_FILENO))
-            last.logLevel = .critical
-            handlers.append(last)
+            var fallbackHandler = log.handler(log.console, name: name, to: DescriptorStream(descriptor: STDERR_FILENO))
+            fallbackHandler.logLevel = .critical
+            handlers.append(fallbackHandler)
         }
         return Logger(label: name) { [handlers] _ in MultiplexLogHandler(handlers) }
     }
@@ -31,11 +31,11 @@ extension Logger {
 extension LogOptions {
     fileprivate func handler(_ output: LogOutput, name: String, to stream: DescriptorStream) -> any LogHandler {
         // The log thread reports dropped lines directly to the output, because that blocks no other thread.
-        var own = OneLineLogHandler(node: name, format: output.format, stream: stream)
-        own.logLevel = .trace
-        let notices = Logger(label: name) { [own] _ in own }
+        var directHandler = OneLineLogHandler(node: name, format: output.format, stream: stream)
+        directHandler.logLevel = .trace
+        let dropLogger = Logger(label: name) { [directHandler] _ in directHandler }
         let thread = LogThread(stream) { count in
-            notices.warning(
+            dropLogger.warning(
                 "log lines were dropped because the log output was too slow", metadata: ["count": "\(count)"])
         }
         var handler = OneLineLogHandler(node: name, format: output.format, stream: thread)

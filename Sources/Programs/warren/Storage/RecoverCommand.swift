@@ -62,45 +62,45 @@ struct RecoverCommand: DataDirectoryCommand {
         let report = try lossReport()
         guard !report.hasDamagedMetadata else {
             report.lines.forEach { print($0) }
-            return try refuse(
+            return try fail(
                 "the cluster's metadata in this data directory is damaged, so the cluster cannot be recovered from it")
         }
         guard !report.isEmpty else {
-            return try refuse(
+            return try fail(
                 "no Raft group in this data directory depends on these nodes: they were already declared lost, "
                     + "were never members, or include this directory's own node; nothing was written")
         }
         report.lines.forEach { print($0) }
         guard report.needsRecovery else { return }
         guard writes else { return print("Nothing was written; add --unsafe to apply the recovery") }
-        guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
+        guard isAgreed || askForConfirmation() else { return try fail("nothing was written") }
         defer { restoreOwnership() }
-        try attempt { () throws(LogStoreFailure) in try write(report.order) }
+        try exitingOnFailure { () throws(LogStoreFailure) in try write(report.order) }
         print(
-            "\(plural(report.recoverable, "Raft group")) will continue without the lost nodes. Run this command on "
+            "\(plural(report.recoverableCount, "Raft group")) will continue without the lost nodes. Run this command on "
                 + "every surviving node, then start them all")
         if report.hasDamage { throw ExitCode.failure }
     }
 
     private func acceptOlderCopy() throws {
-        let contents = try attempt { () throws(LogStoreFailure) in try self.contents() }
+        let contents = try exitingOnFailure { () throws(LogStoreFailure) in try self.contents() }
         let metadata = topology(contents.groups.first { $0.recovered.group == .topology }?.recovered)
         OlderCopyReport(contents, topology: metadata, in: directory).lines.forEach { print($0) }
         guard writes else { return }
-        guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
+        guard isAgreed || askForConfirmation() else { return try fail("nothing was written") }
         defer { restoreOwnership() }
-        try attempt { () throws(LogStoreFailure) in try write(.olderCopy) }
+        try exitingOnFailure { () throws(LogStoreFailure) in try write(.olderCopy) }
         print("The node will use this restored data directory at its next start")
     }
 
     private func acceptMove() throws {
-        _ = try attempt { () throws(LogStoreFailure) in try self.contents() }
+        _ = try exitingOnFailure { () throws(LogStoreFailure) in try self.contents() }
         print(
             "The node will vote with this directory. If it is a backup and not the latest state, messages can be lost.")
         guard writes else { return print("Nothing was written; add --unsafe to accept the directory") }
-        guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
+        guard isAgreed || askForConfirmation() else { return try fail("nothing was written") }
         defer { restoreOwnership() }
-        _ = try attempt { () throws(LogStoreFailure) in try opened() }
+        _ = try exitingOnFailure { () throws(LogStoreFailure) in try openForWriting() }
         print("The node will use this data directory at its next start, without waiting for all other nodes")
     }
 
@@ -113,8 +113,8 @@ struct RecoverCommand: DataDirectoryCommand {
         }
     }
 
-    private func refuse(_ reason: String) throws {
-        complain(reason)
+    private func fail(_ reason: String) throws {
+        printError(reason)
         throw ExitCode.failure
     }
 
@@ -122,15 +122,15 @@ struct RecoverCommand: DataDirectoryCommand {
         if let number = UInt16(name) { return NodeID(number) }
         let matches = topology.nodes.filter { $0.name.isNode(name) }
         guard matches.count == 1 else {
-            let known = topology.nodes.map { "\($0.name) (\($0.id.rawValue))" }.listed()
-            throw ValidationError("'\(name)' does not identify one node; this data directory knows \(known)")
+            let knownNodes = topology.nodes.map { "\($0.name) (\($0.id.rawValue))" }.listed()
+            throw ValidationError("'\(name)' does not identify one node; this data directory knows \(knownNodes)")
         }
         return matches[0].id
     }
 
     /// Reads the data directory as the node's startup would.
     /// - Throws: `partlyAside` if setting the data aside was interrupted, because the remaining files are incomplete.
-    private func contents() throws(LogStoreFailure) -> StoreContents {
+    private func contents() throws(LogStoreFailure) -> DirectoryContents {
         let moved: String?
         do throws(DiskFailure) {
             moved = try NextStart.interruptedSetAside(on: ReadOnlyDisk(path: directory))
@@ -138,17 +138,17 @@ struct RecoverCommand: DataDirectoryCommand {
             throw .disk(error)
         }
         if let moved { throw .partlyAside(moved) }
-        return try inspected().contents()
+        return try openInspection().contents()
     }
 
     private func lossReport() throws -> LossReport {
-        let contents = try attempt { () throws(LogStoreFailure) in try self.contents() }
+        let contents = try exitingOnFailure { () throws(LogStoreFailure) in try self.contents() }
         let groups = contents.groups.map(\.recovered)
         let metadata = topology(groups.first { $0.group == .topology })
         let lostNodes = Set(try lost.map { try node(named: $0, in: metadata) })
         return LossReport(
-            groups.compactMap { GroupLosses($0, store: contents.storeID, lost: lostNodes) },
-            undescribed: groups.filter { $0.created == nil }.map(\.group),
+            groups.compactMap { GroupLosses($0, directoryID: contents.directoryID, lost: lostNodes) },
+            groupsWithoutMembership: groups.filter { $0.created == nil }.map(\.group),
             topology: metadata, lost: lostNodes)
     }
 
@@ -168,7 +168,7 @@ struct RecoverCommand: DataDirectoryCommand {
         return topology
     }
 
-    private func isConfirmed() -> Bool {
+    private func askForConfirmation() -> Bool {
         print(
             lost.isEmpty
                 ? "Data that is missing from this directory will be lost permanently, unless another node "
@@ -180,7 +180,7 @@ struct RecoverCommand: DataDirectoryCommand {
     }
 
     /// Opens the data directory for writing, and cancels any pending order to set its data aside at the next start.
-    private func opened() throws(LogStoreFailure) -> FileDisk {
+    private func openForWriting() throws(LogStoreFailure) -> FileDisk {
         let disk: FileDisk
         var order: NextStart
         do throws(DiskFailure) {
@@ -188,54 +188,57 @@ struct RecoverCommand: DataDirectoryCommand {
             order = try NextStart(on: disk)
             (order.setAside, order.isTrusted) = (nil, true)
             try order.write(to: disk)
-            try DirectoryStamp.renew(on: disk)
+            try CopyDetectionStamp.renew(on: disk)
         } catch {
             throw .disk(error)
         }
         return disk
     }
 
-    private func write(_ order: RecoveryOrder) throws(LogStoreFailure) {
+    private func write(_ order: ForcedRecovery) throws(LogStoreFailure) {
         var randomness = SystemRandomNumberGenerator()
-        try NodeLog.amend(disk: try opened(), randomness: &randomness, order.records)
+        try NodeLog.amend(disk: try openForWriting(), randomness: &randomness, order.records)
     }
 }
 
 /// Tells the operator how the loss of nodes affects the Raft groups in a data directory.
 struct LossReport {
     private let groups: [GroupLosses]
-    private let undescribed: [GroupID]
+    private let groupsWithoutMembership: [GroupID]
     private let topology: Topology
     private let lost: Set<NodeID>
 
-    /// - Parameter undescribed: the groups whose members are unknown, because their local record is damaged.
-    init(_ groups: [GroupLosses], undescribed: [GroupID], topology: Topology, lost: Set<NodeID>) {
+    /// - Parameter groupsWithoutMembership: the groups whose local membership record is damaged.
+    init(_ groups: [GroupLosses], groupsWithoutMembership: [GroupID], topology: Topology, lost: Set<NodeID>) {
         self.groups = groups
-        self.undescribed = undescribed.filter { $0 == .topology || topology.queue(group: $0)?.isTransient == false }
+        self.groupsWithoutMembership = groupsWithoutMembership.filter {
+            $0 == .topology || topology.queue(group: $0)?.isTransient == false
+        }
         self.topology = topology
         self.lost = lost
     }
 
-    var order: RecoveryOrder { .lost(lost, startsEpoch: topology.isEnabled(.epochs)) }
+    var order: ForcedRecovery { .lost(lost, startsEpoch: topology.isEnabled(.epochs)) }
     /// The number of Raft groups that regain a quorum.
-    var recoverable: Int { groups.count { $0.quorumState == .needsRecovery } }
+    var recoverableCount: Int { groups.count { $0.quorumState == .needsRecovery } }
     var isEmpty: Bool { groups.isEmpty }
-    var needsRecovery: Bool { groups.contains { $0.quorumState != .goesOn } }
-    var hasDamage: Bool { !undescribed.isEmpty || groups.contains { $0.quorumState == .isDamaged } }
+    var needsRecovery: Bool { groups.contains { $0.quorumState != .keepsQuorum } }
+    var hasDamage: Bool { !groupsWithoutMembership.isEmpty || groups.contains { $0.quorumState == .isDamaged } }
     var hasDamagedMetadata: Bool {
-        undescribed.contains(.topology) || groups.contains { $0.group == .topology && $0.quorumState == .isDamaged }
+        groupsWithoutMembership.contains(.topology)
+            || groups.contains { $0.group == .topology && $0.quorumState == .isDamaged }
     }
 
     var lines: [String] {
-        let stopped = groups.filter { $0.quorumState != .goesOn }
-        let damaged = undescribed.map {
+        let groupsWithoutQuorum = groups.filter { $0.quorumState != .keepsQuorum }
+        let damagedLines = groupsWithoutMembership.map {
             "\(topology.name(of: $0)): the local membership record is damaged; if it has no leader after the "
                 + "node starts, stop the node and run this command again"
         }
-        let others = groups.count - stopped.count
-        return stopped.map(line) + damaged + orphans + [
-            "\(plural(stopped.count, "Raft group")) \(stopped.count == 1 ? "has" : "have") no quorum without the lost "
-                + "nodes; \(others) still \(others == 1 ? "has" : "have") a quorum"
+        let groupsWithQuorum = groups.count - groupsWithoutQuorum.count
+        return groupsWithoutQuorum.map(line) + damagedLines + lostQueueLines + [
+            "\(plural(groupsWithoutQuorum.count, "Raft group")) \(groupsWithoutQuorum.count == 1 ? "has" : "have") no quorum without the lost "
+                + "nodes; \(groupsWithQuorum) still \(groupsWithQuorum == 1 ? "has" : "have") a quorum"
         ]
     }
 
@@ -251,7 +254,7 @@ struct LossReport {
     }
 
     /// One line for each queue or MQTT store whose replicas were all on lost nodes.
-    private var orphans: [String] {
+    private var lostQueueLines: [String] {
         topology.groups.filter { !$0.isTransient && lost.isSuperset(of: $0.replicas.map(\.node)) }.map {
             "\(topology.name(of: $0.group)): all replicas were on lost nodes; "
                 + ($0.isMQTTStore ? "run 'warren mqtt delete-store'" : "delete the queue")

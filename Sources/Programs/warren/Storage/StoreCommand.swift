@@ -21,7 +21,7 @@ struct StoreCommand: ParsableCommand {
         @Argument(help: "The node's data directory (data_dir).")
         var directory: String
 
-        func run(_ inspection: StoreInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool {
+        func run(_ inspection: DirectoryInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool {
             let result = try inspection.verify()
             for problem in result.problems { print(problem) }
             let streams = try streamFiles(verifying: true)
@@ -30,7 +30,7 @@ struct StoreCommand: ParsableCommand {
                 for problem in stream.problems { print(problem) }
             }
             let problems = result.problems.count + streams.reduce(0) { $0 + $1.problems.count }
-            for torn in result.tornTails { print(torn) }
+            for tornTail in result.tornTails { print(tornTail) }
             print(
                 "\(result.segments) segments, \(result.frames) frames, \(result.records) records, "
                     + "\(result.bytes) bytes verified, \(problems) problems")
@@ -54,11 +54,11 @@ struct StoreCommand: ParsableCommand {
         @Flag(help: "Print the log entries that each snapshot still refers to.")
         var snapshots = false
 
-        func run(_ inspection: StoreInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool {
+        func run(_ inspection: DirectoryInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool {
             let contents = try inspection.contents()
             let groups = contents.groups.filter { group == nil || $0.recovered.group.rawValue == group }
             if let group, groups.isEmpty {
-                complain("there is no group \(group)")
+                printError("there is no group \(group)")
                 return false
             }
             if group == nil { contents.segments.forEach { print(StoreListing.line($0)) } }
@@ -85,19 +85,19 @@ protocol DataDirectoryCommand: ParsableCommand {
 
 extension DataDirectoryCommand {
     /// Runs `body`. If the data directory cannot be used, prints the reason and fails with exit code 1.
-    func attempt<Result>(_ body: () throws(LogStoreFailure) -> Result) throws -> Result {
+    func exitingOnFailure<Result>(_ body: () throws(LogStoreFailure) -> Result) throws -> Result {
         do throws(LogStoreFailure) {
             return try body()
         } catch {
-            complain(reason(error))
+            printError(reason(error))
             throw ExitCode.failure
         }
     }
 
-    func inspected() throws(LogStoreFailure) -> StoreInspection<ReadOnlyDisk> {
+    func openInspection() throws(LogStoreFailure) -> DirectoryInspection<ReadOnlyDisk> {
         let disk: ReadOnlyDisk
         do throws(DiskFailure) { disk = try ReadOnlyDisk(path: directory) } catch { throw .disk(error) }
-        return try StoreInspection(disk: disk)
+        return try DirectoryInspection(disk: disk)
     }
 
     func streamFiles(verifying: Bool) throws(LogStoreFailure) -> [StreamFileReport] {
@@ -122,12 +122,12 @@ extension DataDirectoryCommand {
 /// A command that reads a data directory. It exits with 1 if its check fails or the directory cannot be read.
 protocol InspectionCommand: DataDirectoryCommand {
     /// - Returns: whether the command succeeded.
-    func run(_ inspection: StoreInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool
+    func run(_ inspection: DirectoryInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool
 }
 
 extension InspectionCommand {
     func run() throws {
-        let hasSucceeded = try attempt { () throws(LogStoreFailure) in try run(try inspected()) }
+        let hasSucceeded = try exitingOnFailure { () throws(LogStoreFailure) in try run(try openInspection()) }
         if !hasSucceeded { throw ExitCode.failure }
     }
 }

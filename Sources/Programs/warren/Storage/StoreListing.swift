@@ -8,7 +8,7 @@ import Topology
 
 /// The lines of `warren store dump`.
 enum StoreListing {
-    static func line(_ segment: StoreContents.Segment) -> String {
+    static func line(_ segment: DirectoryContents.Segment) -> String {
         "segment \(segment.number): generation \(segment.generation), \(segment.frames) frames, "
             + "\(segment.bytes) bytes, \(segment.usedBytes) in use\(segment.isSealed ? ", sealed" : "")"
     }
@@ -20,34 +20,34 @@ enum StoreListing {
             + "\(files.segmentCount) segments, \(files.diskBytes) bytes for \(files.dataBytes) bytes of messages"
     }
 
-    static func lines(_ group: StoreContents.Group) -> [String] {
-        let found = group.recovered
-        let first = found.entries.first?.index ?? found.lastIndex.next
+    static func lines(_ group: DirectoryContents.Group) -> [String] {
+        let recoveredGroup = group.recovered
+        let first = recoveredGroup.entries.first?.index ?? recoveredGroup.lastIndex.next
         var lines = [
-            "group \(found.group.rawValue): created descriptor \(found.created == nil ? "absent" : "present"), "
-                + "term \(found.term.rawValue), vote \(found.vote.map { "\($0.rawValue)" } ?? "none")",
-            "  first index \(first.rawValue), last index \(found.lastIndex.rawValue), \(found.entries.count) entries, "
-                + "\(found.retained.count) retained, \(group.liveBytes) live bytes",
+            "group \(recoveredGroup.group.rawValue): created descriptor \(recoveredGroup.created == nil ? "absent" : "present"), "
+                + "term \(recoveredGroup.term.rawValue), vote \(recoveredGroup.vote.map { "\($0.rawValue)" } ?? "none")",
+            "  first index \(first.rawValue), last index \(recoveredGroup.lastIndex.rawValue), \(recoveredGroup.entries.count) entries, "
+                + "\(recoveredGroup.retained.count) retained, \(group.liveBytes) live bytes",
         ]
-        if !found.damaged.isEmpty || !found.missing.isEmpty {
-            lines.append("  \(found.damaged.count) entries damaged, \(found.missing.count) missing")
+        if !recoveredGroup.damaged.isEmpty || !recoveredGroup.missing.isEmpty {
+            lines.append("  \(recoveredGroup.damaged.count) entries damaged, \(recoveredGroup.missing.count) missing")
         }
-        if !found.mayVote { lines.append("  records may be missing: the group does not vote") }
-        let isMQTT = found.created.flatMap { try? GroupDescriptor(decoding: $0) }?.kind == .mqttStore
-        let describe = found.group == .topology ? topology : isMQTT ? mqttStore : summary
-        if let snapshot = found.snapshot { lines.append(line(snapshot, describe)) }
+        if !recoveredGroup.mayVote { lines.append("  records may be missing: the group does not vote") }
+        let isMQTT = recoveredGroup.created.flatMap { try? GroupDescriptor(decoding: $0) }?.kind == .mqttStore
+        let describe = recoveredGroup.group == .topology ? topology : isMQTT ? mqttStore : summary
+        if let snapshot = recoveredGroup.snapshot { lines.append(line(snapshot, describe)) }
         return lines
     }
 
     private static func line(_ snapshot: RecoveredSnapshot, _ describe: (Bytes) -> String) -> String {
-        let head =
+        let prefix =
             "  snapshot at index \(snapshot.index.rawValue), term \(snapshot.term.rawValue): "
             + "\(snapshot.bytes.count) bytes compressed, "
         do throws(LZ4Failure) {
             let state = try LZ4Frame.decompress(snapshot.bytes, limit: 1 << 30)
-            return head + "\(state.count) uncompressed; " + describe(state)
+            return prefix + "\(state.count) uncompressed; " + describe(state)
         } catch {
-            return head + "cannot be decompressed: \(error)"
+            return prefix + "cannot be decompressed: \(error)"
         }
     }
 

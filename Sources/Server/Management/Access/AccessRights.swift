@@ -9,11 +9,13 @@ struct AccessRights {
     let view: NodeView
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        addLists("permissions", to: group) { topology, choice in
-            topology.permissions.filter { choice.matches($0.user, $0.vhost) }.map { PermissionView($0) }
+        addLists("permissions", to: group) { topology, permissionFilter in
+            topology.permissions.filter { permissionFilter.matches($0.user, $0.vhost) }.map { PermissionView($0) }
         }
-        addLists("topic-permissions", to: group) { topology, choice in
-            topology.topicPermissions.filter { choice.matches($0.user, $0.vhost) }.map { TopicPermissionView($0) }
+        addLists("topic-permissions", to: group) { topology, permissionFilter in
+            topology.topicPermissions.filter { permissionFilter.matches($0.user, $0.vhost) }.map {
+                TopicPermissionView($0)
+            }
         }
         addChanges(to: group)
         // As in RabbitMQ, only DELETE uses the exchange in the path.
@@ -44,10 +46,11 @@ struct AccessRights {
         for path in [kind, "users/:user/\(kind)", "vhosts/:vhost/\(kind)"] {
             group.get(RouterPath(path)) { _, context -> [Item] in
                 try context.principal.checkAdministrator()
-                let choice = PermissionFilter(user: try? context.part("user"), vhost: try? context.part("vhost"))
+                let permissionFilter = PermissionFilter(
+                    user: try? context.part("user"), vhost: try? context.part("vhost"))
                 let topology = try await view.read { $0.topology }
-                try choice.check(topology)
-                return list(topology, choice)
+                try permissionFilter.check(topology)
+                return list(topology, permissionFilter)
             }
         }
     }
@@ -56,10 +59,10 @@ struct AccessRights {
         group.get("permissions/:vhost/:user") { _, context in
             let target = try PermissionPath(context)
             let topology = try await view.read { $0.topology }
-            guard let found = topology.permissions(user: target.user, vhost: target.vhost) else {
+            guard let matching = topology.permissions(user: target.user, vhost: target.vhost) else {
                 throw HTTPError(.notFound)
             }
-            return PermissionView(found)
+            return PermissionView(matching)
         }
         group.put("permissions/:vhost/:user") { request, context in
             let target = try PermissionPath(context)
@@ -92,9 +95,9 @@ struct AccessRights {
         group.get(path) { _, context in
             let target = try PermissionPath(context)
             let topology = try await view.read { $0.topology }
-            let found = target.topics(topology)
-            guard !found.isEmpty else { throw HTTPError(.notFound) }
-            return found.map { TopicPermissionView($0) }
+            let matching = target.topics(topology)
+            guard !matching.isEmpty else { throw HTTPError(.notFound) }
+            return matching.map { TopicPermissionView($0) }
         }
         group.put(path) { request, context in
             let target = try PermissionPath(context)

@@ -20,11 +20,11 @@ struct AuthAttempts {
     }
 
     private func ask(_ name: String, _ request: AuthAttemptsRequest) async throws -> [AuthAttemptsView] {
-        let (node, own) = try await view.read { broker in
+        let (node, localNode) = try await view.read { broker in
             (broker.clusterMembers.first { Nodes.name(of: $0, in: broker.topology) == name }, broker.nodeID)
         }
         guard let node else { throw HTTPError(.notFound) }
-        if node == own { return try await request.answer(view) }
+        if node == localNode { return try await request.answer(view) }
         guard let answer = try await view.ask(node, request, within: NodeView.peerTimeout) else {
             throw HTTPError(.serviceUnavailable, message: "node \(name) did not answer, or runs an older release")
         }

@@ -15,8 +15,8 @@ struct HeldMessages: Codable, Sendable {
     var readyRate: Double?
     var unacknowledgedRate: Double?
     /// The virtual host's `message_stats` and byte counts, with one set of entries per node.
-    var messages: [RatedCount]?
-    var bytes: [RatedCount]?
+    var messages: [CountWithRate]?
+    var bytes: [CountWithRate]?
 
     static func + (a: HeldMessages, b: HeldMessages) -> HeldMessages {
         HeldMessages(
@@ -39,7 +39,8 @@ struct HeldMessages: Codable, Sendable {
 
     var messageStatistics: JSON {
         JSON(
-            summing: MessageStatistic.ofClients.map { RatedCount(name: $0.name, count: 0, rate: 0) } + (messages ?? []))
+            summing: MessageStatistic.ofClients.map { CountWithRate(name: $0.name, count: 0, rate: 0) }
+                + (messages ?? []))
     }
 }
 
@@ -64,11 +65,12 @@ struct HeldMessagesRequest: NodeRequest {
     func answer(_ view: NodeView) async throws -> [Part] {
         let loops = try await view.collect { [TrafficInterval($0)] }
         let traffic = Set(loops.flatMap(\.now.virtualHosts.keys)).map { name in
-            func rated(_ statistic: String, _ count: (VirtualHostTraffic) -> UInt64) -> RatedCount {
+            func ratedCount(_ statistic: String, _ count: (VirtualHostTraffic) -> UInt64) -> CountWithRate {
                 loops.rated(statistic) { $0.virtualHosts[name].map(count) ?? 0 }
             }
-            let messages = MessageStatistic.ofClients.map { field in rated(field.name) { field.count($0.messages) } }
-            let bytes = [rated("recv_oct", \.receivedBytes), rated("send_oct", \.sentBytes)]
+            let messages = MessageStatistic.ofClients.map { field in ratedCount(field.name) { field.count($0.messages) }
+            }
+            let bytes = [ratedCount("recv_oct", \.receivedBytes), ratedCount("send_oct", \.sentBytes)]
             return Part(vhost: String(decoding: name), held: HeldMessages(messages: messages, bytes: bytes))
         }
         return try await view.heldMessages { $1 == $0 } + traffic
@@ -102,6 +104,6 @@ extension NodeView {
 
     /// The queue lengths and traffic of the whole cluster, by virtual host name.
     func messagesOfVirtualHosts() async throws -> [Bytes: HeldMessages] {
-        sum(try await askAll(HeldMessagesRequest()).flatMap { $0 } + messagesWithoutLeader())
+        sum(try await askAllNodes(HeldMessagesRequest()).flatMap { $0 } + messagesWithoutLeader())
     }
 }

@@ -8,12 +8,12 @@ import Topology
 struct Limits {
     let view: NodeView
 
-    private struct OfHost: ResponseEncodable {
+    private struct VirtualHostLimitsView: ResponseEncodable {
         var vhost: String
         var value: JSON
     }
 
-    private struct OfUser: ResponseEncodable {
+    private struct UserLimitsView: ResponseEncodable {
         var user: String
         var value: JSON
     }
@@ -22,14 +22,14 @@ struct Limits {
         group.get("vhost-limits") { _, context in
             let principal = context.principal
             return try await view.read { broker in
-                Limits.ofHosts(
+                Limits.virtualHostViews(
                     broker.topology.virtualHosts.map(\.name).filter { principal.sees(vhost: $0, in: broker.topology) },
                     broker.topology)
             }
         }
         group.get("vhost-limits/:vhost") { _, context in
             let (vhost, topology) = try await view.virtualHost(context)
-            return Limits.ofHosts([vhost], topology)
+            return Limits.virtualHostViews([vhost], topology)
         }
         group.put("vhost-limits/:vhost/:name") { request, context in
             try context.principal.checkAdministrator()
@@ -45,16 +45,16 @@ struct Limits {
     private func addUserRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("user-limits") { _, context in
             try context.principal.checkAdministrator()
-            return try await view.read { Limits.ofUsers($0.topology.users.map(\.name), $0.topology) }
+            return try await view.read { Limits.userViews($0.topology.users.map(\.name), $0.topology) }
         }
         group.get("user-limits/:user") { _, context in
             let user = try context.part("user")
-            guard context.principal.seesEverything || context.principal.isStoredUser(user) else {
+            guard context.principal.isMonitorOrAdmin || context.principal.isStoredUser(user) else {
                 throw Refusals.accessRefused
             }
             return try await view.read { broker in
                 guard broker.topology.user(user) != nil else { throw HTTPError(.notFound) }
-                return Limits.ofUsers([user], broker.topology)
+                return Limits.userViews([user], broker.topology)
             }
         }
         group.put("user-limits/:user/:name") { request, context in
@@ -67,17 +67,17 @@ struct Limits {
         }
     }
 
-    private static func ofHosts(_ hosts: [String], _ topology: Topology) -> [OfHost] {
+    private static func virtualHostViews(_ hosts: [String], _ topology: Topology) -> [VirtualHostLimitsView] {
         hosts.compactMap { host in
             let limits = topology.limits(of: .virtualHost(host))
-            return limits.isEmpty ? nil : OfHost(vhost: host, value: JSON(limits))
+            return limits.isEmpty ? nil : VirtualHostLimitsView(vhost: host, value: JSON(limits))
         }
     }
 
-    private static func ofUsers(_ users: [String], _ topology: Topology) -> [OfUser] {
+    private static func userViews(_ users: [String], _ topology: Topology) -> [UserLimitsView] {
         users.compactMap { user in
             let limits = topology.limits(of: .user(user))
-            return limits.isEmpty ? nil : OfUser(user: user, value: JSON(limits))
+            return limits.isEmpty ? nil : UserLimitsView(user: user, value: JSON(limits))
         }
     }
 

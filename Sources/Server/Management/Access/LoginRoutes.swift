@@ -30,7 +30,7 @@ package struct ManagementLogins: Sendable {
 /// `/api/warren/login` and the redirect URI: the console's login at an identity provider. They need no credentials.
 struct LoginRoutes {
     /// The redirect path is RabbitMQ's, so that a client's registration at the identity provider stays valid.
-    private static let callback = "/js/oidc-oauth/login-callback.html"
+    private static let callbackPath = "/js/oidc-oauth/login-callback.html"
     private static let bodyLimit = 64 << 10
 
     let logins: ManagementLogins
@@ -43,7 +43,7 @@ struct LoginRoutes {
         }
         router.post("api/warren/login/start") { request, context in
             try await answer(request, context) { login, body in
-                let uri = try body.text(of: "console") + LoginRoutes.callback.dropFirst()
+                let uri = try body.text(of: "console") + LoginRoutes.callbackPath.dropFirst()
                 let start = try await login.begin(redirectURI: uri)
                 let grant: JSON = [
                     "resource": .string(login.id), "code_verifier": .string(start.verifier),
@@ -54,17 +54,17 @@ struct LoginRoutes {
         }
         router.post("api/warren/login/token") { request, context in
             try await answer(request, context) { login, body in
-                let previous = body["refresh_token"]?.string
+                let previousRefreshToken = body["refresh_token"]?.string
                 let grant: ConsoleLogin.Grant =
-                    if let previous {
-                        .refreshToken(previous, redirectURI: body["redirect_uri"]?.string)
+                    if let previousRefreshToken {
+                        .refreshToken(previousRefreshToken, redirectURI: body["redirect_uri"]?.string)
                     } else {
                         .code(
                             try body.text(of: "code"), verifier: try body.text(of: "code_verifier"),
                             redirectURI: try body.text(of: "redirect_uri"))
                     }
                 let tokens = try await login.redeem(grant)
-                let renewal: JSON? = (tokens.refresh ?? previous).map {
+                let renewal: JSON? = (tokens.refresh ?? previousRefreshToken).map {
                     [
                         "resource": .string(login.id), "refresh_token": .string($0),
                         "redirect_uri": body["redirect_uri"] ?? .null,
@@ -73,7 +73,7 @@ struct LoginRoutes {
                 return ["access_token": .string(tokens.access), "renewal": renewal ?? .null]
             }
         }
-        router.get(RouterPath(LoginRoutes.callback)) { request, _ in
+        router.get(RouterPath(LoginRoutes.callbackPath)) { request, _ in
             // The console continues the login. Its parameters go in the fragment, which browsers send to no server.
             let parameters = ["code", "state", "error"].compactMap { name in
                 request.query[name[...]].map { "\(name)=\(String($0).percentEncoded)" }

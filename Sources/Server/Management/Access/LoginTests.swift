@@ -10,7 +10,7 @@ import Topology
 struct LoginTests {
     let view: NodeView
 
-    private struct Attempt: Sendable {
+    private struct LoginAttempt: Sendable {
         var backends: [JSON]
         var result: Result<Principal, LoginRefusal>
     }
@@ -43,7 +43,9 @@ struct LoginTests {
                 if let queue { resources.append((.queue, queue)) }
                 if let exchange { resources.append((.exchange, exchange)) }
                 var decisions: [JSON] = []
-                for (kind, name) in resources { decisions.append(try await decide(kind, name, in: vhost, principal)) }
+                for (kind, name) in resources {
+                    decisions.append(try await awaitAuthorization(kind, name, in: vhost, principal))
+                }
                 report["decisions"] = .array(decisions)
                 report["failure"] = principal.authorization?.lastFailure.map { .string($0.description) }
             }
@@ -51,7 +53,7 @@ struct LoginTests {
         }
     }
 
-    private func logIn(_ request: LoginRequest) async throws -> Attempt {
+    private func logIn(_ request: LoginRequest) async throws -> LoginAttempt {
         // Each backend of a chain may use its whole time limit.
         try await view.ask(within: .seconds(60)) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
@@ -65,12 +67,14 @@ struct LoginTests {
                     "reason": .string(refusal.description),
                 ])
             }
-            loop.authenticate(request, observer: observer) { done(.success(Attempt(backends: backends, result: $0))) }
+            loop.authenticate(request, observer: observer) {
+                done(.success(LoginAttempt(backends: backends, result: $0)))
+            }
         }
     }
 
     private func describe(_ principal: Principal) async throws -> JSON {
-        try await view.decideVirtualHosts(for: principal)
+        try await view.authorizeVirtualHosts(for: principal)
         let topology = try await view.read { $0.topology }
         let vhosts = topology.virtualHosts.map(\.name).filter { principal.mayEnter($0, topology) }
         var lines = vhosts.compactMap { principal.permissions(in: $0, topology) }.map {
@@ -89,7 +93,7 @@ struct LoginTests {
         ]
     }
 
-    private func decide(
+    private func awaitAuthorization(
         _ kind: PermissionRequest.ResourceKind, _ name: String, in vhost: String, _ principal: Principal
     ) async throws -> JSON {
         let decisions: @Sendable (Access, Topology) -> JSON = { access, topology in
@@ -106,7 +110,7 @@ struct LoginTests {
             }
             return .object(members)
         }
-        try await view.decide(for: principal, in: vhost) { _ = decisions($0, $1) }
+        try await view.awaitAuthorization(for: principal, in: vhost) { _ = decisions($0, $1) }
         return try await view.read { broker in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             return decisions(Access(loop, principal, vhost: vhost), broker.topology)

@@ -20,8 +20,8 @@ struct Users {
         group.get("users/without-permissions") { _, context in
             try context.principal.checkAdministrator()
             return try await view.read { broker in
-                let entitled = Set(broker.topology.permissions.map(\.user))
-                return broker.topology.users.filter { !entitled.contains($0.name) }
+                let usersWithPermissions = Set(broker.topology.permissions.map(\.user))
+                return broker.topology.users.filter { !usersWithPermissions.contains($0.name) }
                     .map { UserView($0, broker.topology) }
             }
         }
@@ -80,8 +80,8 @@ struct Users {
     static func put(_ user: UserRecord, on broker: NodeBroker) -> TopologyCommand {
         var user = user
         let tag = LoginOptions.loopbackTag
-        let limitsNew = user.name == "guest" && broker.loop?.configuration.logins.limitsNewGuest == true
-        if broker.topology.user(user.name)?.tags.contains(tag) ?? limitsNew, !user.tags.contains(tag) {
+        let restrictsNewGuest = user.name == "guest" && broker.loop?.configuration.logins.limitsNewGuest == true
+        if broker.topology.user(user.name)?.tags.contains(tag) ?? restrictsNewGuest, !user.tags.contains(tag) {
             // A record has at most 64 tags.
             user.tags = user.tags.prefix(63) + [tag]
         }
@@ -114,7 +114,7 @@ extension UserRecord {
         let hash: PasswordHash?
         switch (try body.password("password"), try body.password("password_hash")) {
         case (let password?, nil):
-            if let objection = rule.objection(to: password) { throw HTTPError(.badRequest, message: objection) }
+            if let violation = rule.objection(to: password) { throw HTTPError(.badRequest, message: violation) }
             hash = PasswordHash(password: password, salt: .random(in: .min ... .max))
         case (nil, let text?) where !text.isEmpty:
             hash = PasswordHash(base64: text)

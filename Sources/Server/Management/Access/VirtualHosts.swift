@@ -12,7 +12,7 @@ struct VirtualHosts {
     let view: NodeView
     var sessionMinutes: UInt32?
 
-    private struct Myself: ResponseEncodable {
+    private struct WhoAmIView: ResponseEncodable {
         var name: String
         var tags: [String]
         var is_internal_user: Bool
@@ -22,7 +22,7 @@ struct VirtualHosts {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("whoami") { _, context in
             let principal = context.principal
-            return Myself(
+            return WhoAmIView(
                 name: principal.name, tags: principal.tags, is_internal_user: principal.grants == .stored,
                 login_session_timeout: sessionMinutes)
         }
@@ -40,17 +40,17 @@ struct VirtualHosts {
             let name = try context.part("vhost")
             try context.principal.checkAdministrator()
             let body = try await request.json(context)
-            let isCopied = try body.flag("tracing")
+            let isTraced = try body.flag("tracing")
             let current = try await view.read { $0.topology.virtualHost(name) }
             // Fields that the body omits keep their latest values, even under concurrent updates.
-            try await view.amend {
+            try await view.proposeWithRetry {
                 let current = $0.topology.virtualHost(name)
                 return ConditionalChange(
                     basis: .virtualHost(name: name, current),
                     command: .putVirtualHost(try VirtualHostRecord(name, body, current)))
             }.check()
             if let tags = body["tags"] { try await set(tags: tags, of: name) }
-            if let isCopied { try await set(Topology.copiedVirtualHostsParameter, of: name, isCopied) }
+            if let isTraced { try await set(Topology.copiedVirtualHostsParameter, of: name, isTraced) }
             if current == nil && context.principal.grants == .stored {
                 // As in RabbitMQ, a stored user who creates a virtual host may use it.
                 let user = context.principal.name
@@ -77,32 +77,33 @@ struct VirtualHosts {
         group.delete("vhosts/:vhost") { _, context in
             let name = try context.part("vhost")
             try context.principal.checkAdministrator()
-            let protected = Topology.protectedVirtualHostsParameter
-            try await view.amend { broker in
+            let protectionParameter = Topology.protectedVirtualHostsParameter
+            try await view.proposeWithRetry { broker in
                 guard broker.topology.virtualHost(name) != nil else { throw HTTPError(.notFound) }
-                guard !broker.topology.lists(name, in: protected) else {
+                guard !broker.topology.containsName(name, in: protectionParameter) else {
                     throw HTTPError(
                         .preconditionFailed,
                         message: "Refusing to delete virtual host '\(name)' because it is protected from deletion")
                 }
                 return ConditionalChange(
-                    basis: .parameter(name: protected, broker.topology.parameter(protected)?.value),
+                    basis: .parameter(name: protectionParameter, broker.topology.parameter(protectionParameter)?.value),
                     command: .deleteVirtualHost(name))
             }.check()
             // A later virtual host of the same name must not inherit this one's settings.
             for change in try await view.read({ KeptDefinitions(in: $0.topology).removal(of: name) }) {
                 try await view.propose { _ in change }.check()
             }
-            if try await view.read({ $0.topology.lists(name, in: Topology.copiedVirtualHostsParameter) }) {
+            if try await view.read({ $0.topology.containsName(name, in: Topology.copiedVirtualHostsParameter) }) {
                 try await set(Topology.copiedVirtualHostsParameter, of: name, false)
             }
             return Response.changed(isNew: false)
         }
     }
 
-    /// - Parameter given: the tags, as an array or a comma-separated string.
-    private func set(tags given: JSON, of vhost: String) async throws {
-        let words = given.array?.compactMap(\.string) ?? given.string?.split(separator: ",").map(String.init) ?? []
+    /// - Parameter tagsJSON: the tags, as an array or a comma-separated string.
+    private func set(tags tagsJSON: JSON, of vhost: String) async throws {
+        let words =
+            tagsJSON.array?.compactMap(\.string) ?? tagsJSON.string?.split(separator: ",").map(String.init) ?? []
         let tags = words.map { $0.trimmingCharacters(in: .whitespaces) }.filter { !$0.isEmpty }
         var members = KeptDefinitions(in: try await view.read { $0.topology }).members(of: vhost)
         let value: JSON? = tags.isEmpty ? nil : .array(tags.map { .string($0) })
@@ -114,7 +115,7 @@ struct VirtualHosts {
 
     /// Adds a virtual host to, or removes it from, the list in a global parameter.
     private func set(_ parameter: String, of vhost: String, _ isOn: Bool) async throws {
-        try await view.amend { broker in
+        try await view.proposeWithRetry { broker in
             let others = broker.topology.names(in: parameter).filter { !$0.hasSameBytes(as: vhost) }
             let names = (others + (isOn ? [vhost] : [])).sorted().map { TopologyValue.string($0) }
             return ConditionalChange(
@@ -136,14 +137,16 @@ struct VirtualHosts {
 
     private func describe(_ records: [VirtualHostRecord]) async throws -> [JSON] {
         let messages = try await view.messagesOfVirtualHosts()
-        let kept = KeptDefinitions(in: try await view.read { $0.topology })
-        return try await view.inSlices(records) { record, broker in
-            VirtualHosts.describe(record, tags: kept.members(of: record.name)["tags"]?.array ?? [], broker)
+        let keptDefinitions = KeptDefinitions(in: try await view.read { $0.topology })
+        return try await view.mapInTimeSlices(records) { record, broker in
+            VirtualHosts.describe(record, tags: keptDefinitions.members(of: record.name)["tags"]?.array ?? [], broker)
         }.map { host in
-            let held = messages[Bytes(host.name)] ?? HeldMessages()
-            let zeros = ["recv_oct", "send_oct"].map { RatedCount(name: $0, count: 0, rate: 0) }
-            return try JSON(of: host).adding(held.lengths).adding(JSON(summing: zeros + (held.bytes ?? [])))
-                .adding(["message_stats": held.messageStatistics])
+            let messageCounts = messages[Bytes(host.name)] ?? HeldMessages()
+            let zeros = ["recv_oct", "send_oct"].map { CountWithRate(name: $0, count: 0, rate: 0) }
+            return try JSON(of: host).adding(messageCounts.lengths).adding(
+                JSON(summing: zeros + (messageCounts.bytes ?? []))
+            )
+            .adding(["message_stats": messageCounts.messageStatistics])
         }
     }
 
@@ -153,8 +156,9 @@ struct VirtualHosts {
         if let type = broker.loop?.declarer.defaultQueueType(in: record.name) {
             view.default_queue_type = type.rawValue
         }
-        view.tracing = broker.topology.lists(record.name, in: Topology.copiedVirtualHostsParameter)
-        view.protected_from_deletion = broker.topology.lists(record.name, in: Topology.protectedVirtualHostsParameter)
+        view.tracing = broker.topology.containsName(record.name, in: Topology.copiedVirtualHostsParameter)
+        view.protected_from_deletion = broker.topology.containsName(
+            record.name, in: Topology.protectedVirtualHostsParameter)
         for node in broker.topology.nodes {
             view.cluster_state[node.name] = broker.isUp(node.id) ? "running" : "stopped"
         }
@@ -187,8 +191,8 @@ extension NodeView {
 
 extension JSON {
     fileprivate func adding(_ other: JSON) -> JSON {
-        guard case .object(let members) = self, case .object(let more) = other else { return self }
-        return .object(members.merging(more) { $1 })
+        guard case .object(let members) = self, case .object(let otherMembers) = other else { return self }
+        return .object(members.merging(otherMembers) { $1 })
     }
 }
 
@@ -199,7 +203,7 @@ extension Topology {
         return names.compactMap { if case .string(let name) = $0 { name } else { nil } }
     }
 
-    fileprivate func lists(_ name: String, in parameter: String) -> Bool {
+    fileprivate func containsName(_ name: String, in parameter: String) -> Bool {
         names(in: parameter).contains { $0.hasSameBytes(as: name) }
     }
 }

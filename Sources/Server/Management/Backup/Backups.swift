@@ -21,7 +21,7 @@ import Topology
 struct Backups {
     let view: NodeView
 
-    private struct Image: ResponseEncodable {
+    private struct ImageView: ResponseEncodable {
         var image: UInt64
         var messages: Int
         /// Nil unless the queue is paused.
@@ -37,7 +37,7 @@ struct Backups {
         var paused: Bool
     }
 
-    private struct Restored: ResponseEncodable {
+    private struct RestoreResult: ResponseEncodable {
         var messages: Int
         var refused: Int
     }
@@ -51,7 +51,7 @@ struct Backups {
             return try await read(id, from: position, of: try await queue(context))
         }
         group.post("queues/:vhost/:name/restore") { request, context in
-            let queue = try await restoredQueue(context)
+            let queue = try await restoreTarget(context)
             let parameters = request.query
             guard let publisher = parameters["publisher"].flatMap({ UInt64($0) }),
                 let first = parameters["first"].flatMap({ UInt64($0) }), first <= CounterBound.stored
@@ -65,7 +65,7 @@ struct Backups {
                 into: queue)
         }
         group.post("queues/:vhost/:name/restore/pause") { request, context in
-            let queue = try await restoredQueue(context)
+            let queue = try await restoreTarget(context)
             let end = try QueuePauses.end(in: try await request.json(context))
             return try await pause(queue, until: end, user: context.principal.name)
         }
@@ -74,7 +74,7 @@ struct Backups {
     private func pause(_ queue: QueueRecord, until end: WallTime, user: String) async throws -> RestoredPause {
         guard end > WallTime.now else { return RestoredPause(paused: false) }
         let deadline = Instant.now + NodeView.changeTimeout
-        let exists: Bool = try await view.ask(within: NodeView.changeLimit) { broker, done in
+        let exists: Bool = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             try QueuePauser(loop).pause(
                 queue, until: end, user: user, while: { Instant.now < deadline }, { done(.success($0)) })
@@ -91,11 +91,11 @@ struct Backups {
     }
 
     /// Declares the delay queue if the path names it, because definitions do not include that queue.
-    private func restoredQueue(_ context: ManagementContext) async throws -> QueueRecord {
+    private func restoreTarget(_ context: ManagementContext) async throws -> QueueRecord {
         try context.principal.checkAdministrator()
         guard try context.part("name") == QueueRecord.delayQueueName else { return try await queue(context) }
         let vhost = try context.part("vhost")
-        return try await view.ask(within: NodeView.changeLimit) { broker, done in
+        return try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             broker.propose(.declareQueue(QueueDeclaration(delayQueueOf: vhost, on: loop))) { result in
                 switch result {
@@ -107,31 +107,31 @@ struct Backups {
         }
     }
 
-    private func open(_ queue: QueueRecord) async throws -> Image {
-        try await view.ask(within: NodeView.changeLimit) { broker, done in
+    private func open(_ queue: QueueRecord) async throws -> ImageView {
+        try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             broker.openImage(of: queue.group) { answer in
                 guard case .opened(let id, let count, let pausedUntil) = answer else {
-                    return done(.failure(Backups.notLeading(queue)))
+                    return done(.failure(Backups.notLeaderError(queue)))
                 }
                 let pause = pausedUntil.map { Pause(until: $0 == QueueMachine.indefinitely ? nil : $0.milliseconds) }
-                done(.success(Image(image: id, messages: count, pause: pause)))
+                done(.success(ImageView(image: id, messages: count, pause: pause)))
             }
         }
     }
 
-    private static let lostImage =
+    private static let imageGoneMessage =
         "the queue image was discarded, because the queue's leader changed or another backup started"
 
-    private static func notLeading(_ queue: QueueRecord) -> HTTPError {
+    private static func notLeaderError(_ queue: QueueRecord) -> HTTPError {
         HTTPError(.misdirectedRequest, message: "this node is not the leader of queue '\(queue.name)'")
     }
 
     private func read(_ id: UInt64, from position: Int, of queue: QueueRecord) async throws -> ByteBuffer {
-        let part: QueueImagePart = try await view.ask(within: NodeView.changeLimit) { broker, done in
+        let part: QueueImagePart = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             broker.readImage(id, of: queue.group, from: position) { answer in
                 switch answer {
                 case .part(let part): done(.success(part))
-                case .gone: done(.failure(HTTPError(.gone, message: Backups.lostImage)))
+                case .gone: done(.failure(HTTPError(.gone, message: Backups.imageGoneMessage)))
                 case .opened, .unreadable:
                     done(
                         .failure(
@@ -154,25 +154,25 @@ struct Backups {
 
     private func restore(
         _ bytes: Bytes, from first: PublishingID, into queue: QueueRecord
-    ) async throws -> Restored {
+    ) async throws -> RestoreResult {
         let now = WallTime.now
         let messages: [RestoredMessage]
         do {
-            messages = try BackupMessages(decoding: bytes).messages.enumerated().map { position, stored in
+            messages = try BackupMessages(decoding: bytes).messages.enumerated().map { position, entry in
                 try RestoredMessage(
-                    stored.message, due: stored.due, now: now,
+                    entry.message, due: entry.due, now: now,
                     id: PublishingID(publisher: first.publisher, number: first.number + UInt64(position)))
             }
         } catch {
             throw HTTPError(.badRequest, message: "the body does not contain valid backup messages: \(error)")
         }
-        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
+        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
             let admitted = messages.admitted(in: broker.topology)
             loop.restore(admitted, into: queue.group, adoptsKeys: true) { done(.success($0)) }
         }
         switch outcome {
-        case .stored(let refused): return Restored(messages: messages.count, refused: refused)
+        case .stored(let refused): return RestoreResult(messages: messages.count, refused: refused)
         case .unknown:
             throw HTTPError(
                 .serviceUnavailable,

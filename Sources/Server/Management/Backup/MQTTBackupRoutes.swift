@@ -17,7 +17,7 @@ import Topology
 struct MQTTBackupRoutes {
     let view: NodeView
 
-    private struct Restored: ResponseEncodable {
+    private struct RestoreResult: ResponseEncodable {
         /// The records that did not fit within the store's limits.
         var refused: Int
         /// The sessions that were not restored because the store already has them.
@@ -48,7 +48,7 @@ struct MQTTBackupRoutes {
         }
     }
 
-    private func restore(_ page: Bytes, into store: MQTTStorePath) async throws -> Restored {
+    private func restore(_ page: Bytes, into store: MQTTStorePath) async throws -> RestoreResult {
         let records: [RestoreCommand]
         do {
             records = try RestoreCommand.all(in: page)
@@ -69,9 +69,11 @@ struct MQTTBackupRoutes {
         }
         let outcomes = try await store.submit(records.map(MQTTStoreCommand.restore))
         guard !outcomes.contains(.gone) else { throw HTTPError(.notFound, message: "the MQTT store was deleted") }
-        let existing = zip(records, outcomes).count { if case .session = $0 { $1 == .notFound } else { false } }
-        return Restored(
-            refused: outcomes.count { $0 == .quotaExceeded }, existing_sessions: existing,
+        let existingSessionCount = zip(records, outcomes).count {
+            if case .session = $0 { $1 == .notFound } else { false }
+        }
+        return RestoreResult(
+            refused: outcomes.count { $0 == .quotaExceeded }, existing_sessions: existingSessionCount,
             contents: MQTTBackupRoutes.contents(of: records))
     }
 

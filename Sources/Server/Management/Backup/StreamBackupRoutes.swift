@@ -25,7 +25,7 @@ import Topology
 struct StreamBackupRoutes {
     let view: NodeView
 
-    private struct Restored: ResponseEncodable {
+    private struct RestoreResult: ResponseEncodable {
         var messages: Int
     }
 
@@ -52,7 +52,7 @@ struct StreamBackupRoutes {
             let stream = try await stream(context, orHistory: false)
             let part = try await part(request, context)
             try await perform(on: stream) { $0.restore(part, into: stream.group, $1) }
-            return Restored(messages: part.messageCount)
+            return RestoreResult(messages: part.messageCount)
         }
         group.get("queues/:vhost/:name/copy") { _, context in
             let stream = try await stream(context, orHistory: true)
@@ -69,7 +69,7 @@ struct StreamBackupRoutes {
             try await perform(on: stream) {
                 $0.copy(part, into: stream, isOpen: isOpen, takesSequences: takesSequences, $1)
             }
-            return Restored(messages: part.messageCount)
+            return RestoreResult(messages: part.messageCount)
         }
     }
 
@@ -95,7 +95,7 @@ struct StreamBackupRoutes {
         on stream: QueueRecord,
         _ work: @escaping @Sendable (StreamBackups, @escaping StreamBackups.Answer<Value>) -> Void
     ) async throws -> Value {
-        let result: Result<Value, StreamBackupFailure> = try await view.ask(within: NodeView.changeLimit) {
+        let result: Result<Value, StreamBackupFailure> = try await view.ask(within: NodeView.changeTimeoutAmount) {
             broker, done in
             guard let loop = broker.loop else { return done(.success(.failure(.unavailable))) }
             work(StreamBackups(loop)) { done(.success($0)) }

@@ -12,7 +12,7 @@ struct Clients {
     let view: NodeView
 
     /// Releases that report no protocol for channels and consumers support only AMQP 0-9-1.
-    private static let olderProtocol = "AMQP 0-9-1"
+    private static let defaultProtocolName = "AMQP 0-9-1"
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("connections") { request, context in
@@ -58,13 +58,13 @@ struct Clients {
             // A channel is named `CONNECTION (NUMBER)`.
             guard let space = name.lastIndex(of: " ") else { throw HTTPError(.notFound) }
             let filter = ClientFilter(connection: String(name[..<space]))
-            guard var found = try await channels(context.principal, filter).first(where: { $0.name == name }) else {
+            guard var match = try await channels(context.principal, filter).first(where: { $0.name == name }) else {
                 throw HTTPError(.notFound)
             }
-            found.consumer_details = try await consumers(context.principal, filter).filter {
-                $0.channel_details.name == name && $0.channel_details.node == found.node
+            match.consumer_details = try await consumers(context.principal, filter).filter {
+                $0.channel_details.name == name && $0.channel_details.node == match.node
             }
-            return found
+            return match
         }
         group.get("consumers") { _, context in
             try await consumers(context.principal)
@@ -79,7 +79,7 @@ struct Clients {
     func close(_ connection: ConnectionView, _ request: Request, for principal: Principal) async throws {
         guard principal.isAdministrator || principal.isNamed(connection.user) else { throw Refusals.accessRefused }
         let reason = request.headers.first { $0.name.canonicalName == "x-reason" }?.value
-        _ = try await view.askAll(
+        _ = try await view.askAllNodes(
             CloseConnectionRequest(
                 connection: connection.name, node: connection.node, reason: reason ?? "Closed via management plugin"))
     }
@@ -89,55 +89,59 @@ struct Clients {
 
     func connections(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConnectionView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        return try await view.askAll(ConnectionsRequest(filter: filter)).joined().filter {
+        return try await view.askAllNodes(ConnectionsRequest(filter: filter)).joined().filter {
             filter.matches(connection: $0.name, vhost: $0.vhost, user: $0.user)
         }
     }
 
     func channels(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ChannelView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        var all = try await view.askAll(ChannelsRequest(filter: filter)).joined().filter {
+        var views = try await view.askAllNodes(ChannelsRequest(filter: filter)).joined().filter {
             filter.matches(connection: $0.connection_details.name, vhost: $0.vhost, user: $0.user)
         }
-        for index in all.indices where all[index].protocol == nil { all[index].protocol = Clients.olderProtocol }
-        return all
+        for index in views.indices where views[index].protocol == nil {
+            views[index].protocol = Clients.defaultProtocolName
+        }
+        return views
     }
 
     func consumers(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConsumerView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        var all = try await view.askAll(ConsumersRequest(filter: filter)).joined().filter {
+        var views = try await view.askAllNodes(ConsumersRequest(filter: filter)).joined().filter {
             filter.matches(
                 connection: $0.channel_details.connection_name, vhost: $0.queue.vhost, user: $0.channel_details.user)
         }
-        for index in all.indices where all[index].protocol == nil { all[index].protocol = Clients.olderProtocol }
+        for index in views.indices where views[index].protocol == nil {
+            views[index].protocol = Clients.defaultProtocolName
+        }
         let topology = try await view.read { $0.topology }
         // Only a queue knows which of its consumers is the single active one.
-        let groups = all.map {
+        let groups = views.map {
             $0.consumer_id == nil ? nil : topology.queue($0.queue.name, vhost: $0.queue.vhost)?.group
         }
         let queues = Set(groups.compactMap(\.self)).compactMap { topology.queue(group: $0) }
         let active = Dictionary(uniqueKeysWithValues: zip(queues.map(\.group), try await view.describe(queues)))
-        return zip(all, groups).map { $0.marked(active: $1.flatMap { active[$0]?.usage.single_active_consumer_id }) }
+        return zip(views, groups).map { $0.marked(active: $1.flatMap { active[$0]?.usage.single_active_consumer_id }) }
     }
 
     private func connection(_ context: ManagementContext) async throws -> ConnectionView {
         let filter = ClientFilter(connection: try context.part("name"))
-        guard let found = try await connections(context.principal, filter).first else { throw HTTPError(.notFound) }
-        return found
+        guard let match = try await connections(context.principal, filter).first else { throw HTTPError(.notFound) }
+        return match
     }
 }
 
 extension Principal {
     /// Restricts a filter to the clients that this user may see; nil if it matches none of them.
     func restricting(_ filter: ClientFilter) -> ClientFilter? {
-        if seesEverything { return filter }
+        if isMonitorOrAdmin { return filter }
         guard filter.user.map(isNamed) ?? true else { return nil }
         return ClientFilter(connection: filter.connection, vhost: filter.vhost, user: name)
     }
 
     /// Whether the user may see a consumer. Older releases do not report the consumer's user.
     func sees(_ consumer: ConsumerView) -> Bool {
-        seesEverything || consumer.channel_details.user.map(isNamed) ?? false
+        isMonitorOrAdmin || consumer.channel_details.user.map(isNamed) ?? false
     }
 }
 
@@ -184,9 +188,9 @@ struct ConsumersRequest: NodeRequest {
         let consumers = try await view.collect { $0.consumerSnapshots(filter ?? ClientFilter()) }
             .filter { queue == nil || queue == ConsumerView.Queue($0) }
         let clock = WallClock()
-        return try await view.inSlices(consumers) { consumer, broker in
+        return try await view.mapInTimeSlices(consumers) { consumer, broker in
             var view = ConsumerView(consumer, node: node)
-            view.quiet_since = consumer.pace.quietSince.map { broker.commonMilliseconds(at: $0, clock) }
+            view.quiet_since = consumer.ackRate.quietSince.map { broker.clusterMilliseconds(at: $0, clock) }
             return view
         }
     }

@@ -74,7 +74,7 @@ package struct ConsumerView: ResponseCodable, Sendable {
             connection_name: client.connectionName, node: node, user: client.user, peer_host: client.peerHost,
             peer_port: client.peerPort, user_provided_name: client.providedName)
         messages_unacknowledged = snapshot.unacknowledged
-        ack_rate = (snapshot.pace.rate * 10).rounded() / 10
+        ack_rate = (snapshot.ackRate.rate * 10).rounded() / 10
         ack_required = snapshot.ackRequired
         exclusive = snapshot.isExclusive
         prefetch_count = Int(snapshot.prefetch)
@@ -83,14 +83,14 @@ package struct ConsumerView: ResponseCodable, Sendable {
         consumer_id = snapshot.candidate?.text
         active = consumer_id == nil
         activity_status = consumer_id != nil ? "waiting" : snapshot.isBlocked ? "blocked" : "up"
-        guard let reading = snapshot.stream else { return }
-        active = reading.activity != .waiting
-        activity_status = reading.activity.rawValue
+        guard let readState = snapshot.stream else { return }
+        active = readState.activity != .waiting
+        activity_status = readState.activity.rawValue
         stream = Stream(
-            next_offset: reading.nextOffset, offset_lag: reading.lag, consumed: reading.consumed,
-            subscription_id: reading.subscription?.id, credits: reading.subscription?.credits,
-            properties: reading.subscription.map { _ in
-                Dictionary(reading.properties.map { ($0.name, $0.value) }) { $1 }
+            next_offset: readState.nextOffset, offset_lag: readState.lag, consumed: readState.consumed,
+            subscription_id: readState.subscription?.id, credits: readState.subscription?.credits,
+            properties: readState.subscription.map { _ in
+                Dictionary(readState.properties.map { ($0.name, $0.value) }) { $1 }
             })
     }
 

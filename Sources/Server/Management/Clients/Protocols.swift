@@ -20,7 +20,7 @@ struct Protocols {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/protocols") { _, context -> [ProtocolView] in
             try context.principal.checkMonitor()
-            let parts = try await view.askAll(TotalsRequest()).flatMap(\.byProtocol)
+            let parts = try await view.askAllNodes(TotalsRequest()).flatMap(\.byProtocol)
             return Dictionary(grouping: parts, by: \.name).sorted { $0.key < $1.key }.map { name, parts in
                 let statistics = JSON(summing: parts.flatMap(\.messages))
                 return ProtocolView(
@@ -38,7 +38,7 @@ struct ProtocolTotals: Codable, Sendable {
     var name: String
     var connections: Int
     var consumers: Int
-    var messages: [RatedCount]
+    var messages: [CountWithRate]
 }
 
 extension NodeTotals {
@@ -55,7 +55,7 @@ extension NodeTotals {
 extension NodeBroker {
     /// The protocols that statistics list: both versions of AMQP, and any other that has a listener or was in use.
     func reportedProtocols(wasInUse: (ClientProtocol) -> Bool) -> [ClientProtocol] {
-        let served = Set((loop?.listeners ?? []).map(\.kind.clientProtocol) + [.amqp091, .amqp10])
-        return ByProtocol<MessageTraffic>.protocols.filter { served.contains($0) || wasInUse($0) }
+        let servedProtocols = Set((loop?.listeners ?? []).map(\.kind.clientProtocol) + [.amqp091, .amqp10])
+        return ByProtocol<MessageTraffic>.protocols.filter { servedProtocols.contains($0) || wasInUse($0) }
     }
 }

@@ -26,7 +26,7 @@ struct Events {
                 }
                 after[String(part[..<colon])] = number
             }
-            return try await view.askAll(
+            return try await view.askAllNodes(
                 EventsRequest(after: after, principal: try await view.listed(context.principal)))
         }
     }
@@ -42,7 +42,8 @@ struct Events {
         // One clock reading converts all monotonic times to wall time, which preserves the intervals between events.
         let clock = WallClock()
         result.microseconds = clock.microseconds(at: .now)
-        result.events = try await view.inSlices(records) { Events.view(of: $0, clock, $1, principal) }.compactMap {
+        result.events = try await view.mapInTimeSlices(records) { Events.view(of: $0, clock, $1, principal) }.compactMap
+        {
             $0
         }
         return result
@@ -55,9 +56,9 @@ struct Events {
         let topology = broker.topology
         var view = EventView(record, at: clock.microseconds(at: record.at)) { Nodes.name(of: $0, in: topology) }
         guard let group = view.group, group != GroupID.topology.rawValue else {
-            return principal.seesEverything ? view : nil
+            return principal.isMonitorOrAdmin ? view : nil
         }
-        guard let queue = topology.queue(group: GroupID(group)) else { return principal.seesEverything ? view : nil }
+        guard let queue = topology.queue(group: GroupID(group)) else { return principal.isMonitorOrAdmin ? view : nil }
         guard principal.sees(vhost: queue.vhost, in: topology) else { return nil }
         view.queue = queue.name
         view.vhost = queue.vhost
@@ -141,22 +142,22 @@ package struct EventView: Codable, Sendable {
             event = "node_up"
             node = name(id)
             incarnation = number.rawValue
-        case .nodeSuspected(let id, let why):
+        case .nodeSuspected(let id, let suspicion):
             event = "node_suspected"
             node = name(id)
-            (reason, duration_microseconds) = EventView.words(for: why)
+            (reason, duration_microseconds) = EventView.words(for: suspicion)
         case .stoodStill(let time):
             event = "stood_still"
             duration_microseconds = time.nanoseconds / 1_000
-        case .campaigned(let id, let number): lead("campaigned", id, number)
-        case .elected(let id, let number, let before):
-            lead("elected", id, number)
-            guard let before else { break }
-            node = name(before.node)
-            reason = before.isUp ? "stepped_down" : "lost"
-            gap_microseconds = before.gap.nanoseconds / 1_000
-        case .committed(let id, let number): lead("committed", id, number)
-        case .steppedDown(let id, let number): lead("stepped_down", id, number)
+        case .campaigned(let id, let number): setLeadershipFields("campaigned", id, number)
+        case .elected(let id, let number, let previousLeader):
+            setLeadershipFields("elected", id, number)
+            guard let previousLeader else { break }
+            node = name(previousLeader.node)
+            reason = previousLeader.isUp ? "stepped_down" : "lost"
+            gap_microseconds = previousLeader.gap.nanoseconds / 1_000
+        case .committed(let id, let number): setLeadershipFields("committed", id, number)
+        case .steppedDown(let id, let number): setLeadershipFields("stepped_down", id, number)
         case .allLed(let count, let time):
             event = "all_led"
             groups = count
@@ -180,7 +181,7 @@ package struct EventView: Codable, Sendable {
         }
     }
 
-    private mutating func lead(_ event: String, _ id: GroupID, _ number: Term) {
+    private mutating func setLeadershipFields(_ event: String, _ id: GroupID, _ number: Term) {
         self.event = event
         group = id.rawValue
         term = number.rawValue

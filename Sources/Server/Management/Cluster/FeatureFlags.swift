@@ -52,7 +52,7 @@ package struct FeatureFlagView: ResponseEncodable {
         state = topology.isEnabled(feature) ? "enabled" : "disabled"
     }
 
-    private init(sign name: String, _ summary: String) {
+    private init(compatibilityFlag name: String, _ summary: String) {
         self.name = name
         desc = summary
         state = "enabled"
@@ -60,7 +60,7 @@ package struct FeatureFlagView: ResponseEncodable {
 
     /// RabbitMQ's flags that libraries such as NServiceBus check to decide whether a broker is new enough.
     static let compatibilityFlags = [
-        FeatureFlagView(sign: "quorum_queue", "Queues of type quorum"),
-        FeatureFlagView(sign: "stream_queue", "Queues of type stream"),
+        FeatureFlagView(compatibilityFlag: "quorum_queue", "Queues of type quorum"),
+        FeatureFlagView(compatibilityFlag: "stream_queue", "Queues of type stream"),
     ]
 }

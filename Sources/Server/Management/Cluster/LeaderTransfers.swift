@@ -39,7 +39,7 @@ struct LeaderTransfers {
             }
             if nextAttempt <= .now {
                 nextAttempt = .now + Self.retryInterval
-                _ = try await view.askAll(TransferRequest(group: group.rawValue))
+                _ = try await view.askAllNodes(TransferRequest(group: group.rawValue))
             }
             try await view.pause(for: Self.pollInterval)
         }
@@ -49,15 +49,15 @@ struct LeaderTransfers {
     ///
     /// - Returns: the IDs of those queues.
     func returnAll() async throws -> [UInt64] {
-        let nodes = try await view.askAll(TransferRequest()).filter { !$0.isDrained }.map(\.node)
-        let misplaced = try await view.mapQueues { queue, broker -> UInt64? in
+        let nodes = try await view.askAllNodes(TransferRequest()).filter { !$0.isDrained }.map(\.node)
+        let misplacedQueueIDs = try await view.mapQueues { queue, broker -> UInt64? in
             guard !queue.isTransient, nodes.contains(queue.preferredLeader.rawValue),
                 let leader = broker.knownLeader(of: queue), leader != queue.preferredLeader
             else { return nil }
             return queue.id
         }
-        _ = try await view.askAll(TransferRequest(nodes: nodes))
-        return misplaced
+        _ = try await view.askAllNodes(TransferRequest(nodes: nodes))
+        return misplacedQueueIDs
     }
 }
 

@@ -19,7 +19,7 @@ struct Leaders {
     }
 
     /// The answer for a batch of queues.
-    private struct Part: Sendable {
+    private struct BatchCounts: Sendable {
         var leaders: [NodeID: Int] = [:]
         var leaderless: [String] = []
     }
@@ -31,8 +31,8 @@ struct Leaders {
     private func answer(for principal: Principal) async throws -> Answer {
         let topology = try await view.read { $0.topology }
         let queues = await view.queueIndex.value(for: topology).items { principal.sees(vhost: $0, in: topology) }
-        let parts = try await view.inSlices(queues.batches(of: NodeView.replicaBatch)) { batch, broker in
-            var part = Part()
+        let parts = try await view.mapInTimeSlices(queues.batches(of: NodeView.replicaBatch)) { batch, broker in
+            var part = BatchCounts()
             for queue in batch {
                 let node = broker.knownLeader(of: queue.group)
                 if let node { part.leaders[node, default: 0] += 1 }

@@ -36,17 +36,19 @@ struct MembersRequest: NodeRequest {
     func answer(_ view: NodeView) async throws -> MemberView? {
         try await view.read { [group] broker in
             let group = GroupID(group)
-            let found = broker.withShard(of: group) { ($0.replicaState(of: group), $0.inspector.base(of: group)) }
-            guard case (let own?, let base) = found else { return nil }
+            let stateAndBase = broker.withShard(of: group) {
+                ($0.replicaState(of: group), $0.inspector.base(of: group))
+            }
+            guard case (let replica?, let base) = stateAndBase else { return nil }
             var member = MemberView(
-                node: Nodes.name(of: broker.nodeID, in: broker.topology), state: own.roleName,
-                membership: own.isVoter ? "voter" : "promotable")
-            member.last = own.lastIndex.rawValue
-            member.written = own.durable.rawValue
-            member.applied = own.applied.rawValue
-            member.commit = own.commit.rawValue
+                node: Nodes.name(of: broker.nodeID, in: broker.topology), state: replica.roleName,
+                membership: replica.isVoter ? "voter" : "promotable")
+            member.last = replica.lastIndex.rawValue
+            member.written = replica.durable.rawValue
+            member.applied = replica.applied.rawValue
+            member.commit = replica.commit.rawValue
             member.snapshot = base.rawValue
-            member.term = own.term.rawValue
+            member.term = replica.term.rawValue
             return member
         }
     }

@@ -33,12 +33,12 @@ struct Membership {
         }
         group.post("rebalance/queues") { request, context in
             let body = try await request.json(context)
-            let avoided = body["without"]?.array?.compactMap(\.string) ?? []
+            let excludedNames = body["without"]?.array?.compactMap(\.string) ?? []
             try context.principal.checkAdministrator()
             let isDeparture = body["departing"]?.bool == true
-            if isDeparture { try await checkDepartures(of: avoided) }
-            let count = try await rebalance(without: avoided, removalCheck(request))
-            if isDeparture { try await recordDepartures(of: avoided) }
+            if isDeparture { try await checkDepartures(of: excludedNames) }
+            let count = try await rebalance(without: excludedNames, removalCheck(request))
+            if isDeparture { try await recordDepartures(of: excludedNames) }
             return count
         }
         group.post("warren/moves/reserve") { _, context in
@@ -50,8 +50,8 @@ struct Membership {
             let name = try context.part("name")
             try await view.propose { broker in
                 let node = try Membership.node(named: name, broker)
-                guard let store = broker.shard.registeredDirectory(of: node) else { throw HTTPError(.notFound) }
-                return .forgetNode(node, store)
+                guard let directoryID = broker.shard.registeredDirectory(of: node) else { throw HTTPError(.notFound) }
+                return .forgetNode(node, directoryID)
             }.check()
             return Response(status: .noContent)
         }
@@ -72,7 +72,7 @@ struct Membership {
         try context.principal.checkAdministrator()
         let vhost = try context.part("vhost")
         let name = try context.part("name")
-        try await view.amend { broker in
+        try await view.proposeWithRetry { broker in
             let queue = try Membership.group(name, vhost: vhost, broker)
             let (nodes, leader) = try members(broker, queue)
             return ConditionalChange(QueueRebalancer.Move(of: queue, to: nodes, preferredLeader: leader))
@@ -89,21 +89,21 @@ struct Membership {
             let rest = try Membership.members(of: queue, without: try Membership.node(named: node, broker))
             return RemovalCheck.Removal(record: queue, members: rest.members)
         }
-        let forced = try await check.check([removal])
-        let done = try await change(context) { broker, queue in
+        let forcedRemovals = try await check.check([removal])
+        let successResponse = try await change(context) { broker, queue in
             try Membership.members(of: queue, without: try Membership.node(named: node, broker))
         }
-        try await check.release(forced)
-        return done
+        try await check.release(forcedRemovals)
+        return successResponse
     }
 
-    private struct Pending: ResponseEncodable {
+    private struct PendingTransferView: ResponseEncodable {
         var pending = "the node's replica is not ready to lead yet, and takes over when it is"
     }
 
     private func transfer(_ request: Request, _ context: ManagementContext) async throws -> Response {
         let target = try await request.json(context).text(of: "node")
-        let done = try await change(context) { broker, queue in
+        let successResponse = try await change(context) { broker, queue in
             let node = try Membership.node(named: target, broker)
             guard queue.members.contains(node) else {
                 throw HTTPError(.badRequest, message: "\(target) has no replica of queue '\(queue.name)'")
@@ -113,14 +113,15 @@ struct Membership {
         let vhost = try context.part("vhost")
         let name = try context.part("name")
         let group = try await view.read { try Membership.group(name, vhost: vhost, $0).group }
-        if try await LeaderTransfers(view: view).complete(group) { return done }
-        return try EditedResponse(status: .accepted, response: Pending()).response(from: request, context: context)
+        if try await LeaderTransfers(view: view).complete(group) { return successResponse }
+        return try EditedResponse(status: .accepted, response: PendingTransferView()).response(
+            from: request, context: context)
     }
 
     /// A replicated queue, or the MQTT store, whose replicas are managed like those of a queue.
     static func group(_ name: String, vhost: String, _ broker: NodeBroker) throws -> QueueRecord {
-        let store = name == QueueRecord.mqttStoreName ? broker.topology.mqttStore(vhost: vhost) : nil
-        return try store ?? queue(name, vhost: vhost, broker)
+        let mqttStore = name == QueueRecord.mqttStoreName ? broker.topology.mqttStore(vhost: vhost) : nil
+        return try mqttStore ?? queue(name, vhost: vhost, broker)
     }
 
     static func queue(_ name: String, vhost: String, _ broker: NodeBroker) throws -> QueueRecord {
@@ -158,7 +159,7 @@ struct Membership {
             let queue = try Membership.group(name, vhost: vhost, broker)
             return (queue.group, queue.replicas.map { Nodes.name(of: $0.node, in: broker.topology) })
         }
-        let states = try await view.askAll(MembersRequest(group: group.rawValue)).compactMap { $0 }
+        let states = try await view.askAllNodes(MembersRequest(group: group.rawValue)).compactMap { $0 }
         return members.map { name in states.first { $0.node == name } ?? MemberView(node: name, state: "noproc") }
     }
 
@@ -168,20 +169,20 @@ struct Membership {
     private static let batchSize = 64
 
     /// The maximum number of planning rounds when concurrent changes keep invalidating moves.
-    private static let plans = 10
+    private static let maxPlanningRounds = 10
 
     private struct Plan {
         var moves: [QueueRebalancer.Move]
         /// The number of queues that stay under-replicated because there are too few nodes.
         var short: Int?
         /// The nodes from which all replicas are to be removed.
-        var vacated: [NodeID] = []
+        var vacatedNodes: [NodeID] = []
 
         /// The removals to check: the planned moves, and unfinished earlier moves off a vacated node.
         func removals(among records: [QueueRecord]) -> [RemovalCheck.Removal] {
             let targets = Dictionary(moves.map { ($0.queue, $0.members) }) { first, _ in first }
             return records.compactMap { record in
-                let isWaiting = record.membership?.leaving.contains(where: vacated.contains) ?? false
+                let isWaiting = record.membership?.leaving.contains(where: vacatedNodes.contains) ?? false
                 let members = targets[record.id] ?? (isWaiting ? record.members : nil)
                 return members.map { RemovalCheck.Removal(record: record, members: $0) }
             }
@@ -200,31 +201,33 @@ struct Membership {
     ) async throws -> Count {
         try await view.changeSerializer.perform {
             var count = Count(queues: 0)
-            var planned: Set<UInt64> = []
-            for _ in 1...Membership.plans {
+            var plannedQueueIDs: Set<UInt64> = []
+            for _ in 1...Membership.maxPlanningRounds {
                 let records = try await view.read { $0.topology }.groups
                 let next = try await plan(records)
-                let forced = try await check?.check(next.removals(among: records)) ?? []
-                let made = try await make(next.moves)
-                try await check?.release(forced)
-                count.queues += made
+                let forcedRemovals = try await check?.check(next.removals(among: records)) ?? []
+                let appliedCount = try await applyMoves(next.moves)
+                try await check?.release(forcedRemovals)
+                count.queues += appliedCount
                 count.short = next.short
-                planned.formUnion(next.moves.map(\.queue))
-                if made == next.moves.count { break }
+                plannedQueueIDs.formUnion(next.moves.map(\.queue))
+                if appliedCount == next.moves.count { break }
             }
             if returnsLeaders {
-                count.queues += try await LeaderTransfers(view: view).returnAll().count { !planned.contains($0) }
+                count.queues += try await LeaderTransfers(view: view).returnAll().count {
+                    !plannedQueueIDs.contains($0)
+                }
             }
             return count
         }
     }
 
     /// - Returns: the number of moves applied. The others were based on an outdated membership.
-    private func make(_ moves: [QueueRebalancer.Move]) async throws -> Int {
-        var made = 0
+    private func applyMoves(_ moves: [QueueRebalancer.Move]) async throws -> Int {
+        var appliedCount = 0
         var rest = moves[...]
         while !rest.isEmpty {
-            made += try await withThrowingTaskGroup(of: Bool.self) { group in
+            appliedCount += try await withThrowingTaskGroup(of: Bool.self) { group in
                 for move in rest.prefix(Membership.batchSize) {
                     group.addTask {
                         let outcome = try await view.propose { _ in ConditionalChange(move) }
@@ -237,7 +240,7 @@ struct Membership {
             }
             rest = rest.dropFirst(Membership.batchSize)
         }
-        return made
+        return appliedCount
     }
 
     private struct Count: ResponseEncodable {
@@ -247,33 +250,36 @@ struct Membership {
         var short: Int?
     }
 
-    /// Spreads replicas and leaderships over all nodes except `avoided`, and replaces lost replicas. A node that is
-    /// down keeps its replicas, because it may return soon.
-    private func rebalance(without avoided: [String], _ check: RemovalCheck) async throws -> Count {
+    /// Spreads replicas and leaderships over all nodes except `excludedNames`, and replaces lost replicas. A node that
+    /// is down keeps its replicas, because it may return soon.
+    private func rebalance(without excludedNames: [String], _ check: RemovalCheck) async throws -> Count {
         try await perform(check, returnsLeaders: true) { records in
-            let left = try await view.read { broker in try avoided.map { try Membership.node(named: $0, broker) } }
-            var spread = try await rebalancer(of: records, without: left)
-            return Plan(moves: spread.moves(), short: spread.underReplicatedCount, vacated: left)
+            let excludedNodes = try await view.read { broker in
+                try excludedNames.map { try Membership.node(named: $0, broker) }
+            }
+            var planner = try await rebalancer(of: records, without: excludedNodes)
+            return Plan(moves: planner.moves(), short: planner.underReplicatedCount, vacatedNodes: excludedNodes)
         }
     }
 
     /// Assigns the replicas that queues lack to nodes that are down.
     private func reserve() async throws -> Count {
         try await perform(nil) { records in
-            var spread = try await rebalancer(of: records, without: [])
-            return Plan(moves: spread.reservations(), short: spread.underReplicatedCount)
+            var planner = try await rebalancer(of: records, without: [])
+            return Plan(moves: planner.reservations(), short: planner.underReplicatedCount)
         }
     }
 
-    private func rebalancer(of records: [QueueRecord], without left: [NodeID]) async throws -> QueueRebalancer {
+    private func rebalancer(of records: [QueueRecord], without excludedNodes: [NodeID]) async throws -> QueueRebalancer
+    {
         let (nodes, zones) = try await view.read { broker in
-            let members = broker.shard.clusterMembers.filter { !left.contains($0) }
+            let members = broker.shard.clusterMembers.filter { !excludedNodes.contains($0) }
             return (broker.loop?.declarer.eligibleNodes(among: members), broker.topology.zonesByNode)
         }
         guard let nodes, !nodes.live.isEmpty else { throw HTTPError(.badRequest, message: "no other node is up") }
-        let intended = try await view.inSlices(records) { $1.loop?.declarer.targetReplicaCount(of: $0) ?? 0 }
-        let copies = Dictionary(uniqueKeysWithValues: zip(records.map(\.id), intended))
-        return QueueRebalancer(records, over: nodes, zones: zones) { copies[$0.id] ?? 0 }
+        let targetCounts = try await view.mapInTimeSlices(records) { $1.loop?.declarer.targetReplicaCount(of: $0) ?? 0 }
+        let replicaCounts = Dictionary(uniqueKeysWithValues: zip(records.map(\.id), targetCounts))
+        return QueueRebalancer(records, over: nodes, zones: zones) { replicaCounts[$0.id] ?? 0 }
     }
 
     /// Refuses to remove a node that is not online if one of its queues has no quorum.
@@ -288,19 +294,19 @@ struct Membership {
         }
         for name in names {
             let (node, topology) = try await view.read { (try Membership.node(named: name, $0), $0.topology) }
-            let stuck = try await view.inSlices(topology.groups) { queue, broker -> String? in
+            let queuesWithoutQuorum = try await view.mapInTimeSlices(topology.groups) { queue, broker -> String? in
                 let voters = topology.voters(among: queue.holders)
                 guard !queue.isTransient, voters.contains(node), !broker.isOnline(node, for: queue),
                     !broker.hasQuorum(queue)
                 else { return nil }
                 return TopologyResource.queue(queue.name, vhost: queue.vhost).description
             }.compactMap { (name: String?) in name }
-            guard !stuck.isEmpty else { continue }
+            guard !queuesWithoutQuorum.isEmpty else { continue }
             throw HTTPError(
                 .conflict,
                 message:
-                    "without node '\(name)', there is no quorum to move \(stuck.prefix(10).joined(separator: ", "))"
-                    + (stuck.count > 10 ? " and \(stuck.count - 10) more" : "")
+                    "without node '\(name)', there is no quorum to move \(queuesWithoutQuorum.prefix(10).joined(separator: ", "))"
+                    + (queuesWithoutQuorum.count > 10 ? " and \(queuesWithoutQuorum.count - 10) more" : "")
                     + ": start their nodes with their data, use 'warren recover --lost', or delete those queues")
         }
     }
@@ -354,7 +360,7 @@ struct Membership {
                 else { return nil }
                 return QueueRebalancer.Move(of: queue, to: members, preferredLeader: leader)
             }
-            return Plan(moves: moves, vacated: [node])
+            return Plan(moves: moves, vacatedNodes: [node])
         }
     }
 }

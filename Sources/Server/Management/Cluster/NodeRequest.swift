@@ -29,7 +29,7 @@ private struct NamedRequest<Request: NodeRequest>: Codable {
 private struct RequestName: Decodable {
     var name: String
 
-    private static let known: [any NodeRequest.Type] = [
+    private static let allTypes: [any NodeRequest.Type] = [
         ParkedMessagesRequest.self, QueueRanksRequest.self, SettingsRequest.self,
         ConnectionsRequest.self, ChannelsRequest.self, ConsumersRequest.self, CloseConnectionRequest.self,
         NodeStatsRequest.self, QueuesRequest.self, EventsRequest.self, MembersRequest.self, TotalsRequest.self,
@@ -42,7 +42,7 @@ private struct RequestName: Decodable {
     ]
 
     /// The request type with this name; nil if this release does not know it.
-    var type: (any NodeRequest.Type)? { RequestName.known.first { $0.name == name } }
+    var type: (any NodeRequest.Type)? { RequestName.allTypes.first { $0.name == name } }
 }
 
 extension NodeRequest {
@@ -50,9 +50,9 @@ extension NodeRequest {
 
     /// Decodes a request of this type and returns the encoded answer.
     fileprivate static func answer(_ text: Data, _ view: NodeView) async throws -> Data {
-        let asked = try JSONDecoder().decode(NamedRequest<Self>.self, from: text)
-        func answer() async throws -> Data { try JSONEncoder().encode(try await asked.question.answer(view)) }
-        guard asked.question.visitsManyQueues else { return try await answer() }
+        let decoded = try JSONDecoder().decode(NamedRequest<Self>.self, from: text)
+        func answer() async throws -> Data { try JSONEncoder().encode(try await decoded.question.answer(view)) }
+        guard decoded.question.visitsManyQueues else { return try await answer() }
         return try await view.scan(in: view.lanes.peers, answer)
     }
 }
@@ -80,16 +80,16 @@ extension NodeView {
     }
 
     /// The answers of all reachable nodes that have not just started. This node's answer comes first.
-    func askAll<Request: NodeRequest>(
+    func askAllNodes<Request: NodeRequest>(
         _ request: Request, within timeout: Interval = NodeView.peerTimeout
     ) async throws -> [Request.Answer] {
-        let others = try await read { broker in
+        let peerNodes = try await read { broker in
             broker.topology.nodes.map(\.id).filter {
                 $0 != broker.nodeID && broker.isUp($0) && !broker.shard.states.hasJustStarted($0)
             }
         }
         return try await withThrowingTaskGroup(of: (Int, Request.Answer?).self) { group in
-            for (index, node) in others.enumerated() {
+            for (index, node) in peerNodes.enumerated() {
                 group.addTask { (index + 1, try await ask(node, request, within: timeout)) }
             }
             var answers: [(Int, Request.Answer)] = [(0, try await request.answer(self))]

@@ -29,25 +29,28 @@ struct RemovalCheck {
     ///
     /// - Throws: 409 for a removal that could lose records and is not forced.
     func check(_ removals: [Removal]) async throws -> [Removal] {
-        let streams = try await view.inSlices(removals.filter { !$0.leaving.isEmpty }) { removal, broker in
+        let streams = try await view.mapInTimeSlices(removals.filter { !$0.leaving.isEmpty }) { removal, broker in
             StreamSettings(of: removal.record, in: broker.topology).role == .formerHistory ? nil : removal
         }.compactMap { (removal: Removal?) in removal }
         let holdings = try await view.streamHoldings(of: streams.map(\.record.group))
-        var forced: [Removal] = []
+        var forcedRemovals: [Removal] = []
         for removal in streams {
             let parts = holdings[removal.record.group] ?? []
-            let staying = parts.filter { removal.members.contains(NodeID($0.node)) }
-            let isSilent = !removal.leaving.allSatisfy { node in parts.contains { $0.node == node.rawValue } }
-            let endangered = isSilent ? staying.lost : staying.lost.subtracting(parts.lost)
-            guard !endangered.isEmpty else { continue }
-            guard isForced else { throw try await refusal(of: removal, endangered) }
+            let remainingHoldings = parts.filter { removal.members.contains(NodeID($0.node)) }
+            let isLeavingMemberSilent = !removal.leaving.allSatisfy { node in
+                parts.contains { $0.node == node.rawValue }
+            }
+            let offsetsAtRisk =
+                isLeavingMemberSilent ? remainingHoldings.lost : remainingHoldings.lost.subtracting(parts.lost)
+            guard !offsetsAtRisk.isEmpty else { continue }
+            guard isForced else { throw try await refusal(of: removal, offsetsAtRisk) }
             // A group that needs its leaving members for a quorum would never serve again without them.
-            let hasMajority = staying.allSatisfy { part in
+            let hasMajority = remainingHoldings.allSatisfy { part in
                 part.voters.count { removal.members.contains(NodeID($0)) } > part.voters.count / 2
             }
-            if isSilent && hasMajority { forced.append(removal) }
+            if isLeavingMemberSilent && hasMajority { forcedRemovals.append(removal) }
         }
-        return forced
+        return forcedRemovals
     }
 
     private func refusal(of removal: Removal, _ offsets: OffsetRanges) async throws -> HTTPError {

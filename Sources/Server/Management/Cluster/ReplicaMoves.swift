@@ -9,7 +9,7 @@ import Topology
 
 /// `/api/warren/moves`: the changes of replicas that have not finished, for all queues or for `vhost` and `name`.
 struct ReplicaMoves {
-    private static let namedQueues = 10
+    private static let maxListedQueues = 10
 
     let view: NodeView
 
@@ -41,17 +41,17 @@ struct ReplicaMoves {
     private func answer(for queue: QueueRecord?) async throws -> Answer {
         let topology = try await view.read { $0.topology }
         let pending = (queue.map { [$0] } ?? topology.groups).filter { $0.membership?.isSettled == false }
-        let moves = try await view.inSlices(pending) { queue, broker in
-            Move(name: queue.name, vhost: queue.vhost, blocked: ReplicaMoves.obstacle(to: queue, broker))
+        let moves = try await view.mapInTimeSlices(pending) { queue, broker in
+            Move(name: queue.name, vhost: queue.vhost, blocked: ReplicaMoves.blockingReason(to: queue, broker))
         }
         let (blocked, running) = (moves.filter { $0.blocked != nil }, moves.filter { $0.blocked == nil })
-        let copying = running.isEmpty ? [] : try await view.askAll(CopyingRequest(group: queue?.id))
+        let copying = running.isEmpty ? [] : try await view.askAllNodes(CopyingRequest(group: queue?.id))
         return Answer(
             count: moves.count, blocked_count: blocked.count,
-            queues: Array((running + blocked).prefix(ReplicaMoves.namedQueues)), copying: copying.contains(true))
+            queues: Array((running + blocked).prefix(ReplicaMoves.maxListedQueues)), copying: copying.contains(true))
     }
 
-    private static func obstacle(to queue: QueueRecord, _ broker: NodeBroker) -> String? {
+    private static func blockingReason(to queue: QueueRecord, _ broker: NodeBroker) -> String? {
         for replica in queue.replicas where replica.isJoining && !replica.isLeaving {
             let name = Nodes.name(of: replica.node, in: broker.topology)
             if !broker.isUp(replica.node) { return "\(name) is down: start it, or remove that member" }

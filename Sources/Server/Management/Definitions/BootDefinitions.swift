@@ -21,7 +21,7 @@ package struct BootDefinitions: Sendable {
     /// - Throws: an error that names the first file that cannot be read or is not a JSON object.
     package init(_ path: String) throws(ConfigurationError) {
         self.path = path
-        var sum = "0"
+        var combinedChecksum = "0"
         var documents: [ImportedDefinitions] = []
         for file in try BootDefinitions.files(path) {
             let content = try BootDefinitions.read(file)
@@ -30,10 +30,12 @@ package struct BootDefinitions: Sendable {
             } catch {
                 throw BootDefinitions.failure(file, error)
             }
-            sum = Array(sum.utf8 + content).withUnsafeBytes { "\($0.count)-\(CRC32C.checksum($0))" }
+            combinedChecksum = Array(combinedChecksum.utf8 + content).withUnsafeBytes {
+                "\($0.count)-\(CRC32C.checksum($0))"
+            }
         }
         definitions = ImportedDefinitions(documents)
-        file = DefinitionsRecord.File(path: path, checksum: sum)
+        file = DefinitionsRecord.File(path: path, checksum: combinedChecksum)
     }
 
     private static func read(_ file: String) throws(ConfigurationError) -> Data {
@@ -94,7 +96,7 @@ package struct BootDefinitions: Sendable {
                         try await load(importer, skipsKnown: skipsKnown, logger)
                     } else if try await verdict(view) == .known {
                         // Another node imported the file. Record this node's checksum, to detect later changes.
-                        try await change(view) { [file] in $0.changes(noting: file, isNewest: false) }
+                        try await updateImportRecord(view) { [file] in $0.changes(noting: file, isNewest: false) }
                     }
                     return try await view.read { $0.awaitsDefinitions = false }
                 }
@@ -102,9 +104,9 @@ package struct BootDefinitions: Sendable {
                 logger.warning("retrying to load definitions, because the cluster's metadata had no leader")
             } catch is NodeView.Timeout {
                 logger.warning("retrying to load definitions, because the cluster did not respond in time")
-            } catch let refused as DefinitionsRefused {
+            } catch let rejection as DefinitionsRefused {
                 throw ConfigurationError(
-                    "load_definitions = \(path): \(refused). Set definitions.skip_unsupported = true to load the rest"
+                    "load_definitions = \(path): \(rejection). Set definitions.skip_unsupported = true to load the rest"
                 )
             } catch {
                 throw BootDefinitions.failure(path, error)
@@ -115,22 +117,22 @@ package struct BootDefinitions: Sendable {
 
     private func load(_ importer: DefinitionsImport, skipsKnown: Bool, _ logger: Logger) async throws {
         let view = importer.view
-        let found = try await verdict(view)
-        switch skipsKnown ? found : .new {
+        let importStatus = try await verdict(view)
+        switch skipsKnown ? importStatus : .new {
         case .known:
-            try await change(view) { [file] in $0.changes(noting: file, isNewest: false) }
+            try await updateImportRecord(view) { [file] in $0.changes(noting: file, isNewest: false) }
             logger.info("definitions are unchanged", metadata: ["path": "\(path)"])
         case .unclear:
-            try await change(view) { [file] in $0.changes(noting: file, isNewest: true) }
+            try await updateImportRecord(view) { [file] in $0.changes(noting: file, isNewest: true) }
             logger.warning(
                 """
                 definitions were not loaded: the cluster already has some of these objects, and there is no record of \
                 whether they were changed since. To load them, start with definitions.skip_if_unchanged = false
                 """, metadata: ["path": "\(path)"])
         case .new:
-            try await change(view) { [file] in $0.changes(beginning: file) }
+            try await updateImportRecord(view) { [file] in $0.changes(beginning: file) }
             let report = try await importer.run(definitions)
-            try await change(view) { [file] in $0.changes(noting: file, isNewest: true) }
+            try await updateImportRecord(view) { [file] in $0.changes(noting: file, isNewest: true) }
             for line in report.kept { logger.warning("\(line)", metadata: ["path": "\(path)"]) }
             for line in report.skipped {
                 logger.warning("definitions: skipped: \(line)", metadata: ["path": "\(path)"])
@@ -150,7 +152,7 @@ package struct BootDefinitions: Sendable {
     }
 
     /// Updates the metadata's record of imported files, which later starts consult.
-    private func change(
+    private func updateImportRecord(
         _ view: NodeView, _ changes: @escaping @Sendable (DefinitionsRecord) -> [TopologyCommand]
     ) async throws {
         let commands = try await view.read { changes(DefinitionsRecord(of: $0.nodeID, in: $0.topology)) }

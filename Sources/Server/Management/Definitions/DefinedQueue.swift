@@ -26,7 +26,7 @@ extension DefinedQueue {
             try loop.declarer.declaration(
                 QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: vhost,
                 type: durable && !autoDelete ? type : nil, hasClassicDefaults: hasClassicDefaults,
-                isAnywhere: arguments["x-queue-leader-locator"]?.text != "client-local", user: user)
+                ignoresLocalNode: arguments["x-queue-leader-locator"]?.text != "client-local", user: user)
         }
         let originalRefusal: Refusal
         do {
@@ -36,18 +36,20 @@ extension DefinedQueue {
         }
         // Checking arguments one by one is quadratic, so their number is bounded.
         let limit = 100
-        var accepted = FieldTable(arguments.fields.filter { $0.name == "x-queue-type" })
-        guard arguments.fields.count <= limit, var declaration = try? declare(accepted) else { throw originalRefusal }
+        var acceptedArguments = FieldTable(arguments.fields.filter { $0.name == "x-queue-type" })
+        guard arguments.fields.count <= limit, var declaration = try? declare(acceptedArguments) else {
+            throw originalRefusal
+        }
         var problems: [Refusal] = []
         for field in arguments.fields where field.name != "x-queue-type" {
             do {
-                declaration = try declare(FieldTable(accepted.fields + [field]))
-                accepted.fields.append(field)
+                declaration = try declare(FieldTable(acceptedArguments.fields + [field]))
+                acceptedArguments.fields.append(field)
             } catch {
                 let converted = FieldTable.Field(field.name, field.value.convertedFromString)
-                if let other = try? declare(FieldTable(accepted.fields + [converted])) {
-                    declaration = other
-                    accepted.fields.append(converted)
+                if let retried = try? declare(FieldTable(acceptedArguments.fields + [converted])) {
+                    declaration = retried
+                    acceptedArguments.fields.append(converted)
                 } else {
                     problems.append(error)
                 }
@@ -58,7 +60,8 @@ extension DefinedQueue {
 
     /// Assigns leaders round-robin unless `x-queue-leader-locator` is set, because an import has no client to be near.
     /// This applies only to queues with a replica on all `nodes`. Other queues already have balanced leaders.
-    func lead(_ declaration: QueueDeclaration, nodes: Int, by isUp: (NodeID) -> Bool, _ number: Int) -> QueueDeclaration
+    func assigningLeader(_ declaration: QueueDeclaration, nodes: Int, by isUp: (NodeID) -> Bool, _ number: Int)
+        -> QueueDeclaration
     {
         guard arguments["x-queue-leader-locator"] == nil, case .quorum(let members, _) = declaration.placement else {
             return declaration

@@ -44,9 +44,9 @@ struct Definitions {
 
     /// Renders an export, keeping `2.0` distinct from `2`. `?download=NAME` makes a browser save it as a file.
     private func answer(_ document: JSON, _ request: Request, _ context: ManagementContext) throws -> Response {
-        let isWhole = try ListQuery(request).isPlain
+        let isUnfiltered = try ListQuery(request).isPlain
         var response =
-            isWhole
+            isUnfiltered
             ? Response(
                 status: .ok, headers: [.contentType: "application/json; charset=utf-8"],
                 body: ResponseBody(byteBuffer: ByteBuffer(string: document.description)))
@@ -61,9 +61,10 @@ struct Definitions {
         _ request: Request, _ context: ManagementContext, into vhost: String?
     ) async throws -> ImportedDefinitions {
         let refusal = "definitions must not be larger than"
-        let values = try await view.valueLimit()
+        let maxValues = try await view.valueLimit()
         var content = Data(
-            try await request.bytes(context, upTo: ImportedDefinitions.sizeLimit, valueLimit: values, refusal: refusal))
+            try await request.bytes(
+                context, upTo: ImportedDefinitions.sizeLimit, valueLimit: maxValues, refusal: refusal))
         if let type = request.headers[.contentType], let form = MultipartForm(contentType: type) {
             guard let file = form.field("file", in: content) else {
                 throw HTTPError(.badRequest, message: "the form has no field 'file'")
@@ -71,7 +72,7 @@ struct Definitions {
             content = file
         }
         return try ImportedDefinitions(
-            content, into: vhost, by: context.principal.name, passwordRule: passwordRule, valueLimit: values)
+            content, into: vhost, by: context.principal.name, passwordRule: passwordRule, valueLimit: maxValues)
     }
 
     private func importDefinitions(_ request: Request, _ context: ManagementContext, into vhost: String?) async throws
@@ -81,18 +82,18 @@ struct Definitions {
         try principal.checkAdministrator()
         if let vhost { _ = try await view.read { try VirtualHosts.find(vhost, principal, $0) } }
         let definitions = try await read(request, context, into: vhost)
-        let skips = request.uri.queryParameters.get(Queries.skipping)
+        let skipParameter = request.uri.queryParameters.get(Queries.skipUnsupported)
         let report: DefinitionsReport
         do {
-            report = try await DefinitionsImport(view: view, skipsUnsupported: skips == "true").run(definitions)
+            report = try await DefinitionsImport(view: view, skipsUnsupported: skipParameter == "true").run(definitions)
         } catch let refused as DefinitionsRefused {
             // Suggest skipping only for several errors. A client that sent the parameter may be the CLI, not a URL.
-            let option = skips == nil ? "?\(Queries.skipping)=true" : Queries.skipping
+            let option = skipParameter == nil ? "?\(Queries.skipUnsupported)=true" : Queries.skipUnsupported
             let advice = refused.refusals.count > 1 ? ". Use \(option) to import everything else" : ""
             throw HTTPError(.badRequest, message: "\(refused)\(advice)")
         }
         // RabbitMQ's tools expect no body. A client that sends the parameter knows Warren's API and gets the report.
-        guard skips != nil else { return .changed(isNew: false, warnings: report.kept, context) }
+        guard skipParameter != nil else { return .changed(isNew: false, warnings: report.kept, context) }
         context.log(warnings: report.kept)
         return try context.responseEncoder.encode(report, from: request, context: context)
     }

@@ -8,32 +8,32 @@ package enum DefinitionsDocument {
     /// Exports the whole cluster in name order, so that equal metadata gives equal documents.
     package static func cluster(_ topology: Topology, name: String) -> JSON {
         let hosts = topology.virtualHosts
-        let kept = KeptDefinitions(in: topology)
+        let keptDefinitions = KeptDefinitions(in: topology)
         let listing = ParameterListing(topology)
-        func inAll(_ items: (String) -> [JSON]) -> JSON { .array(hosts.flatMap { items($0.name) }) }
+        func fromAllVirtualHosts(_ items: (String) -> [JSON]) -> JSON { .array(hosts.flatMap { items($0.name) }) }
         return document(
-            format: "cluster", of: "cluster '\(name)'", others: kept.members,
+            format: "cluster", of: "cluster '\(name)'", others: keptDefinitions.members,
             [
                 "original_cluster_name": .string(name),
                 "users": .array(topology.users.map { user($0, topology) }),
-                "vhosts": .array(hosts.map { host($0, topology, kept) }),
+                "vhosts": .array(hosts.map { host($0, topology, keptDefinitions) }),
                 "permissions": .array(topology.permissions.map { permission($0) }),
                 "topic_permissions": .array(topology.topicPermissions.map { topicPermission($0) }),
-                "parameters": inAll { parameters($0, listing) },
+                "parameters": fromAllVirtualHosts { parameters($0, listing) },
                 "global_parameters": .array(
                     topology.parameters.filter { !isInternal($0.name) }.map {
                         ["name": .string($0.name), "value": JSON($0.value)]
                     }),
-                "policies": inAll { policies($0, topology) },
-                "queues": inAll { queues($0, topology) },
-                "exchanges": inAll { exchanges($0, topology) },
-                "bindings": inAll { bindings($0, topology) },
+                "policies": fromAllVirtualHosts { policies($0, topology) },
+                "queues": fromAllVirtualHosts { queues($0, topology) },
+                "exchanges": fromAllVirtualHosts { exchanges($0, topology) },
+                "bindings": fromAllVirtualHosts { bindings($0, topology) },
             ])
     }
 
     /// Exports one virtual host. The items omit `vhost`, so that they can be imported into another one.
     package static func virtualHost(_ record: VirtualHostRecord, _ topology: Topology) -> JSON {
-        func bare(_ items: [JSON]) -> JSON {
+        func withoutVhost(_ items: [JSON]) -> JSON {
             .array(
                 items.map { item in
                     guard case .object(var members) = item else { return item }
@@ -41,18 +41,18 @@ package enum DefinitionsDocument {
                     return .object(members)
                 })
         }
-        let kept = KeptDefinitions(in: topology)
+        let keptDefinitions = KeptDefinitions(in: topology)
         var members: [String: JSON] = [
             "original_vhost_name": .string(record.name),
-            "parameters": bare(parameters(record.name, ParameterListing(topology))),
-            "policies": bare(policies(record.name, topology)),
-            "queues": bare(queues(record.name, topology)),
-            "exchanges": bare(exchanges(record.name, topology)),
-            "bindings": bare(bindings(record.name, topology)),
+            "parameters": withoutVhost(parameters(record.name, ParameterListing(topology))),
+            "policies": withoutVhost(policies(record.name, topology)),
+            "queues": withoutVhost(queues(record.name, topology)),
+            "exchanges": withoutVhost(exchanges(record.name, topology)),
+            "bindings": withoutVhost(bindings(record.name, topology)),
         ]
-        if case .object(var own) = host(record, topology, kept) {
-            own["name"] = nil
-            members.merge(own) { first, _ in first }
+        if case .object(var baseFields) = host(record, topology, keptDefinitions) {
+            baseFields["name"] = nil
+            members.merge(baseFields) { first, _ in first }
         }
         return document(format: "single_virtual_host", of: "virtual host '\(record.name)'", members)
     }
@@ -68,17 +68,17 @@ package enum DefinitionsDocument {
     ]
 
     private static func document(
-        format: String, of what: String, others: [String: JSON] = [:], _ members: [String: JSON]
+        format: String, of subject: String, others: [String: JSON] = [:], _ members: [String: JSON]
     ) -> JSON {
-        let own: [String: JSON] = [
+        let baseFields: [String: JSON] = [
             "rabbit_version": .string(Overview.rabbitMQVersion),
             "rabbitmq_version": .string(Overview.rabbitMQVersion),
             "product_name": "Warren",
             "product_version": .string(Release.version),
             "rabbitmq_definition_format": .string(format),
-            "explanation": .string("Definitions of \(what)"),
+            "explanation": .string("Definitions of \(subject)"),
         ]
-        return .object(own.merging(members) { first, _ in first }.merging(others) { first, _ in first })
+        return .object(baseFields.merging(members) { first, _ in first }.merging(others) { first, _ in first })
     }
 
     // MARK: Items
@@ -92,11 +92,13 @@ package enum DefinitionsDocument {
         ]
     }
 
-    private static func host(_ record: VirtualHostRecord, _ topology: Topology, _ kept: KeptDefinitions) -> JSON {
+    private static func host(_ record: VirtualHostRecord, _ topology: Topology, _ keptDefinitions: KeptDefinitions)
+        -> JSON
+    {
         var members: [String: JSON] = ["description": .string(record.text), "tags": []]
         // A virtual host without a default queue type uses the one in the node's configuration.
         if !record.defaultQueueType.isEmpty { members["default_queue_type"] = .string(record.defaultQueueType) }
-        members.merge(kept.members(of: record.name)) { _, kept in kept }
+        members.merge(keptDefinitions.members(of: record.name)) { _, keptDefinitions in keptDefinitions }
         members["metadata"] = .object(members)
         members["name"] = .string(record.name)
         members["limits"] = JSON(topology.limits(of: .virtualHost(record.name)))

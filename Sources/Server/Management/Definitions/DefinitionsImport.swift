@@ -43,9 +43,9 @@ struct DefinitionsImport {
         var batches: [[DefinitionStep]] = []
         var refusals: [DefinitionsRefusal]
         /// Items that fail only because they depend on a rejected item.
-        var consequences: [DefinitionsRefusal] = []
+        var dependentRefusals: [DefinitionsRefusal] = []
 
-        var skipped: [String] { (refusals + consequences).map(\.description) }
+        var skipped: [String] { (refusals + dependentRefusals).map(\.description) }
     }
 
     private func simulate(_ definitions: ImportedDefinitions) async throws -> DryRun {
@@ -55,29 +55,29 @@ struct DefinitionsImport {
         var dryRun = DryRun(refusals: definitions.refusals)
         var changes: [Change] = []
         for (number, steps) in batches.enumerated() {
-            let found = try await view.read { broker in
+            let batchResult = try await view.read { broker in
                 var refusals: [DefinitionsRefusal] = []
                 let changes = DefinitionsImport.changes(for: steps, in: number, broker, &refusals)
                 return (changes, refusals)
             }
-            changes += found.0
-            dryRun.refusals += found.1
+            changes += batchResult.0
+            dryRun.refusals += batchResult.1
         }
         let topology = try await view.read { $0.topology }
         dryRun.batches = batches.map { _ in [] }
-        var missing = Set(dryRun.refusals.map(\.item))
+        var outstanding = Set(dryRun.refusals.map(\.item))
         for (change, outcome) in zip(changes, topology.dryRun(changes.map(\.command))) {
             do {
                 try outcome.checkImported()
                 dryRun.batches[change.batch].append(change.step)
             } catch {
                 let refusal = DefinitionsRefusal(change.step.item, error)
-                if case .notFound(let resource) = outcome, missing.contains("\(resource)") {
-                    dryRun.consequences.append(refusal)
+                if case .notFound(let resource) = outcome, outstanding.contains("\(resource)") {
+                    dryRun.dependentRefusals.append(refusal)
                 } else {
                     dryRun.refusals.append(refusal)
                 }
-                missing.insert(refusal.item)
+                outstanding.insert(refusal.item)
             }
         }
         return dryRun
@@ -108,16 +108,16 @@ struct DefinitionsImport {
     }
 
     private func apply(_ steps: [DefinitionStep]) async throws {
-        try await view.ask(within: NodeView.changeLimit) {
+        try await view.ask(within: NodeView.changeTimeoutAmount) {
             (broker, done: @escaping (Result<Void, any Error>) -> Void) in
             // The dry run has already reported these refusals.
             var refusals: [DefinitionsRefusal] = []
             let changes = DefinitionsImport.changes(for: steps, broker, &refusals)
             guard !changes.isEmpty else { return done(.success(())) }
-            var missing = changes.count
+            var outstanding = changes.count
             for change in changes {
                 broker.propose(change.command) { result in
-                    missing -= 1
+                    outstanding -= 1
                     do {
                         let outcome = try result.get()
                         do {
@@ -126,7 +126,7 @@ struct DefinitionsImport {
                             let refusal = DefinitionsRefusal(change.step.item, error)
                             throw HTTPError(error.status, message: refusal.description)
                         }
-                        if missing == 0 { done(.success(())) }
+                        if outstanding == 0 { done(.success(())) }
                     } catch {
                         // Only the first error reaches the caller.
                         done(.failure(error))
@@ -148,7 +148,7 @@ extension DefinitionStep {
     ) throws -> TopologyCommand? {
         switch change {
         case .put(.putUser(let user)): return Users.put(user, on: broker)
-        case .put(let fixed): return fixed
+        case .put(let plainCommand): return plainCommand
         case .user(var user):
             user.passwordHash = broker.topology.user(user.name)?.passwordHash
             return Users.put(user, on: broker)
@@ -161,7 +161,7 @@ extension DefinitionStep {
             let (declaration, problems) = try queue.declaration(loop)
             refusals += problems.map { DefinitionsRefusal(item, $0) }
             return .declareQueue(
-                queue.lead(declaration, nodes: broker.clusterMembers.count, by: { broker.isUp($0) }, number))
+                queue.assigningLeader(declaration, nodes: broker.clusterMembers.count, by: { broker.isUp($0) }, number))
         }
     }
 }

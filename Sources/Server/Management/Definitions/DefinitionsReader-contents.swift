@@ -10,7 +10,7 @@ extension DefinitionsReader {
     // MARK: Policies and parameters
 
     /// RabbitMQ 3's policy keys for mirrored queues. They can be dropped, because Warren replicates queues anyway.
-    private static let mirroring: Set<String> = [
+    private static let mirroringKeys: Set<String> = [
         "ha-mode", "ha-params", "ha-sync-mode", "ha-sync-batch-size", "ha-promote-on-shutdown",
         "ha-promote-on-failure", "queue-master-locator",
     ]
@@ -20,14 +20,15 @@ extension DefinitionsReader {
         let target = Policies.PolicyPath(kind: kind, vhost: vhost, name: try item.text(of: "name"))
         var record = try PolicyRecord(target, item)
         func isValid(_ name: String, _ value: TopologyValue) -> Bool {
-            var single = record
-            single.definition = TopologyArguments([(name, value)])
-            return single.problemAllowingEmpty == nil
+            var singleKeyPolicy = record
+            singleKeyPolicy.definition = TopologyArguments([(name, value)])
+            return singleKeyPolicy.problemAllowingEmpty == nil
         }
-        let unchecked = record.unvalidatedSettings
+        let unvalidatedKeys = record.unvalidatedSettings
         var settings: [(name: String, value: TopologyValue)] = []
-        for field in record.definition.fields where !DefinitionsReader.mirroring.contains(field.name) {
-            if !unchecked.contains(field.name), !isValid(field.name, field.value), case .string(let text) = field.value,
+        for field in record.definition.fields where !DefinitionsReader.mirroringKeys.contains(field.name) {
+            if !unvalidatedKeys.contains(field.name), !isValid(field.name, field.value),
+                case .string(let text) = field.value,
                 let number = Int64(text), isValid(field.name, .int(number))
             {
                 settings.append((field.name, .int(number)))
@@ -35,21 +36,23 @@ extension DefinitionsReader {
                 settings.append((field.name, field.value))
             }
         }
-        record.definition = TopologyArguments(settings.filter { !unchecked.contains($0.name) })
+        record.definition = TopologyArguments(settings.filter { !unvalidatedKeys.contains($0.name) })
         if let problem = record.problemAllowingEmpty {
             record.definition = TopologyArguments(
-                settings.filter { !unchecked.contains($0.name) && isValid($0.name, $0.value) })
+                settings.filter { !unvalidatedKeys.contains($0.name) && isValid($0.name, $0.value) })
             guard record.problemAllowingEmpty == nil else { throw Refusals.validationFailed(problem) }
             refuse(Refusals.validationFailed(problem))
         }
-        let effective = record.definition.fields.map { ($0.name, $0.value) }
-        record.definition = TopologyArguments(effective + settings.filter { unchecked.contains($0.name) })
+        let effectiveSettings = record.definition.fields.map { ($0.name, $0.value) }
+        record.definition = TopologyArguments(effectiveSettings + settings.filter { unvalidatedKeys.contains($0.name) })
         for warning in record.warnings { warn(warning) }
         return [.put(.putPolicy(record))]
     }
 
     /// Internal parameter components that some RabbitMQ versions leak into exports.
-    private static let internals: Set<String> = ["exchange-delete-in-progress", "imported_definition_hash_value"]
+    private static let internalComponents: Set<String> = [
+        "exchange-delete-in-progress", "imported_definition_hash_value",
+    ]
 
     mutating func parameter(_ item: JSON) throws -> [Change] {
         let component = try item.text(of: "component")
@@ -60,13 +63,13 @@ extension DefinitionsReader {
             try readLink(LinkName(component: component, vhost: vhost, name: name), item)
             return []
         }
-        guard let known = Parameters.Component(rawValue: component) else {
-            guard !DefinitionsReader.internals.contains(component) else { return [] }
+        guard let knownComponent = Parameters.Component(rawValue: component) else {
+            guard !DefinitionsReader.internalComponents.contains(component) else { return [] }
             warnNoEffect("the component \(component)")
             let parameter = ParameterView(vhost: vhost, component: component, name: name, value: value)
             return [.put(KeptDefinitions.parameter(parameter))]
         }
-        switch known {
+        switch knownComponent {
         case .operatorPolicy:
             guard case .object(var members) = value else {
                 throw Refusals.validationFailed("the value is not a policy")
@@ -89,7 +92,8 @@ extension DefinitionsReader {
         if let problem { warn("has no effect in Warren: \(problem)") }
         links.append(
             ImportedLink(
-                item: title, id: id, value: value, isValid: problem == nil, isPaused: item["paused"] == true, user: user
+                item: itemName, id: id, value: value, isValid: problem == nil, isPaused: item["paused"] == true,
+                user: user
             ))
     }
 
@@ -98,9 +102,9 @@ extension DefinitionsReader {
     func exchange(_ item: JSON) throws -> [Change] {
         let name = try item.text(of: "name")
         guard !ExchangeRecord.isReserved(name) else { return [] }
-        let word = try item.text(of: "type")
-        guard let type = ExchangeType(rawValue: word) else {
-            throw HTTPError(.badRequest, message: "unknown exchange type '\(word)'")
+        let typeName = try item.text(of: "type")
+        guard let type = ExchangeType(rawValue: typeName) else {
+            throw HTTPError(.badRequest, message: "unknown exchange type '\(typeName)'")
         }
         let record = ExchangeRecord(
             vhost: try host(item), name: name, type: type, durable: try item.flag("durable") ?? true,

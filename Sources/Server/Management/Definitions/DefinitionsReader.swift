@@ -21,7 +21,7 @@ struct DefinitionsReader {
 
     private var document: [String: JSON]
     /// The display name of the current item, for error messages.
-    private(set) var title = ""
+    private(set) var itemName = ""
     /// Limits are deferred until their user or virtual host has been created.
     private var limits: [DefinitionStep] = []
 
@@ -48,10 +48,10 @@ struct DefinitionsReader {
             stages.append(
                 limits + read(.permissions) { [.put(try $0.permission($1))] }
                     + read(.topicPermissions) { [.put(try $0.topicPermission($1))] }
-                    + read(.globalParameters) { try $0.globalParameter($1) } + members())
+                    + read(.globalParameters) { try $0.globalParameter($1) } + unknownTopLevelFieldSteps())
             limits = []
         } else if let vhost {
-            stages.append(describe(vhost))
+            stages.append(readVirtualHostSettings(vhost))
         }
         stages.append(
             read(.exchanges) { try $0.exchange($1) } + read(.policies) { try $0.policy(.user, $1, try $0.host($1)) }
@@ -72,17 +72,17 @@ struct DefinitionsReader {
             refusals.append(DefinitionsRefusal("'\(section.rawValue)'", "must be a list"))
             return []
         }
-        return items.enumerated().flatMap { index, given -> [DefinitionStep] in
+        return items.enumerated().flatMap { index, rawItem -> [DefinitionStep] in
             // Only bindings keep 2.0 distinct from 2, because headers exchanges compare types.
-            let (item, others) = section.form(section == .bindings ? given : given.withWholeNumbers)
-            title = section.title(of: item, in: vhost ?? item["vhost"]?.string)
-            if title.contains(" ''") { title += " (number \(index + 1) of \(section.rawValue))" }
+            let (item, extraFields) = section.form(section == .bindings ? rawItem : rawItem.withWholeNumbers)
+            itemName = section.itemName(of: item, in: vhost ?? item["vhost"]?.string)
+            if itemName.contains(" ''") { itemName += " (number \(index + 1) of \(section.rawValue))" }
             do {
-                let steps = try read(&self, item).map { DefinitionStep(title, $0) }
+                let steps = try read(&self, item).map { DefinitionStep(itemName, $0) }
                 if section == .vhosts {
-                    return steps + [try keep(others, item)].compactMap { $0 }
+                    return steps + [try stepKeepingExtraFields(extraFields, item)].compactMap { $0 }
                 }
-                unknownFields.formUnion(others.keys.map { "'\($0)' of \(section.rawValue)" })
+                unknownFields.formUnion(extraFields.keys.map { "'\($0)' of \(section.rawValue)" })
                 return steps
             } catch {
                 refuse(error)
@@ -92,11 +92,11 @@ struct DefinitionsReader {
     }
 
     /// Records an error for the current item.
-    mutating func refuse(_ error: any Error) { refusals.append(DefinitionsRefusal(title, error)) }
+    mutating func refuse(_ error: any Error) { refusals.append(DefinitionsRefusal(itemName, error)) }
 
     mutating func warnNoEffect(_ what: String) { warn("\(what) has no effect in Warren") }
 
-    mutating func warn(_ sentence: String) { kept.append("\(title): \(sentence)") }
+    mutating func warn(_ sentence: String) { kept.append("\(itemName): \(sentence)") }
 
     func host(_ item: JSON) throws -> String {
         if let name = vhost ?? item["vhost"]?.string { return name }
@@ -136,13 +136,13 @@ struct DefinitionsReader {
     }
 
     /// Reads the description and the default queue type from a single virtual host's export.
-    private mutating func describe(_ vhost: String) -> [DefinitionStep] {
-        title = "vhost '\(vhost)'"
+    private mutating func readVirtualHostSettings(_ vhost: String) -> [DefinitionStep] {
+        itemName = "vhost '\(vhost)'"
         let members = ["description", "default_queue_type"]
         let settings = document.filter { members.contains($0.key) && !["", .null].contains($0.value) }
         do {
             _ = try VirtualHostRecord(vhost, definition: .object(settings), nil)
-            return settings.isEmpty ? [] : [DefinitionStep(title, .virtualHost(vhost, .object(settings)))]
+            return settings.isEmpty ? [] : [DefinitionStep(itemName, .virtualHost(vhost, .object(settings)))]
         } catch {
             refuse(error)
             return []
@@ -150,14 +150,15 @@ struct DefinitionsReader {
     }
 
     /// Stores a virtual host's tags and unknown fields for the next export.
-    private mutating func keep(_ others: [String: JSON], _ item: JSON) throws -> DefinitionStep? {
-        var members = others
+    private mutating func stepKeepingExtraFields(_ extraFields: [String: JSON], _ item: JSON) throws -> DefinitionStep?
+    {
+        var members = extraFields
         if case .object(let metadata)? = item["metadata"] { members.merge(metadata) { first, _ in first } }
         for name in ["description", "default_queue_type"] { members[name] = nil }
         guard !members.isEmpty else { return nil }
         members = members.filter { $0.value != [] && $0.value != .null && $0.value != false }
         for name in members.keys.sorted() where name != "tags" { warnNoEffect(name) }
-        return DefinitionStep(title, .put(KeptDefinitions.members(members, of: try item.text(of: "name"))))
+        return DefinitionStep(itemName, .put(KeptDefinitions.members(members, of: try item.text(of: "name"))))
     }
 
     private func permission(_ item: JSON) throws -> TopologyCommand {
@@ -179,7 +180,7 @@ struct DefinitionsReader {
             do {
                 let (limit, number) = try Limits.check(
                     name, value.writtenInteger.map { .integer($0) } ?? value, of: owner)
-                limits.append(DefinitionStep(title, .put(.setLimit(limit, of: owner, number))))
+                limits.append(DefinitionStep(itemName, .put(.setLimit(limit, of: owner, number))))
             } catch {
                 refuse(error)
             }
@@ -197,7 +198,7 @@ struct DefinitionsReader {
     }
 
     /// Stores unknown top-level fields for the next export, unless they are too large.
-    private mutating func members() -> [DefinitionStep] {
+    private mutating func unknownTopLevelFieldSteps() -> [DefinitionStep] {
         let known = DefinitionsDocument.members.union(DefinitionsSection.allCases.map(\.rawValue))
         return document.filter { !known.contains($0.key) }.sorted { $0.key < $1.key }.compactMap { name, value in
             let command = KeptDefinitions.member(name, value)

@@ -34,38 +34,38 @@ package struct DefinitionsRecord: Hashable, Sendable {
     }
 
     /// The maximum number of files recorded per node.
-    private static let limit = 16
-    private static let newestName = "internal_definitions_checksum"
+    private static let maxFilesPerNode = 16
+    private static let newestParameterName = "internal_definitions_checksum"
 
-    private let ownName: String
+    private let localParameterName: String
     /// The checksum of the latest file that any node imported.
-    private let newest: TopologyValue?
+    private let newestChecksum: TopologyValue?
     /// The files that this node started with, one per path, oldest first. An unchanged one is not imported again,
     /// because other nodes may have imported newer files since.
-    private let own: [File]
+    private let localFiles: [File]
 
     package init(of node: NodeID, in topology: Topology) {
-        ownName = "\(DefinitionsRecord.newestName)_\(node.rawValue)"
-        newest = topology.parameter(DefinitionsRecord.newestName)?.value
-        if case .list(let files)? = topology.parameter(ownName)?.value {
-            own = files.compactMap { File($0) }
+        localParameterName = "\(DefinitionsRecord.newestParameterName)_\(node.rawValue)"
+        newestChecksum = topology.parameter(DefinitionsRecord.newestParameterName)?.value
+        if case .list(let files)? = topology.parameter(localParameterName)?.value {
+            localFiles = files.compactMap { File($0) }
         } else {
-            own = []
+            localFiles = []
         }
     }
 
     /// - Parameter isPartlyThere: whether the cluster has any object that the file defines.
     package func verdict(on file: File, isPartlyImported: Bool) -> Verdict {
-        if own.contains(file) || newest == .string(file.checksum) { return .known }
-        return newest == nil && own.isEmpty && isPartlyImported ? .unclear : .new
+        if localFiles.contains(file) || newestChecksum == .string(file.checksum) { return .known }
+        return newestChecksum == nil && localFiles.isEmpty && isPartlyImported ? .unclear : .new
     }
 
     /// The commands that record the start of an import, so that an interrupted import is retried and not skipped.
     package func changes(beginning file: File) -> [TopologyCommand] {
-        guard newest == nil, own.isEmpty else { return [] }
-        var begun = file
-        begun.checksum = ""
-        return changes(noting: begun, isNewest: false)
+        guard newestChecksum == nil, localFiles.isEmpty else { return [] }
+        var unfinishedFile = file
+        unfinishedFile.checksum = ""
+        return changes(noting: unfinishedFile, isNewest: false)
     }
 
     /// The commands that record a file as imported.
@@ -73,12 +73,12 @@ package struct DefinitionsRecord: Hashable, Sendable {
     /// - Parameter isNewest: no node has imported a newer file.
     package func changes(noting file: File, isNewest: Bool) -> [TopologyCommand] {
         var changes: [TopologyCommand] = []
-        if isNewest, newest != .string(file.checksum) {
-            changes.append(.setParameter(name: DefinitionsRecord.newestName, .string(file.checksum)))
+        if isNewest, newestChecksum != .string(file.checksum) {
+            changes.append(.setParameter(name: DefinitionsRecord.newestParameterName, .string(file.checksum)))
         }
-        if !own.contains(file) {
-            let files = (own.filter { $0.path != file.path } + [file]).suffix(DefinitionsRecord.limit)
-            changes.append(.setParameter(name: ownName, .list(files.map(\.text))))
+        if !localFiles.contains(file) {
+            let files = (localFiles.filter { $0.path != file.path } + [file]).suffix(DefinitionsRecord.maxFilesPerNode)
+            changes.append(.setParameter(name: localParameterName, .list(files.map(\.text))))
         }
         return changes
     }

@@ -7,14 +7,14 @@ enum DefinitionsSection: String, CaseIterable {
     case globalParameters = "global_parameters"
 
     /// The expected type of an item's field.
-    private enum Content {
+    private enum FieldType {
         case text, flag, number, other
     }
 
     private static let members = Dictionary(uniqueKeysWithValues: allCases.map { ($0, $0.members) })
 
     /// The fields that any RabbitMQ version writes for this section's items.
-    private var members: [String: Content] {
+    private var members: [String: FieldType] {
         switch self {
         case .users:
             [
@@ -53,27 +53,31 @@ enum DefinitionsSection: String, CaseIterable {
     /// Normalizes an item's field names and types to RabbitMQ's, such as `"Durable": "true"` or `"routing_key": 5`.
     /// Unknown fields are returned in `others`.
     func form(_ item: JSON) -> (item: JSON, others: [String: JSON]) {
-        guard case .object(let given) = item, let known = DefinitionsSection.members[self] else { return (item, [:]) }
+        guard case .object(let rawFields) = item, let knownFields = DefinitionsSection.members[self] else {
+            return (item, [:])
+        }
         var form: [String: JSON] = [:]
         var others: [String: JSON] = [:]
-        for (name, value) in given {
-            if let content = known[name] {
+        for (name, value) in rawFields {
+            if let content = knownFields[name] {
                 form[name] = DefinitionsSection.form(value, content)
             } else {
                 others[name] = value
             }
         }
         for (name, value) in others.sorted(by: { $0.key < $1.key }) {
-            guard let meant = name.spelled(as: known.keys), form[meant] == nil, let content = known[meant] else {
+            guard let canonicalName = name.spelled(as: knownFields.keys), form[canonicalName] == nil,
+                let content = knownFields[canonicalName]
+            else {
                 continue
             }
-            form[meant] = DefinitionsSection.form(value, content)
+            form[canonicalName] = DefinitionsSection.form(value, content)
             others[name] = nil
         }
         return (.object(form), others)
     }
 
-    private static func form(_ value: JSON, _ content: Content) -> JSON {
+    private static func form(_ value: JSON, _ content: FieldType) -> JSON {
         switch (content, value) {
         case (.text, .integer(let number)): .string("\(number)")
         case (.flag, .string(let text)): Bool(text.lowercased()).map { .bool($0) } ?? value
@@ -83,7 +87,7 @@ enum DefinitionsSection: String, CaseIterable {
     }
 
     /// The item's display name, for error messages.
-    func title(of item: JSON, in vhost: String?) -> String {
+    func itemName(of item: JSON, in vhost: String?) -> String {
         func named(_ kind: String, _ member: String = "name") -> String { "\(kind) '\(item[member]?.string ?? "")'" }
         let location = vhost.map { " in vhost '\($0)'" } ?? ""
         return switch self {
@@ -111,9 +115,9 @@ extension JSON {
 extension String {
     /// Finds this string in `names`, ignoring case, underscores, hyphens and spaces.
     func spelled(as names: some Sequence<String>) -> String? {
-        let letters = self.letters
-        return names.first { $0.letters == letters }
+        let normalizedSpelling = self.normalizedSpelling
+        return names.first { $0.normalizedSpelling == normalizedSpelling }
     }
 
-    private var letters: String { lowercased().filter { $0 != "_" && $0 != "-" && $0 != " " } }
+    private var normalizedSpelling: String { lowercased().filter { $0 != "_" && $0 != "-" && $0 != " " } }
 }

@@ -18,8 +18,8 @@ package struct KeptDefinitions: Sendable {
             let name = "\(KeptDefinitions.prefix)\(rawValue)_" + names.map(\.percentEncoded).joined(separator: "/")
             let limit = 255
             guard name.utf8.count > limit else { return name }
-            let sum = "~\(CRC32C.checksum(Bytes(name)))"
-            return name.prefix(limit - sum.utf8.count) + sum
+            let checksumSuffix = "~\(CRC32C.checksum(Bytes(name)))"
+            return name.prefix(limit - checksumSuffix.utf8.count) + checksumSuffix
         }
     }
 
@@ -28,9 +28,9 @@ package struct KeptDefinitions: Sendable {
     private(set) var parameters: [ParameterView] = []
     private(set) var members: [String: JSON] = [:]
     /// The extra fields of each virtual host, by its name.
-    private var hosts: [Bytes: [String: JSON]] = [:]
+    private var extraFieldsByVhost: [Bytes: [String: JSON]] = [:]
     /// The hidden global parameters that belong to a virtual host, and are deleted with it.
-    private var owners: [(name: String, vhost: String)] = []
+    private var parametersOfVhosts: [(name: String, vhost: String)] = []
 
     package init(in topology: Topology) {
         for parameter in topology.parameters where KeptDefinitions.isKept(parameter.name) {
@@ -40,10 +40,10 @@ package struct KeptDefinitions: Sendable {
             switch Kind(rawValue: String(kind)) {
             case .parameter?:
                 parameters.append(ParameterView(stored: value))
-                owners.append((parameter.name, vhost))
+                parametersOfVhosts.append((parameter.name, vhost))
             case .virtualHost?:
-                if case .object(let members)? = value["members"] { hosts[Bytes(vhost)] = members }
-                owners.append((parameter.name, vhost))
+                if case .object(let members)? = value["members"] { extraFieldsByVhost[Bytes(vhost)] = members }
+                parametersOfVhosts.append((parameter.name, vhost))
             case .member?: members[value["name"]?.string ?? ""] = value["value"]
             case nil: continue
             }
@@ -59,13 +59,13 @@ package struct KeptDefinitions: Sendable {
     }
 
     /// A virtual host's imported fields that have no effect, such as its tags.
-    func members(of vhost: String) -> [String: JSON] { hosts[Bytes(vhost)] ?? [:] }
+    func members(of vhost: String) -> [String: JSON] { extraFieldsByVhost[Bytes(vhost)] ?? [:] }
 
     // MARK: Changes
 
     /// The commands that delete a virtual host's kept definitions.
     package func removal(of vhost: String) -> [TopologyCommand] {
-        owners.filter { $0.vhost.hasSameBytes(as: vhost) }.map { .setParameter(name: $0.name, nil) }
+        parametersOfVhosts.filter { $0.vhost.hasSameBytes(as: vhost) }.map { .setParameter(name: $0.name, nil) }
     }
 
     static func parameter(_ parameter: ParameterView) -> TopologyCommand {

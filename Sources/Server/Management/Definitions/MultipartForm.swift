@@ -22,10 +22,11 @@ package struct MultipartForm: Sendable {
             let rest = start.upperBound..<body.endIndex
             guard let end = body.range(of: Data("\r\n--\(boundary)".utf8), in: rest) else { return nil }
             let part = start.upperBound..<end.lowerBound
-            if let blank = body.range(of: Data("\r\n\r\n".utf8), in: part),
-                MultipartForm.isNamed(name, String(decoding: body[part.lowerBound..<blank.lowerBound], as: UTF8.self))
+            if let blankLine = body.range(of: Data("\r\n\r\n".utf8), in: part),
+                MultipartForm.isNamed(
+                    name, String(decoding: body[part.lowerBound..<blankLine.lowerBound], as: UTF8.self))
             {
-                return Data(body[blank.upperBound..<end.lowerBound])
+                return Data(body[blankLine.upperBound..<end.lowerBound])
             }
             delimiter = end
         }

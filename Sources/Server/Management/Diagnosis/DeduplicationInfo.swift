@@ -28,19 +28,20 @@ package struct DeduplicationInfo: Sendable {
     }
 
     var problems: [Finding] {
-        let mistakes = ignored.map { Finding(.deduplicationIgnored, "The queue ignores \($0)") }
-        guard header != nil, keys >= capacity else { return mistakes }
+        let ignoredSettingFindings = ignored.map { Finding(.deduplicationIgnored, "The queue ignores \($0)") }
+        guard header != nil, keys >= capacity else { return ignoredSettingFindings }
         let effect = replaces ? "refuses messages with new keys" : "forgets the oldest keys, and duplicates may pass"
-        return [Finding(.keysFull, "The queue is at cache-size \(Words.number(capacity)), so it \(effect)")] + mistakes
+        return [Finding(.keysFull, "The queue is at cache-size \(Words.number(capacity)), so it \(effect)")]
+            + ignoredSettingFindings
     }
 
     /// Informational findings, which are never the queue's primary finding.
     var notes: [Finding] {
         var notes: [Finding] = []
         if let header {
-            let many = Words.count(keys, "key", "keys")
+            let countText = Words.count(keys, "key", "keys")
             let action = replaces ? "replaces waiting messages" : "discards duplicates"
-            notes.append(Finding(.deduplication, "The queue \(action) by the header '\(header)', and has \(many)"))
+            notes.append(Finding(.deduplication, "The queue \(action) by the header '\(header)', and has \(countText)"))
         }
         let parts = IntendedRemoval.allCases.compactMap { kind in removals[kind].map { kind.describe($0) } }
         if !parts.isEmpty { notes.append(Finding(.removed, "As requested, the queue has " + parts.listed())) }

@@ -9,7 +9,7 @@ import Replication
 
 /// One of a queue's longest or blocked message groups. Other releases depend on the field names.
 package struct MessageGroupInfo: Codable, Sendable {
-    private static let shownLength = 60
+    private static let maxKeyDisplayLength = 60
 
     /// The key as `text(ofKey:)` shows it; nil if it is unknown or the user may not read it.
     package var key: String?
@@ -32,13 +32,13 @@ package struct MessageGroupInfo: Codable, Sendable {
     /// Shortens a key, and replaces the characters that could control a terminal or reorder a sentence.
     package static func text(ofKey key: [UInt8]) -> String {
         let scalars = String(decoding: key, as: UTF8.self).unicodeScalars
-        let shown = scalars.prefix(shownLength).map { scalar -> Unicode.Scalar in
+        let sanitized = scalars.prefix(maxKeyDisplayLength).map { scalar -> Unicode.Scalar in
             switch scalar.properties.generalCategory {
             case .control, .format, .lineSeparator, .paragraphSeparator: "\u{FFFD}"
             default: scalar
             }
         }
-        return String(String.UnicodeScalarView(shown)) + (scalars.count > shownLength ? "…" : "")
+        return String(String.UnicodeScalarView(sanitized)) + (scalars.count > maxKeyDisplayLength ? "…" : "")
     }
 }
 
@@ -46,9 +46,9 @@ package struct MessageGroupInfo: Codable, Sendable {
 struct MessageGroupsRequest: NodeRequest {
     static let name = "message_groups"
     /// The time allowed for reading all keys. It must be well below the requesting node's timeout.
-    private static let readTime = Interval.milliseconds(400)
+    private static let readTimeout = Interval.milliseconds(400)
 
-    struct Found: Codable, Sendable {
+    struct QueueGroups: Codable, Sendable {
         var queue: UInt64
         var groups: [MessageGroupInfo]
     }
@@ -58,16 +58,16 @@ struct MessageGroupsRequest: NodeRequest {
     /// The `group-by` with which to read the keys; nil to leave them out.
     var groupBy: String?
 
-    func answer(_ view: NodeView) async throws -> [Found] {
-        let deadline = Instant.now + MessageGroupsRequest.readTime
+    func answer(_ view: NodeView) async throws -> [QueueGroups] {
+        let deadline = Instant.now + MessageGroupsRequest.readTimeout
         let source = groupBy.flatMap { GroupKeySource($0) }
-        let notable = try await view.inSlices(queues) { queue, broker -> NotableGroups? in
+        let notableByQueue = try await view.mapInTimeSlices(queues) { queue, broker -> NotableGroups? in
             let id = GroupID(queue)
             guard broker.status(of: id)?.leader == broker.nodeID else { return nil }
             return broker.withShard(of: id) { $0.queues.notableGroups(of: id, limit: QueueDiagnosisInput.namedGroups) }
         }
-        var answer: [Found] = []
-        for case (let queue, let lists?) in zip(queues, notable) {
+        var answer: [QueueGroups] = []
+        for case (let queue, let lists?) in zip(queues, notableByQueue) {
             var groups: [MessageGroupInfo] = []
             var seen: Set<UInt32> = []
             for group in lists.parked + lists.blocked + lists.longest where seen.insert(group.id).inserted {
@@ -81,7 +81,7 @@ struct MessageGroupsRequest: NodeRequest {
                 }
                 groups.append(info)
             }
-            answer.append(Found(queue: queue, groups: groups))
+            answer.append(QueueGroups(queue: queue, groups: groups))
         }
         return answer
     }

@@ -14,9 +14,9 @@ struct QueueDiagnoses {
     /// The largest page of the queue list that can be diagnosed in one request.
     static let largestPage = 100
     /// Each request for consumers scans all of a node's consumers. Above this many queues, one request serves them all.
-    private static let separateRequests = 3
+    private static let maxPerQueueRequests = 3
     /// Finding the longest message groups visits all of them. The queue list does so only up to this many per queue.
-    private static let mostListedGroups = 10_000
+    private static let maxGroupsInListing = 10_000
 
     let view: NodeView
 
@@ -51,7 +51,7 @@ struct QueueDiagnoses {
             topology = broker.topology
             node = broker.nodeID
             isInMajority = broker.isInMajority
-            now = Int(broker.commonMilliseconds(at: .now, WallClock()) / 1_000)
+            now = Int(broker.clusterMilliseconds(at: .now, WallClock()) / 1_000)
             blocksAllPublishers = broker.loop?.alarms.reason != nil
             alarms = (broker.loop?.alarms.alarmedNodes ?? []).flatMap { node in
                 (broker.loop?.alarms.resources(of: node)?.alarms.resources ?? []).map {
@@ -59,7 +59,7 @@ struct QueueDiagnoses {
                 }
             }
             for peer in topology.nodes where !broker.isUp(peer.id) {
-                down.updateValue(broker.lastLoss(of: peer.id), forKey: peer.id)
+                down.updateValue(broker.lastContactLoss(of: peer.id), forKey: peer.id)
             }
         }
     }
@@ -69,12 +69,12 @@ struct QueueDiagnoses {
             let record = try await view.queue(context)
             var queue = try await view.describeWithConsumers(record)
             if queue.delivery.groups > 0 || queue.delivery.parkedGroups > 0 {
-                queue.messageGroups = try await namedGroups(of: record, for: context.principal)
+                queue.messageGroups = try await notableMessageGroups(of: record, for: context.principal)
             }
-            let shared = try await view.read { ClusterStatus($0) }
+            let clusterStatus = try await view.read { ClusterStatus($0) }
             let history = await view.metricsHistory.history
-            try await decideLosses(around: [record], [queue], history, for: context.principal)
-            let findings = diagnosisInfo(of: record, queue, shared, history, context.principal).findings.map(
+            try await authorizeRoutingKeys(around: [record], [queue], history, for: context.principal)
+            let findings = diagnosisInfo(of: record, queue, clusterStatus, history, context.principal).findings.map(
                 FindingView.init)
             var answer = findings[0]
             answer.findings = findings
@@ -84,29 +84,33 @@ struct QueueDiagnoses {
 
     /// Adds the most serious finding to each item of a page of the queue list.
     func add(to items: [JSON], for principal: Principal) async throws -> [JSON] {
-        let shared = try await view.read { ClusterStatus($0) }
+        let clusterStatus = try await view.read { ClusterStatus($0) }
         let history = await view.metricsHistory.history
         let found = items.indices.compactMap { index in
-            shared.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
+            clusterStatus.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
                 .map { (index: index, record: $0) }
         }
         let queues = try await withConsumers(try await view.describe(found.map(\.record)))
-        try await decideLosses(around: found.map(\.record), queues, history, for: principal)
-        let grouped = zip(found, queues).filter { (1...QueueDiagnoses.mostListedGroups).contains($1.delivery.groups) }
-        let request = MessageGroupsRequest(queues: grouped.map { $0.0.record.group.rawValue })
-        let groups = grouped.isEmpty ? [] : try await view.askAll(request).flatMap { $0 }
+        try await authorizeRoutingKeys(around: found.map(\.record), queues, history, for: principal)
+        let groupedQueues = zip(found, queues).filter {
+            (1...QueueDiagnoses.maxGroupsInListing).contains($1.delivery.groups)
+        }
+        let request = MessageGroupsRequest(queues: groupedQueues.map { $0.0.record.group.rawValue })
+        let groups = groupedQueues.isEmpty ? [] : try await view.askAllNodes(request).flatMap { $0 }
         var items = items
         for case (let (index, record), var queue) in zip(found, queues) {
             queue.messageGroups = groups.first { $0.queue == record.group.rawValue }?.groups ?? []
-            let finding = diagnosisInfo(of: record, queue, shared, history, principal).findings[0]
+            let finding = diagnosisInfo(of: record, queue, clusterStatus, history, principal).findings[0]
             items[index] = items[index].setting("diagnosis", to: try JSON(of: FindingView(finding)))
         }
         return items
     }
 
     /// The longest and the blocked groups. Their keys are message content, and need the read permission on the queue.
-    private func namedGroups(of queue: QueueRecord, for principal: Principal) async throws -> [MessageGroupInfo] {
-        try await view.decide(for: principal, in: queue.vhost) { access, _ in
+    private func notableMessageGroups(of queue: QueueRecord, for principal: Principal) async throws
+        -> [MessageGroupInfo]
+    {
+        try await view.awaitAuthorization(for: principal, in: queue.vhost) { access, _ in
             _ = access.allows(.read, queue: queue.name)
         }
         let groupBy = try await view.read { broker -> String? in
@@ -117,16 +121,16 @@ struct QueueDiagnoses {
             return text
         }
         let request = MessageGroupsRequest(queues: [queue.group.rawValue], groupBy: groupBy)
-        return try await view.askAll(request).joined().first?.groups ?? []
+        return try await view.askAllNodes(request).joined().first?.groups ?? []
     }
 
     /// Has the user's login backend decide which unroutable routing keys the user may see.
-    private func decideLosses(
+    private func authorizeRoutingKeys(
         around queues: [QueueRecord], _ views: [QueueView], _ history: ClusterHistory, for principal: Principal
     )
         async throws
     {
-        try await view.decide(for: principal, in: "") { _, topology in
+        try await view.awaitAuthorization(for: principal, in: "") { _, topology in
             for queue in queues { _ = QueueDiagnoses.losses(around: queue, in: topology, history, for: principal) }
             for queue in views { _ = QueueDiagnoses.blockage(of: queue, in: topology, for: principal) }
         }
@@ -135,27 +139,29 @@ struct QueueDiagnoses {
     /// Fetches consumers only for queues that hold messages. An empty queue's diagnosis does not use them.
     private func withConsumers(_ queues: [QueueView]) async throws -> [QueueView] {
         let names = queues.map { ConsumerView.Queue(name: $0.name, vhost: $0.vhost) }
-        let wanted = queues.indices.filter {
+        let indexesNeedingConsumers = queues.indices.filter {
             queues[$0].consumers != 0 && queues[$0].messages != 0 && queues[$0].type != "stream"
         }
         var queues = queues
-        var all: [ConsumerView]?
-        if wanted.count > QueueDiagnoses.separateRequests {
-            all = try await view.askAll(ConsumersRequest(queue: nil)).flatMap { $0 }
+        var allConsumers: [ConsumerView]?
+        if indexesNeedingConsumers.count > QueueDiagnoses.maxPerQueueRequests {
+            allConsumers = try await view.askAllNodes(ConsumersRequest(queue: nil)).flatMap { $0 }
         }
-        for index in wanted {
+        for index in indexesNeedingConsumers {
             let candidates =
-                if let all { all } else { try await view.askAll(ConsumersRequest(queue: names[index])).flatMap { $0 } }
+                if let allConsumers { allConsumers } else {
+                    try await view.askAllNodes(ConsumersRequest(queue: names[index])).flatMap { $0 }
+                }
             queues[index].details.consumer_details = candidates.filter { $0.queue == names[index] }
         }
         return queues
     }
 
     private func diagnosisInfo(
-        of record: QueueRecord, _ queue: QueueView, _ shared: ClusterStatus, _ history: ClusterHistory,
+        of record: QueueRecord, _ queue: QueueView, _ clusterStatus: ClusterStatus, _ history: ClusterHistory,
         _ principal: Principal
     ) -> QueueDiagnosisInput {
-        let topology = shared.topology
+        let topology = clusterStatus.topology
         func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }
         func since(_ kind: Mark.Kind, _ node: NodeID, _ name: String = "") -> Int? {
             guard let last = history.marks.last(where: { $0.node == node && $0.name == name }), last.kind == kind
@@ -165,20 +171,22 @@ struct QueueDiagnoses {
             return hasRestarted ? nil : last.time
         }
         // A mark that this node recorded while in a minority carries this node's name.
-        func markedLoss(of node: NodeID) -> Int? {
-            ["", name(shared.node)].compactMap { since(.lost, node, $0) }.max()
+        func unreachableSince(of node: NodeID) -> Int? {
+            ["", name(clusterStatus.node)].compactMap { since(.lost, node, $0) }.max()
         }
-        var info = QueueDiagnosisInput(now: shared.now)
+        var info = QueueDiagnosisInput(now: clusterStatus.now)
         let voters = topology.voters(among: record.holders)
         info.members = voters.count
         info.lostReplicas = voters.filter { topology.isReplicaLost(ofQueue: record.id, on: $0) }.map(name)
         // Prefer the event journal: the metrics history lags by seconds, and may still show an earlier outage.
         info.down = voters.compactMap { node in
-            shared.down[node].map { (name(node), $0 ?? markedLoss(of: node)) }
+            clusterStatus.down[node].map { (name(node), $0 ?? unreachableSince(of: node)) }
         }
-        if !shared.isInMajority { info.minorityNode = name(shared.node) }
-        info.alarms = shared.alarms.filter { shared.blocksAllPublishers || record.members.contains($0.node) }
-            .map { (name($0.node), $0.resource, since(.alarmRaised, $0.node, $0.resource)) }
+        if !clusterStatus.isInMajority { info.minorityNode = name(clusterStatus.node) }
+        info.alarms = clusterStatus.alarms.filter {
+            clusterStatus.blocksAllPublishers || record.members.contains($0.node)
+        }
+        .map { (name($0.node), $0.resource, since(.alarmRaised, $0.node, $0.resource)) }
         info.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
         info.setStatistics(queue)
         info.setLimits(of: record, in: topology)
@@ -190,7 +198,7 @@ struct QueueDiagnoses {
     /// The queue's blocked dead letters, with their routing key only if the user may read such messages.
     private static func blockage(
         of queue: QueueView, in topology: Topology, for principal: Principal
-    ) -> QueueDiagnosisInput.Blockage? {
+    ) -> QueueDiagnosisInput.BlockedDeadLetters? {
         guard var blockage = queue.blockedLetters, let record = topology.queue(queue.name, vhost: queue.vhost),
             case .string(let exchange)? = topology.effectiveArguments(of: record)["dead-letter-exchange"]
         else { return nil }
@@ -203,7 +211,7 @@ struct QueueDiagnoses {
     /// Recent unroutable traffic at the queue's source exchanges, or in its whole virtual host if it has no bindings.
     private static func losses(
         around queue: QueueRecord, in topology: Topology, _ history: ClusterHistory, for principal: Principal
-    ) -> [QueueDiagnosisInput.Loss] {
+    ) -> [QueueDiagnosisInput.UnroutableTraffic] {
         guard let end = history.times?.upperBound else { return [] }
         let bindings = topology.bindings(destination: .queue(queue.name), vhost: queue.vhost)
         var keys = Dictionary(grouping: bindings) { Bytes($0.source) }
@@ -221,7 +229,7 @@ struct QueueDiagnoses {
             let name = String(decoding: exchange)
             // A routing key is message data, so only users who could bind a queue to it may see it.
             let mayRead = principal.mayRead(key: key, exchange: name, vhost: queue.vhost, topology)
-            return QueueDiagnosisInput.Loss(
+            return QueueDiagnosisInput.UnroutableTraffic(
                 exchange: name,
                 rate: rate > 0 ? rate : Double(run.count) / Double(end - run.start),
                 since: run.start, unroutableKey: mayRead ? key : nil, keys: keys)
@@ -313,8 +321,8 @@ extension QueueDiagnosisInput {
 
 extension NodeBroker {
     /// When this process last lost contact with a node, in seconds since 1970. Nil if its journal does not say.
-    fileprivate func lastLoss(of node: NodeID) -> Int? {
+    fileprivate func lastContactLoss(of node: NodeID) -> Int? {
         let loss = replication.shard.journal.records(after: 0).last { $0.event.lostNode == node }
-        return loss.map { Int(commonMilliseconds(at: $0.at, WallClock()) / 1_000) }
+        return loss.map { Int(clusterMilliseconds(at: $0.at, WallClock()) / 1_000) }
     }
 }

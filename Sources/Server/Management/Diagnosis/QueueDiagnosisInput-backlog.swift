@@ -3,7 +3,7 @@ import History
 // Findings that explain why messages stay in a queue.
 extension QueueDiagnosisInput {
     /// A consumer that has settled nothing for this long is reported.
-    private static let quietSeconds = 10
+    private static let stalledSeconds = 10
     /// A backlog has at least this many ready messages, and takes consumers at least `minBacklogSeconds` to clear.
     private static let minBacklog = 10
     private static let minBacklogSeconds = 2.0
@@ -20,7 +20,7 @@ extension QueueDiagnosisInput {
     /// Whether a pause or a limit withholds the ready messages, so that a backlog does not indicate slow consumers.
     private var isHoldingBack: Bool {
         work.numbers.isPaused || ready <= work.numbers.blockedMessages
-            || limitWaits.contains { $0.cause != .groupRetry }
+            || limitFindings.contains { $0.cause != .groupRetry }
     }
 
     var backlog: [Finding] {
@@ -28,58 +28,62 @@ extension QueueDiagnosisInput {
         let isStuck =
             ready >= QueueDiagnosisInput.minBacklog && rates.acknowledged == 0 && rates.redelivered == 0
             && !isHoldingBack
-        let quiet = consumers.filter {
-            $0.held > 0 && now - ($0.quietSince ?? now) >= (isStuck ? 2 : QueueDiagnosisInput.quietSeconds)
+        let stalledConsumers = consumers.filter {
+            $0.held > 0 && now - ($0.quietSince ?? now) >= (isStuck ? 2 : QueueDiagnosisInput.stalledSeconds)
         }
-        let holding = [holders(quiet), unknownHolders].compactMap { $0 }
-        guard ready > 0, quiet.isEmpty || quiet.count < consumers.count(where: { $0.held > 0 }) else { return holding }
+        let stalledFindings = [stalledConsumerFinding(stalledConsumers), unknownHolderFinding].compactMap { $0 }
+        guard ready > 0, stalledConsumers.isEmpty || stalledConsumers.count < consumers.count(where: { $0.held > 0 })
+        else { return stalledFindings }
         // Rates lag. Do not mistake peeks, or acks by a consumer that just left, for `basic.get` traffic.
         let hadConsumers = history.map { $0.points.values(of: .consumers, at: [$0.end - 10, $0.end - 5, $0.end]) }
         if consumerCount == 0, rates.acknowledged == 0 || hadConsumers?.contains(where: { $0 > 0 }) == true {
-            let many = Words.count(ready, "message is", "messages are")
+            let countText = Words.count(ready, "message is", "messages are")
             let since = history?.points.start { $0[.consumers] == 0 && $0[.ready] > 0 && $0[.acknowledged] == 0 }
-            return [Finding(.noConsumer, "\(many) ready, but the queue has had no consumers", since: since)] + holding
+            return [Finding(.noConsumer, "\(countText) ready, but the queue has had no consumers", since: since)]
+                + stalledFindings
         }
-        return holding + (pace.map { [$0] } ?? [])
+        return stalledFindings + (slowConsumerFinding.map { [$0] } ?? [])
     }
 
-    private func holders(_ quiet: [Consumer]) -> Finding? {
-        guard !quiet.isEmpty else { return nil }
-        let isOne = quiet.count == 1
+    private func stalledConsumerFinding(_ stalledConsumers: [Consumer]) -> Finding? {
+        guard !stalledConsumers.isEmpty else { return nil }
+        let isSingular = stalledConsumers.count == 1
         let subject =
-            quiet.count == consumers.count
-            ? Words.count(quiet.count, "consumer", "consumers") : "\(quiet.count) of \(consumers.count) consumers"
-        let held = quiet.reduce(0) { $0 + $1.held }
-        let prefetch = quiet.reduce(0) { $0 + $1.prefetch }
+            stalledConsumers.count == consumers.count
+            ? Words.count(stalledConsumers.count, "consumer", "consumers")
+            : "\(stalledConsumers.count) of \(consumers.count) consumers"
+        let held = stalledConsumers.reduce(0) { $0 + $1.held }
+        let prefetch = stalledConsumers.reduce(0) { $0 + $1.prefetch }
         let state =
-            if quiet.allSatisfy({ $0.prefetch > 0 && $0.held >= $0.prefetch }) {
-                isOne
+            if stalledConsumers.allSatisfy({ $0.prefetch > 0 && $0.held >= $0.prefetch }) {
+                isSingular
                     ? "is at its prefetch limit (\(Words.number(prefetch)))"
                     : "are at their prefetch limits (\(Words.number(prefetch)) in total)"
             } else {
-                "\(isOne ? "holds" : "hold") \(Words.count(held, "message", "messages"))"
+                "\(isSingular ? "holds" : "hold") \(Words.count(held, "message", "messages"))"
             }
         return Finding(
-            .notAcknowledging, "\(subject) \(state) and \(isOne ? "has" : "have") not acknowledged",
-            since: quiet.compactMap(\.quietSince).max())
+            .notAcknowledging, "\(subject) \(state) and \(isSingular ? "has" : "have") not acknowledged",
+            since: stalledConsumers.compactMap(\.quietSince).max())
     }
 
     /// Unacknowledged messages that no listed consumer holds. While messages flow, the two counts differ anyway.
-    private var unknownHolders: Finding? {
+    private var unknownHolderFinding: Finding? {
         let count = unacknowledged - consumers.reduce(0) { $0 + $1.held }
         guard count > 0, rates.delivered == 0, rates.acknowledged == 0 else { return nil }
         if consumers.contains(where: { !$0.acknowledges }) {
-            let many = Words.count(count, "message is", "messages are")
-            return Finding(.notAcknowledging, "\(many) in transit to a consumer that is not reading from its socket")
+            let countText = Words.count(count, "message is", "messages are")
+            return Finding(
+                .notAcknowledging, "\(countText) in transit to a consumer that is not reading from its socket")
         }
         let isIncomplete = !down.isEmpty || consumers.count < consumerCount
         let subject = isIncomplete ? "a consumer on a node that does not answer" : "a cancelled consumer"
-        let many = Words.count(count, "unacknowledged message is", "unacknowledged messages are")
-        return Finding(.notAcknowledging, "\(many) held by a basic.get client or by \(subject)")
+        let countText = Words.count(count, "unacknowledged message is", "unacknowledged messages are")
+        return Finding(.notAcknowledging, "\(countText) held by a basic.get client or by \(subject)")
     }
 
     /// Consumers are working, but there is a backlog.
-    private var pace: Finding? {
+    private var slowConsumerFinding: Finding? {
         // No consumer can clear the messages behind a parked one.
         let ready = work.groups.reduce(self.ready) { $0 - ($1.parked > 0 ? $1.waiting : 0) }
         guard isBacklog(ready), !isHoldingBack else { return nil }
@@ -88,16 +92,17 @@ extension QueueDiagnosisInput {
             consumerCount == 0
             ? "Clients that use basic.get, or consumers that have just left,"
             : Words.count(consumerCount, "consumer", "consumers")
-        let flow =
+        let rateSentence =
             "\(subject)\(isPrefetchOne ? " with a prefetch of 1" : "") \(consumerCount == 1 ? "processes" : "process") "
             + "\(Words.rate(consumptionRate)) while publishers send \(Words.rate(rates.published))"
-        let many = Words.count(ready, "message", "messages")
+        let countText = Words.count(ready, "message", "messages")
         if !isPrefetchOne, rates.ready < 0 {
             let time = Words.time(seconds: Double(ready) / -rates.ready)
-            return Finding(.draining, "\(flow). The backlog of \(many) will clear in about \(time)")
+            return Finding(.draining, "\(rateSentence). The backlog of \(countText) will clear in about \(time)")
         }
         return Finding(
-            isPrefetchOne ? .prefetchOne : .slowConsumer, "\(flow). The queue has had a backlog (now \(many))",
+            isPrefetchOne ? .prefetchOne : .slowConsumer,
+            "\(rateSentence). The queue has had a backlog (now \(countText))",
             since: history?.points.start { $0[.ready] >= QueueDiagnosisInput.minBacklog })
     }
 }

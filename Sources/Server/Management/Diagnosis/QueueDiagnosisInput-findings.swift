@@ -5,12 +5,15 @@ extension QueueDiagnosisInput {
     package var findings: [Finding] {
         if let outage { return [outage] + alarmFindings }
         if let lags = consumerLags {
-            let all = alarmFindings + repairs + laggards(among: lags) + misroutings
+            let all = alarmFindings + incompleteReplicaFindings + lagFindings(among: lags) + unroutableFindings
             return all.isEmpty ? [Finding(.nothing, healthyStreamSummary(lags: lags))] : all
         }
         let (current, past) = removalFindings
-        let ongoing = [alarmFindings, holds, current, backlog, limitWaits, groupingMistakes, repairs, misroutings]
-        let all = Array((ongoing + [work.jobs.problems, past, waiting, longestGroups]).joined())
+        let ongoing = [
+            alarmFindings, holds, current, backlog, limitFindings, groupSettingFindings, incompleteReplicaFindings,
+            unroutableFindings,
+        ]
+        let all = Array((ongoing + [work.jobs.problems, past, delayedFindings, longestGroups]).joined())
         return (all.isEmpty ? [Finding(.nothing, healthySummary)] : all) + work.jobs.notes
     }
 
@@ -33,9 +36,9 @@ extension QueueDiagnosisInput {
                 cause, "\(view) may still be serving. The queue has been unavailable through \(node)", since: since)
         }
         if lacksQuorum {
-            let many = "\(down.count) of \(members) replicas \(down.count == 1 ? "is" : "are") down"
+            let countText = "\(down.count) of \(members) replicas \(down.count == 1 ? "is" : "are") down"
             return Finding(
-                cause, "\(many) (\(names.joined(separator: ", "))), so the queue has had no quorum", since: since)
+                cause, "\(countText) (\(names.joined(separator: ", "))), so the queue has had no quorum", since: since)
         }
         if members == down.count {
             return Finding(cause, "The queue's only node, \(names.joined()), has been down", since: since)
@@ -45,15 +48,15 @@ extension QueueDiagnosisInput {
 
     private var alarmFindings: [Finding] {
         [(Finding.Cause.diskAlarm, "disk"), (.memoryAlarm, "memory")].compactMap { cause, resource in
-            let raised = alarms.filter { $0.resource == resource }
-            guard !raised.isEmpty else { return nil }
+            let activeAlarms = alarms.filter { $0.resource == resource }
+            guard !activeAlarms.isEmpty else { return nil }
             return Finding(
-                cause, "A \(resource) alarm on \(raised.map(\.node).listed()) has been blocking publishers",
-                since: raised.compactMap(\.since).min())
+                cause, "A \(resource) alarm on \(activeAlarms.map(\.node).listed()) has been blocking publishers",
+                since: activeAlarms.compactMap(\.since).min())
         }
     }
 
-    private var misroutings: [Finding] {
+    private var unroutableFindings: [Finding] {
         // If the queue receives other messages, the unroutable ones are probably not meant for it.
         guard rates.published == 0 else { return [] }
         return losses.sorted { $0.rate > $1.rate }.prefix(3).map { loss in
@@ -61,14 +64,15 @@ extension QueueDiagnosisInput {
             let key = loss.unroutableKey.map { " with routing keys such as '\($0)'" } ?? ""
             let keys =
                 loss.keys.prefix(3).map { "'\($0)'" }.joined(separator: ", ") + (loss.keys.count > 3 ? ", …" : "")
-            let here = loss.keys.isEmpty ? "This queue has no bindings, and" : "This queue is bound with \(keys), but"
+            let bindingClause =
+                loss.keys.isEmpty ? "This queue has no bindings, and" : "This queue is bound with \(keys), but"
             return Finding(
-                .unroutable, "\(here) \(exchange) has been unable to route \(Words.rate(loss.rate))\(key)",
+                .unroutable, "\(bindingClause) \(exchange) has been unable to route \(Words.rate(loss.rate))\(key)",
                 since: loss.since)
         }
     }
 
-    private var waiting: [Finding] {
+    private var delayedFindings: [Finding] {
         guard delayed > 0 else { return [] }
         return [Finding(.delayed, Words.count(delayed, "message is", "messages are") + " delayed and not due yet")]
     }
@@ -78,8 +82,8 @@ extension QueueDiagnosisInput {
             return "The queue is keeping up: it receives \(Words.rate(rates.published)) and delivers "
                 + Words.rate(rates.delivered)
         }
-        let held = ready + unacknowledged
-        guard held > 0 else { return "The queue is empty and idle" }
-        return "The queue holds \(Words.count(held, "message", "messages")) and is not receiving any more"
+        let messageCount = ready + unacknowledged
+        guard messageCount > 0 else { return "The queue is empty and idle" }
+        return "The queue holds \(Words.count(messageCount, "message", "messages")) and is not receiving any more"
     }
 }

@@ -7,13 +7,13 @@ extension QueueDiagnosisInput {
     var holds: [Finding] { [pause, parkedGroups, fullGroups].compactMap(\.self) }
 
     /// The limits that currently delay messages. More consumers would not get those messages sooner.
-    var limitWaits: [Finding] {
+    var limitFindings: [Finding] {
         guard ready > 0, !work.numbers.isPaused else { return [] }
-        return [unacknowledgedLimit, rateLimit].compactMap(\.self) + groupWaits
+        return [unacknowledgedLimit, rateLimit].compactMap(\.self) + groupLimitFindings
     }
 
     /// Settings that do not have the effect that their author probably expects.
-    var groupingMistakes: [Finding] {
+    var groupSettingFindings: [Finding] {
         guard let source = work.groupBy else {
             guard !work.groupSettings.isEmpty else { return [] }
             let names = work.groupSettings.joined(separator: ", ")
@@ -26,25 +26,26 @@ extension QueueDiagnosisInput {
 
     /// Names the longest groups of a backlog, unless another finding names the groups that wait.
     var longestGroups: [Finding] {
-        guard isBacklog(ready), work.numbers.isPaused || groupWaits.isEmpty, ready > work.numbers.blockedMessages,
+        guard isBacklog(ready), work.numbers.isPaused || groupLimitFindings.isEmpty,
+            ready > work.numbers.blockedMessages,
             work.groups.contains(where: { !$0.isKeyless && $0.waiting > 0 })
         else { return [] }
-        let many = Words.count(work.numbers.groups, "group", "groups")
-        return [Finding(.longestGroups, "The queue has \(many). The longest" + names { $0.waiting > 0 })]
+        let countText = Words.count(work.numbers.groups, "group", "groups")
+        return [Finding(.longestGroups, "The queue has \(countText). The longest" + names { $0.waiting > 0 })]
     }
 
     private var pause: Finding? {
         guard work.numbers.isPaused else { return nil }
         let end = work.numbers.pausedUntil.map { "for another " + Words.time(seconds: Double($0 / 1_000 - now)) }
-        return Finding(.paused, "The queue is paused \(end ?? "until it is resumed"), and \(readyMessages)")
+        return Finding(.paused, "The queue is paused \(end ?? "until it is resumed"), and \(waitingMessagesText)")
     }
 
     private var parkedGroups: Finding? {
         guard work.numbers.parkedGroups > 0 else { return nil }
-        let many = Words.count(
+        let countText = Words.count(
             work.numbers.parkedGroups, "group is held by a parked message until it is",
             "groups are held by parked messages until they are")
-        return Finding(.groupParked, "\(many) requeued or deleted" + names { $0.parked > 0 })
+        return Finding(.groupParked, "\(countText) requeued or deleted" + names { $0.parked > 0 })
     }
 
     var fullGroups: Finding? {
@@ -58,7 +59,8 @@ extension QueueDiagnosisInput {
         guard work.numbers.isAtUnacknowledgedLimit, ready > work.numbers.blockedMessages else { return nil }
         let limit = Words.number(work.numbers.maxUnacknowledged)
         return Finding(
-            .maxUnacknowledged, "The queue is at max-unacknowledged \(limit), so \(readyMessages) for acknowledgements")
+            .maxUnacknowledged,
+            "The queue is at max-unacknowledged \(limit), so \(waitingMessagesText) for acknowledgements")
     }
 
     private var rateLimit: Finding? {
@@ -67,17 +69,18 @@ extension QueueDiagnosisInput {
         // Any delivery may exhaust the rate limit, so also check that a consumer could take more.
         let hasRoom = consumers.contains { $0.prefetch == 0 || $0.held < $0.prefetch }
         let keepsConsumersWaiting = numbers.isRateLimited && hasRoom && !numbers.isAtUnacknowledgedLimit
-        let allowed = Double(numbers.rate) * 1_000 / Double(max(numbers.interval, 1))
-        guard keepsConsumersWaiting || rates.delivered >= 0.9 * allowed else { return nil }
-        let excess = rates.published > allowed ? ", while publishers send \(Words.rate(rates.published))" : ""
-        return Finding(.deliveryRate, "\(readyMessages) for the delivery-rate of \(perInterval(numbers.rate))\(excess)")
+        let allowedRate = Double(numbers.rate) * 1_000 / Double(max(numbers.interval, 1))
+        guard keepsConsumersWaiting || rates.delivered >= 0.9 * allowedRate else { return nil }
+        let excess = rates.published > allowedRate ? ", while publishers send \(Words.rate(rates.published))" : ""
+        return Finding(
+            .deliveryRate, "\(waitingMessagesText) for the delivery-rate of \(perInterval(numbers.rate))\(excess)")
     }
 
-    private var groupWaits: [Finding] {
+    private var groupLimitFindings: [Finding] {
         let numbers = work.numbers
         // In a queue that keeps up, some messages always wait a moment for their group.
         guard numbers.blockedMessages > 0, outlastsConsumers(numbers.blockedMessages) else { return [] }
-        func lacksSlot(_ group: MessageGroupInfo) -> Bool {
+        func isAtConcurrencyLimit(_ group: MessageGroupInfo) -> Bool {
             numbers.groupConcurrency > 0 && !group.isKeyless && group.waiting > 0
                 && group.unacknowledged + group.retrying >= numbers.groupConcurrency
         }
@@ -86,22 +89,22 @@ extension QueueDiagnosisInput {
             guard work.groups.isEmpty ? isCounted : !names.isEmpty else { return }
             findings.append(Finding(cause, "Messages are waiting \(reason)\(names)"))
         }
-        report(.groupRetry, "for a retry in their group", names { lacksSlot($0) && $0.retrying > 0 })
+        report(.groupRetry, "for a retry in their group", names { isAtConcurrencyLimit($0) && $0.retrying > 0 })
         // While other groups are eligible, the bottleneck is the consumers.
         guard numbers.eligibleGroups == 0 else { return findings }
         report(
             .groupConcurrency,
             "for earlier ones of their group (group-concurrency \(Words.number(numbers.groupConcurrency)))",
-            names { lacksSlot($0) && $0.retrying == 0 },
+            names { isAtConcurrencyLimit($0) && $0.retrying == 0 },
             orIf: numbers.groupConcurrency > 0 && unacknowledged + delayed > 0)
         report(
             .groupRate, "for the group-delivery-rate of \(perInterval(numbers.groupRate))",
-            names { $0.isRateLimited && $0.waiting > 0 && $0.parked == 0 && !lacksSlot($0) },
+            names { $0.isRateLimited && $0.waiting > 0 && $0.parked == 0 && !isAtConcurrencyLimit($0) },
             orIf: numbers.rateLimitedGroups > 0)
         return findings
     }
 
-    private var readyMessages: String { Words.count(ready, "message is", "messages are") + " waiting" }
+    private var waitingMessagesText: String { Words.count(ready, "message is", "messages are") + " waiting" }
 
     private func perInterval(_ count: Int) -> String {
         let interval = work.numbers.interval

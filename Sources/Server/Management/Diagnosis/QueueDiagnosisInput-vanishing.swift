@@ -8,7 +8,7 @@ extension QueueDiagnosisInput {
     private static let maxAge = 3_600
 
     /// The recent removals of messages for one reason.
-    private struct Outflow {
+    private struct RecentRemovals {
         /// `15 messages/s` or `3 messages`.
         var amount: String
         var since: Int?
@@ -17,18 +17,18 @@ extension QueueDiagnosisInput {
         var isSteady: Bool
     }
 
-    private func outflow(_ measure: Measure) -> Outflow? {
+    private func recentRemovals(_ measure: Measure) -> RecentRemovals? {
         func messages(_ count: UInt64) -> String { Words.count(count, "message", "messages") }
         guard let (points, end) = history else {
             let count = removals[measure]
-            return count == 0 ? nil : Outflow(amount: messages(count), isOngoing: false, isSteady: false)
+            return count == 0 ? nil : RecentRemovals(amount: messages(count), isOngoing: false, isSteady: false)
         }
         guard let run = points.lastRun(of: measure, pause: 60), end - run.end <= QueueDiagnosisInput.maxAge else {
             return nil
         }
         let rate = points.rate(of: measure, at: end)
         let isSteady = run.end == end && rate >= 1
-        return Outflow(
+        return RecentRemovals(
             amount: isSteady ? Words.rate(rate) : messages(run.count), since: run.start,
             isOngoing: end - run.end <= QueueDiagnosisInput.recentSeconds, isSteady: isSteady)
     }
@@ -36,40 +36,42 @@ extension QueueDiagnosisInput {
     var removalFindings: (current: [Finding], past: [Finding]) {
         var current = [Finding]()
         var past = [Finding]()
-        func report(_ cause: Finding.Cause, _ outflow: Outflow?, _ sentence: (_ action: String) -> String) {
-            guard let outflow else { return }
-            let isGone = deadLetterExchange == nil || lacksDeadLetterExchange
-            let lack = lacksDeadLetterExchange ? deadLetterExchange : nil
-            let reason = lack.map { " (its dead-letter exchange '\($0)' does not exist)" } ?? ""
-            let verbs = isGone ? ("has been dropping", "has dropped") : ("has been dead-lettering", "has dead-lettered")
+        func report(_ cause: Finding.Cause, _ recentRemovals: RecentRemovals?, _ sentence: (_ action: String) -> String)
+        {
+            guard let recentRemovals else { return }
+            let isDropped = deadLetterExchange == nil || lacksDeadLetterExchange
+            let missingExchange = lacksDeadLetterExchange ? deadLetterExchange : nil
+            let reason = missingExchange.map { " (its dead-letter exchange '\($0)' does not exist)" } ?? ""
+            let verbs =
+                isDropped ? ("has been dropping", "has dropped") : ("has been dead-lettering", "has dead-lettered")
             let finding = Finding(
-                cause, sentence("\(outflow.isSteady ? verbs.0 : verbs.1) \(outflow.amount)") + reason,
-                since: outflow.since)
-            if outflow.isOngoing { current.append(finding) } else { past.append(finding) }
+                cause, sentence("\(recentRemovals.isSteady ? verbs.0 : verbs.1) \(recentRemovals.amount)") + reason,
+                since: recentRemovals.since)
+            if recentRemovals.isOngoing { current.append(finding) } else { past.append(finding) }
         }
-        if let refusal {
-            current.append(refusal)
+        if let rejectPublishFinding {
+            current.append(rejectPublishFinding)
         } else {
-            report(.lengthLimit, outflow(.beyondLengthLimit)) {
-                "\(author(of: maxLength ?? maxLengthBytes)) \($0) at \(lengths)"
+            report(.lengthLimit, recentRemovals(.beyondLengthLimit)) {
+                "\(limitSource(of: maxLength ?? maxLengthBytes)) \($0) at \(lengthLimitText)"
             }
         }
-        let failures = outflow(.beyondDeliveryLimit)
+        let failures = recentRemovals(.beyondDeliveryLimit)
         if deadLetterExchange == nil, deadLetters > 0 {
-            let many = Words.count(deadLetters, "message", "messages")
-            let sentence = "\(many) that \(tooOften) \(deadLetters == 1 ? "has" : "have") been parked"
+            let countText = Words.count(deadLetters, "message", "messages")
+            let sentence = "\(countText) that \(deliveryLimitText) \(deadLetters == 1 ? "has" : "have") been parked"
             let finding = Finding(.poisonMessage, sentence, since: failures?.since)
             if failures?.isOngoing ?? false { current.append(finding) } else { past.append(finding) }
         } else {
-            report(.poisonMessage, failures) { "The queue \($0) that \(tooOften)" }
+            report(.poisonMessage, failures) { "The queue \($0) that \(deliveryLimitText)" }
         }
         if let requeueLoop { current.append(requeueLoop) }
-        report(.expired, work.isDelayQueue ? nil : outflow(.expired)) { action in
+        report(.expired, work.isDelayQueue ? nil : recentRemovals(.expired)) { action in
             guard let messageTTL else { return "The queue \(action) whose per-message TTL expired" }
-            return "\(author(of: messageTTL)) \(action) that expired "
+            return "\(limitSource(of: messageTTL)) \(action) that expired "
                 + "(message-ttl \(Words.number(messageTTL.value)) ms, or a per-message TTL)"
         }
-        report(.rejected, outflow(.rejected)) { "The queue \($0) that consumers rejected" }
+        report(.rejected, recentRemovals(.rejected)) { "The queue \($0) that consumers rejected" }
         if let blockage {
             current.insert(blockage, at: 0)
         } else if let stuckDeadLetters {
@@ -78,37 +80,39 @@ extension QueueDiagnosisInput {
         return (current, past)
     }
 
-    private func author(of limit: Limit?) -> String { limit?.policy.map { "Policy '\($0)'" } ?? "The queue" }
+    private func limitSource(of limit: Limit?) -> String { limit?.policy.map { "Policy '\($0)'" } ?? "The queue" }
 
-    private var lengths: String {
+    private var lengthLimitText: String {
         let limits = [("max-length", maxLength), ("max-length-bytes", maxLengthBytes)].compactMap { name, limit in
             limit.map { "\(name) \(Words.number($0.value))" }
         }
         return limits.isEmpty ? "an earlier length limit" : limits.joined(separator: " or ")
     }
 
-    private var tooOften: String {
+    private var deliveryLimitText: String {
         "exceeded the delivery limit" + (deliveryLimit.map { " (\(Words.number($0.value)))" } ?? "")
     }
 
     /// The finding for a full queue that rejects new publishes.
-    private var refusal: Finding? {
+    private var rejectPublishFinding: Finding? {
         guard refusesWhenFull else { return nil }
         let waitingCount = deadLetterExchange == nil ? 0 : deadLetters
         if let maxLength, ready + waitingCount >= maxLength.value {
             return Finding(
-                .lengthLimit, "\(author(of: maxLength)) has been rejecting new messages at \(lengths)",
+                .lengthLimit, "\(limitSource(of: maxLength)) has been rejecting new messages at \(lengthLimitText)",
                 since: history?.points.start { $0[.ready] >= maxLength.value })
         }
         // The byte count that the limit uses is unknown here, so rejections are inferred from the rates.
         // Duplicates would look the same.
         guard work.jobs.header == nil else { return nil }
-        let missing = rates.published - rates.ready - rates.delivered
+        let rejectedRate = rates.published - rates.ready - rates.delivered
         guard let maxLengthBytes, bytes >= maxLengthBytes.value / 2, ready > 0, delayed == 0, fullGroups == nil,
-            missing >= max(1, rates.published / 10), outflow(.expired)?.isOngoing != true,
-            outflow(.purged)?.isOngoing != true
+            rejectedRate >= max(1, rates.published / 10), recentRemovals(.expired)?.isOngoing != true,
+            recentRemovals(.purged)?.isOngoing != true
         else { return nil }
-        return Finding(.lengthLimit, "\(author(of: maxLengthBytes)) is rejecting \(Words.rate(missing)) at \(lengths)")
+        return Finding(
+            .lengthLimit,
+            "\(limitSource(of: maxLengthBytes)) is rejecting \(Words.rate(rejectedRate)) at \(lengthLimitText)")
     }
 
     /// The finding for messages that are requeued repeatedly. A consumer's restart requeues only once, and is ignored.
@@ -121,13 +125,13 @@ extension QueueDiagnosisInput {
             end - run.end <= QueueDiagnosisInput.recentSeconds
         else { return nil }
         let before = run.start - QueueDiagnosisInput.recentSeconds
-        let levels = points.filter { $0.end > before }.map { $0.readings[.unacknowledged] }
-        let held = (levels + points.values(of: .unacknowledged, at: [before])).max() ?? 0
+        let unacknowledgedCounts = points.filter { $0.end > before }.map { $0.readings[.unacknowledged] }
+        let held = (unacknowledgedCounts + points.values(of: .unacknowledged, at: [before])).max() ?? 0
         let acknowledged = points.count(of: .acknowledged, from: run.start, to: end)
         let isLooping = run.end - run.start > 2 * ClusterHistory.interval && run.count > held + acknowledged
         guard isLooping || (delayed > 0 && run.count > max(held, 1)) else { return nil }
-        let again = Words.count(run.count, "redelivery", "redeliveries")
-        return Finding(.poisonMessage, "Consumers keep requeueing messages: \(again)", since: run.start)
+        let redeliveryText = Words.count(run.count, "redelivery", "redeliveries")
+        return Finding(.poisonMessage, "Consumers keep requeueing messages: \(redeliveryText)", since: run.start)
     }
 
     private var blockage: Finding? {
@@ -156,8 +160,9 @@ extension QueueDiagnosisInput {
     }
 
     private func waitingDeadLetters(_ count: Int) -> String {
-        let many = Words.count(count, "dead-lettered message is", "dead-lettered messages are")
+        let countText = Words.count(count, "dead-lettered message is", "dead-lettered messages are")
         let name = deadLetterExchange ?? ""
-        return "\(many) waiting for a target queue of \(name.isEmpty ? "the default exchange" : "exchange '\(name)'")"
+        return
+            "\(countText) waiting for a target queue of \(name.isEmpty ? "the default exchange" : "exchange '\(name)'")"
     }
 }

@@ -31,7 +31,7 @@ package struct QueueDiagnosisInput: Sendable {
     }
 
     /// An exchange that may be meant to feed the queue, and has recently had unroutable messages.
-    package struct Loss: Sendable {
+    package struct UnroutableTraffic: Sendable {
         package var exchange: String
         package var rate: Double
         package var since: Int
@@ -41,7 +41,7 @@ package struct QueueDiagnosisInput: Sendable {
     }
 
     /// Dead letters that cannot be stored at present.
-    struct Blockage: Codable, Sendable {
+    struct BlockedDeadLetters: Codable, Sendable {
         var count: Int
         /// A target queue that does not accept the dead letters.
         var queue: String?
@@ -60,7 +60,7 @@ package struct QueueDiagnosisInput: Sendable {
 
     /// The pause, the delivery limits, the message groups and the deduplication.
     package struct Work: Sendable {
-        package var numbers = DeliveryNumbers()
+        package var numbers = DeliveryStatistics()
         package var groupBy: String?
         /// The names of the queue's other group settings.
         package var groupSettings: [String] = []
@@ -90,7 +90,7 @@ package struct QueueDiagnosisInput: Sendable {
     package var bytes = 0
     /// Messages that wait to be dead-lettered, or are parked because there is no dead-letter exchange.
     package var deadLetters = 0
-    var blockedLetters: Blockage?
+    var blockedLetters: BlockedDeadLetters?
     package var rates = Rates()
     /// The queue's own consumer count. `consumers` lacks those on nodes that do not answer.
     package var consumerCount = 0
@@ -118,7 +118,7 @@ package struct QueueDiagnosisInput: Sendable {
     package var history: (points: [Point], end: Int)?
     /// Messages removed without an ack since the queue's node started. Used only without a metrics history.
     package var removals = Readings()
-    package var losses: [Loss] = []
+    package var losses: [UnroutableTraffic] = []
 
     package init(now: Int) { self.now = now }
 }

@@ -14,17 +14,17 @@ struct BodyAdmission: RouterMiddleware {
         next: (Request, ManagementContext) async throws -> Response
     ) async throws -> Response {
         guard request.method != .get, request.method != .head else { return try await next(request, context) }
-        let share = BodyQuota(of: budget, user: context.principal.name) { [context] in
+        let quota = BodyQuota(of: budget, user: context.principal.name) { [context] in
             try await checkPermission(for: request, context)
         }
         var context = context
-        context.bodyQuota = share
+        context.bodyQuota = quota
         do {
             let response = try await next(request, context)
-            await share.end()
+            await quota.end()
             return response
         } catch {
-            await share.end()
+            await quota.end()
             throw error
         }
     }
@@ -35,10 +35,11 @@ struct BodyAdmission: RouterMiddleware {
         guard let vhost = try? context.part("vhost") else { return try context.principal.checkPolicymaker() }
         let kind = request.uri.path.split(separator: "/").dropFirst().first
         let name = try? context.part(kind == "bindings" ? "source" : "name")
-        return try await view.operate(in: vhost, for: context.principal) { operations, _, answer in
+        return try await view.runOperation(in: vhost, for: context.principal) { operations, _, answer in
             let access = operations.access
             switch (kind, name) {
-            case ("queues", let name?): try access.checkAny(access.plain(queue: name), .queue(name, vhost: vhost))
+            case ("queues", let name?):
+                try access.checkAny(access.normalizedName(queue: name), .queue(name, vhost: vhost))
             case ("exchanges", let name?), ("bindings", let name?):
                 try access.checkAny(Exchanges.name(name), .exchange(name, vhost: vhost))
             default: break
@@ -52,6 +53,6 @@ extension NodeView {
     /// The number of JSON values that fit into the memory limit divided by `parts`.
     func valueLimit(dividingMemoryBy parts: UInt64 = 1) async throws -> Int {
         let memory = try await read { broker in broker.loop?.alarms.resources(of: broker.nodeID)?.limits.memory }
-        return max(Request.usualValueLimit, Int(clamping: (memory ?? .max) / parts) / BodyQuota.bytesPerValue)
+        return max(Request.defaultValueLimit, Int(clamping: (memory ?? .max) / parts) / BodyQuota.bytesPerValue)
     }
 }

@@ -9,15 +9,15 @@ actor BodyQuota {
     /// The memory of a parsed JSON value.
     static let bytesPerValue = 140
     /// The limits on an upload's total time and idle time, which apply while other requests are waiting.
-    private static let uploadLimit = Duration.seconds(60)
-    private static let silenceLimit = Duration.seconds(10)
+    private static let uploadTimeout = Duration.seconds(60)
+    private static let idleTimeout = Duration.seconds(10)
 
     private let budget: BodyBudget
     private let user: String
     private var checkPermission: (@Sendable () async throws -> Void)?
-    private var taken = 0
-    private var hasTurn = false
-    /// Nil while the request waits for its turn.
+    private var reservedBytes = 0
+    private var hasExclusiveSlot = false
+    /// Nil while the request waits for the exclusive slot, whose holder may exceed the budget.
     private var upload: (began: ContinuousClock.Instant, lastInput: ContinuousClock.Instant)?
 
     init(of budget: BodyBudget, user: String, checkPermission: @escaping @Sendable () async throws -> Void) {
@@ -29,22 +29,22 @@ actor BodyQuota {
     /// Waits until the budget covers this many bytes, one copy of them, and this many parsed JSON values.
     func grow(toBytes bytes: Int, values: Int = 0) async throws {
         try await checkPermission.take()?()
-        let more = max(0, 2 * bytes + Self.bytesPerValue * values - taken)
+        let extraBytes = max(0, 2 * bytes + Self.bytesPerValue * values - reservedBytes)
         defer { upload = (upload?.began ?? .now, .now) }
-        guard !hasTurn else { return }
-        if await budget.take(more, ofNeed: taken + more) {
-            taken += more
+        guard !hasExclusiveSlot else { return }
+        if await budget.take(extraBytes, ofNeed: reservedBytes + extraBytes) {
+            reservedBytes += extraBytes
         } else {
             upload = nil
-            await budget.awaitTurn(of: user)
-            await budget.giveBack(taken)
-            (taken, hasTurn) = (0, true)
+            await budget.acquireExclusiveSlot(of: user)
+            await budget.giveBack(reservedBytes)
+            (reservedBytes, hasExclusiveSlot) = (0, true)
         }
     }
 
     func end() async {
-        if taken > 0 { await budget.giveBack(taken) }
-        if hasTurn { await budget.endTurn() }
+        if reservedBytes > 0 { await budget.giveBack(reservedBytes) }
+        if hasExclusiveSlot { await budget.releaseExclusiveSlot() }
     }
 
     /// Runs an upload, and ends it with 503 if it keeps others waiting for too long. Warren's commands then try again.
@@ -61,11 +61,11 @@ actor BodyQuota {
     }
 
     private func holdsUpOthers() async -> Bool {
-        guard let upload, .now > min(upload.began + Self.uploadLimit, upload.lastInput + Self.silenceLimit) else {
+        guard let upload, .now > min(upload.began + Self.uploadTimeout, upload.lastInput + Self.idleTimeout) else {
             return false
         }
         // Aborting a small upload would free too little of the budget to help other requests.
-        return hasTurn || taken > BodyBudget.smallRequestLimit ? await budget.isContended : false
+        return hasExclusiveSlot || reservedBytes > BodyBudget.smallRequestLimit ? await budget.isContended : false
     }
 
     /// An upper bound on the number of values in a JSON text, capped at `limit`.
@@ -73,9 +73,9 @@ actor BodyQuota {
         text.withUnsafeBytes { text in
             guard let start = text.baseAddress else { return 0 }
             var count = 1
-            for sign in ",[{".utf8 {
+            for delimiter in ",[{".utf8 {
                 var next = start
-                while count < limit, let found = memchr(next, Int32(sign), start + text.count - next) {
+                while count < limit, let found = memchr(next, Int32(delimiter), start + text.count - next) {
                     (next, count) = (UnsafeRawPointer(found) + 1, count + 1)
                 }
             }

@@ -40,11 +40,13 @@ package struct TrustedOrigins: Sendable {
     ///
     /// - Parameter host: the host to which the request was sent.
     package func isForeign(_ headers: HTTPFields, host: String?) -> Bool {
-        let site = headers.first { $0.name.canonicalName == "sec-fetch-site" }?.value
-        if site == "same-origin" || site == "none" { return false }
-        guard let origin = headers[.origin] ?? headers[.referer].map(TrustedOrigins.origin) else { return site != nil }
+        let fetchSite = headers.first { $0.name.canonicalName == "sec-fetch-site" }?.value
+        if fetchSite == "same-origin" || fetchSite == "none" { return false }
+        guard let origin = headers[.origin] ?? headers[.referer].map(TrustedOrigins.origin) else {
+            return fetchSite != nil
+        }
         if names.contains(origin.lowercased()) { return false }
-        return site != nil || TrustedOrigins.authority(of: origin) != host?.lowercased()
+        return fetchSite != nil || TrustedOrigins.authority(of: origin) != host?.lowercased()
     }
 
     /// Scheme and authority of an address.

@@ -13,19 +13,19 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     /// A response is written in chunks of this size. Each chunk that the socket accepts counts as activity.
     private static let chunkSize = 64 << 10
 
-    private struct Exchange {
+    private struct PendingRequest {
         var isLast: Bool
         var awaitsContinue: Bool
     }
 
     private let idleLimit: TimeAmount
     /// Requests whose responses are not complete, oldest first.
-    private var exchanges = Ring<Exchange>()
+    private var pendingRequests = Ring<PendingRequest>()
     private var isReadingRequest = false
     /// When the server stopped reading, for example because a large body is waiting for the `BodyBudget`.
-    private var unreadSince: NIODeadline?
+    private var readingPausedAt: NIODeadline?
     /// The number of chunks that the socket has not accepted yet.
-    private var unwritten = 0
+    private var unwrittenChunks = 0
     private var lastActivity = NIODeadline.distantPast
     private var timer: Scheduled<Void>?
 
@@ -33,21 +33,25 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
 
     package func handlerAdded(context: ChannelHandlerContext) {
         lastActivity = context.eventLoop.now
-        watch(context)
+        scheduleIdleCheck(context)
     }
 
     package func handlerRemoved(context: ChannelHandlerContext) { timer.take()?.cancel() }
 
     /// Whether a refused request's body is being discarded. Many clients read no response until they have sent it all.
-    private var isSkippingBody: Bool { isReadingRequest && exchanges.isEmpty }
+    private var isSkippingBody: Bool { isReadingRequest && pendingRequests.isEmpty }
 
-    private func watch(_ context: ChannelHandlerContext) {
+    private func scheduleIdleCheck(_ context: ChannelHandlerContext) {
         timer = context.eventLoop.assumeIsolated().scheduleTask(deadline: lastActivity + idleLimit) {
             // The client does not count as idle while the server is computing a response, or is not reading.
-            if !self.exchanges.isEmpty && !(self.isReadingRequest && self.unreadSince == nil) && self.unwritten == 0 {
+            if !self.pendingRequests.isEmpty && !(self.isReadingRequest && self.readingPausedAt == nil)
+                && self.unwrittenChunks == 0
+            {
                 self.lastActivity = context.eventLoop.now
             }
-            guard context.eventLoop.now >= self.lastActivity + self.idleLimit else { return self.watch(context) }
+            guard context.eventLoop.now >= self.lastActivity + self.idleLimit else {
+                return self.scheduleIdleCheck(context)
+            }
             context.close(promise: nil)
         }
     }
@@ -61,8 +65,9 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
             let isLast = offersUpgrade || head.version == .http1_0 || !head.isKeepAlive
             // Hummingbird recognizes only the exact value `close`.
             if isLast { head.headers.replaceOrAdd(name: "connection", value: "close") }
-            let expects = head.headers[canonicalForm: "expect"].contains { $0.lowercased() == "100-continue" }
-            exchanges.append(Exchange(isLast: isLast, awaitsContinue: expects && head.version != .http1_0))
+            let expectsContinue = head.headers[canonicalForm: "expect"].contains { $0.lowercased() == "100-continue" }
+            pendingRequests.append(
+                PendingRequest(isLast: isLast, awaitsContinue: expectsContinue && head.version != .http1_0))
             isReadingRequest = true
             sendContinueIfDue(context)
             context.fireChannelRead(Self.wrapInboundOut(.head(head)))
@@ -74,20 +79,22 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     }
 
     package func channelReadComplete(context: ChannelHandlerContext) {
-        unreadSince = unreadSince ?? context.eventLoop.now
+        readingPausedAt = readingPausedAt ?? context.eventLoop.now
         context.fireChannelReadComplete()
         if isSkippingBody { read(context: context) }
     }
 
     package func read(context: ChannelHandlerContext) {
         let now = context.eventLoop.now
-        if let since = unreadSince.take(), isReadingRequest { lastActivity = min(now, lastActivity + (now - since)) }
+        if let since = readingPausedAt.take(), isReadingRequest {
+            lastActivity = min(now, lastActivity + (now - since))
+        }
         context.read()
     }
 
     private func sendContinueIfDue(_ context: ChannelHandlerContext) {
-        guard exchanges.first?.awaitsContinue == true else { return }
-        exchanges[0].awaitsContinue = false
+        guard pendingRequests.first?.awaitsContinue == true else { return }
+        pendingRequests[0].awaitsContinue = false
         let head = HTTPResponseHead(version: .http1_1, status: .continue)
         context.writeAndFlush(Self.wrapOutboundOut(.head(head)), promise: nil)
     }
@@ -96,7 +103,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
         lastActivity = context.eventLoop.now
         switch Self.unwrapOutboundIn(data) {
         case .head(var head):
-            if exchanges.first?.isLast == true { head.headers.replaceOrAdd(name: "Connection", value: "close") }
+            if pendingRequests.first?.isLast == true { head.headers.replaceOrAdd(name: "Connection", value: "close") }
             context.write(Self.wrapOutboundOut(.head(head)), promise: promise)
         case .body(.byteBuffer(var rest)):
             while rest.readableBytes > Self.chunkSize, let chunk = rest.readSlice(length: Self.chunkSize) {
@@ -105,7 +112,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
             write(rest, context).cascade(to: promise)
         case .body: context.write(data, promise: promise)
         case .end:
-            exchanges.popFirst()
+            pendingRequests.popFirst()
             context.write(data, promise: promise)
             sendContinueIfDue(context)
             if isSkippingBody { read(context: context) }
@@ -114,13 +121,13 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
 
     @discardableResult
     private func write(_ chunk: ByteBuffer, _ context: ChannelHandlerContext) -> EventLoopFuture<Void> {
-        unwritten += 1
-        let written = context.write(Self.wrapOutboundOut(.body(.byteBuffer(chunk))))
+        unwrittenChunks += 1
+        let writeFuture = context.write(Self.wrapOutboundOut(.body(.byteBuffer(chunk))))
         let loop = context.eventLoop
-        written.assumeIsolated().whenComplete { _ in
-            self.unwritten -= 1
+        writeFuture.assumeIsolated().whenComplete { _ in
+            self.unwrittenChunks -= 1
             self.lastActivity = loop.now
         }
-        return written
+        return writeFuture
     }
 }

@@ -41,17 +41,17 @@ extension BasicProperties {
         for (name, value) in members.sorted(by: { $0.key < $1.key }) { try set(name, value) }
     }
 
-    private static let texts: [String: any WritableKeyPath<BasicProperties, String?> & Sendable] = [
+    private static let stringProperties: [String: any WritableKeyPath<BasicProperties, String?> & Sendable] = [
         "content_type": \.contentType, "content_encoding": \.contentEncoding, "correlation_id": \.correlationID,
         "reply_to": \.replyTo, "expiration": \.expiration, "message_id": \.messageID, "type": \.type,
         "user_id": \.userID, "app_id": \.appID, "cluster_id": \.clusterID,
     ]
 
     private mutating func set(_ name: String, _ value: JSON) throws {
-        func refuse(_ wanted: String) -> HTTPError {
-            HTTPError(.badRequest, message: "the property '\(name)' must be \(wanted)")
+        func refuse(_ expectation: String) -> HTTPError {
+            HTTPError(.badRequest, message: "the property '\(name)' must be \(expectation)")
         }
-        if let property = BasicProperties.texts[name] {
+        if let property = BasicProperties.stringProperties[name] {
             guard let text = value.string, text.utf8.count <= 255 else { throw refuse("a string of at most 255 bytes") }
             self[keyPath: property] = text
             return

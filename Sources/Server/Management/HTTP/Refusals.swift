@@ -45,14 +45,14 @@ struct Refusals: RouterMiddleware {
         _ status: HTTPResponse.Status, _ reason: String?, _ headers: HTTPFields, _ request: Request,
         _ context: ManagementContext
     ) throws -> Response {
-        let body = Body(error: Refusals.word(status), reason: reason ?? status.reasonPhrase)
+        let body = Body(error: Refusals.errorName(status), reason: reason ?? status.reasonPhrase)
         var response = try AnswerEncoder.plain.encode(body, from: request, context: context)
         response.status = status
         for field in headers { response.headers[field.name] = field.value }
         return request.method == .head ? response.createHeadResponse() : response
     }
 
-    private static func word(_ status: HTTPResponse.Status) -> String {
+    private static func errorName(_ status: HTTPResponse.Status) -> String {
         switch status {
         case .unauthorized: "not_authorized"
         case .notFound: "Object Not Found"
@@ -78,7 +78,7 @@ struct Refusals: RouterMiddleware {
 extension HTTPError {
     /// Formats a gateway refusal as RabbitMQ's API formats a channel error.
     init(_ refusal: Refusal) {
-        let (status, word): (HTTPResponse.Status, String) =
+        let (status, errorName): (HTTPResponse.Status, String) =
             switch refusal {
             case .forbidden, .reserved: (.unauthorized, "ACCESS_REFUSED")
             case .notFound: (.notFound, "NOT_FOUND")
@@ -89,7 +89,7 @@ extension HTTPError {
             case .malformed: (.badRequest, "FRAME_ERROR")
             case .unavailable: (.serviceUnavailable, "INTERNAL_ERROR")
             }
-        self.init(status, message: "\(word) - \(refusal.text)")
+        self.init(status, message: "\(errorName) - \(refusal.text)")
     }
 }
 
@@ -120,7 +120,7 @@ extension Principal {
 
     /// - Throws: 401 unless the user has the `monitoring` or `administrator` tag.
     func checkMonitor() throws {
-        guard seesEverything else {
+        guard isMonitorOrAdmin else {
             throw HTTPError(.unauthorized, message: "Not monitor user: the monitoring or administrator tag is required")
         }
     }
@@ -133,7 +133,7 @@ extension Principal {
     /// - Throws: 404 if the virtual host does not exist, 401 if the user may not set its policies.
     func checkPolicies(vhost: String, _ broker: NodeBroker) throws {
         guard broker.topology.virtualHost(vhost) != nil else { throw HTTPError(.notFound) }
-        guard makesPolicies(vhost: vhost, in: broker.topology) else { throw Refusals.accessRefused }
+        guard maySetPolicies(vhost: vhost, in: broker.topology) else { throw Refusals.accessRefused }
     }
 }
 

@@ -7,7 +7,7 @@ import NIOCore
 
 extension Request {
     /// The default limit on the JSON values in a body: ten times the longest list of message IDs.
-    static let usualValueLimit = 100_000
+    static let defaultValueLimit = 100_000
 
     /// Reads the whole body. The user is checked again, because the body may arrive long after the headers.
     ///
@@ -48,13 +48,13 @@ extension Request {
     /// Parses the body as a JSON object. An empty body or `[]` means `{}`, and `2.0` becomes the integer 2.
     ///
     /// - Throws: 400 if the body is not a JSON object, and the errors of `bytes`.
-    func json(_ context: ManagementContext, valueLimit: Int = usualValueLimit) async throws -> JSON {
+    func json(_ context: ManagementContext, valueLimit: Int = defaultValueLimit) async throws -> JSON {
         try await exactJSON(context, valueLimit: valueLimit).withWholeNumbers
     }
 
     /// Like `json(_:)`, but `2.0` stays a floating-point number.
     func exactJSON(
-        _ context: ManagementContext, upTo limit: Int? = nil, valueLimit: Int = usualValueLimit
+        _ context: ManagementContext, upTo limit: Int? = nil, valueLimit: Int = defaultValueLimit
     ) async throws -> JSON {
         let bytes = try await bytes(context, upTo: limit ?? context.maxUploadSize, valueLimit: valueLimit)
         guard !bytes.isEmpty else { return .object([:]) }

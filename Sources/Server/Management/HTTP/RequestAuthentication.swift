@@ -19,11 +19,12 @@ struct RequestAuthentication: RouterMiddleware {
     ) async throws -> Response {
         try origins.check(request)
         let header = request.headers[.authorization] ?? ""
-        let words = header.split(separator: " ")
-        let isBearer = words.first?.lowercased() == "bearer"
+        let headerParts = header.split(separator: " ")
+        let isBearer = headerParts.first?.lowercased() == "bearer"
         // A Basic challenge makes a browser ask for a password.
         let scheme = isBearer || !logins.acceptsBasic ? "Bearer" : "Basic"
-        let token = isBearer && words.count == 2 ? Credentials.password(user: "", Array(words[1].utf8)) : nil
+        let token =
+            isBearer && headerParts.count == 2 ? Credentials.password(user: "", Array(headerParts[1].utf8)) : nil
         guard let credentials = token ?? Credentials(httpAuthorization: header) else {
             throw RequestAuthentication.refusal("Login failed", scheme)
         }
@@ -47,10 +48,10 @@ struct RequestAuthentication: RouterMiddleware {
         // Authorize virtual hosts now, because routes cannot wait for a login backend. A monitoring user sees all
         // virtual hosts, but may set policies only in those that it may enter.
         let vhost = try? context.part("vhost")
-        if vhost != nil || !principal.seesEverything || (principal.isPolicymaker && !principal.isAdministrator) {
-            try await view.decideVirtualHosts(for: principal, named: vhost)
+        if vhost != nil || !principal.isMonitorOrAdmin || (principal.isPolicymaker && !principal.isAdministrator) {
+            try await view.authorizeVirtualHosts(for: principal, named: vhost)
             // Fail the request, or a list without the unchecked virtual hosts would look complete.
-            if principal.hasBackendFailed && (vhost == nil || !principal.seesEverything) {
+            if principal.hasBackendFailed && (vhost == nil || !principal.isMonitorOrAdmin) {
                 throw Refusals.backendUnavailable
             }
         }
@@ -66,8 +67,8 @@ struct RequestAuthentication: RouterMiddleware {
             return response
         } catch {
             // Routes treat a backend failure as a denial. Report it as 503 instead of 401.
-            let isUnchecked = (error as? HTTPError)?.status == .unauthorized && principal.hasBackendFailed
-            let answer: any Error = isUnchecked ? Refusals.backendUnavailable : error
+            let isBackendFailure = (error as? HTTPError)?.status == .unauthorized && principal.hasBackendFailed
+            let answer: any Error = isBackendFailure ? Refusals.backendUnavailable : error
             log(request, RequestAuthentication.status(of: answer), context)
             throw answer
         }
@@ -83,10 +84,11 @@ struct RequestAuthentication: RouterMiddleware {
     }
 
     private func isTool(_ credentials: Credentials) -> Bool {
-        guard let token = logins.toolToken?.utf8, case .password(ManagementLogins.toolUser, let given) = credentials
+        guard let token = logins.toolToken?.utf8,
+            case .password(ManagementLogins.toolUser, let givenToken) = credentials
         else { return false }
         // Compare in constant time, so that timing does not reveal how much of a guess is correct.
-        return given.count == token.count && zip(given, token).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
+        return givenToken.count == token.count && zip(givenToken, token).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
     }
 
     /// The HTTP status of an error, for the audit log.
@@ -120,7 +122,7 @@ struct RequestAuthentication: RouterMiddleware {
         Principal, UserRecord?
     ) {
         let (host, isLoopback) = (context.host, context.isLoopback)
-        return try await view.ask(within: NodeView.changeLimit) { broker, done in
+        return try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             // Refuse before checking the password, or login throttling would reveal a correct guess to a remote client.
             if !isLoopback,

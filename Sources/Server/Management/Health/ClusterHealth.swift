@@ -12,7 +12,7 @@ import Topology
 /// statistics cover the virtual hosts that the user can see, and count an MQTT store as a queue.
 struct ClusterHealth {
     /// The number of leaderless queues, and of incomplete replicas, that are named.
-    private static let namedQueues = 10
+    private static let maxListedQueues = 10
     /// How long peers may take to report their readiness.
     private static let timeout = Interval.milliseconds(500)
 
@@ -76,7 +76,7 @@ struct ClusterHealth {
         /// The number of queues with each fault tolerance.
         var tolerances: [Int: Int] = [:]
         var leaderlessCount = 0
-        /// The first leaderless queues; at least `namedQueues` if there are that many.
+        /// The first leaderless queues; at least `maxListedQueues` if there are that many.
         var leaderless: [Name] = []
     }
 
@@ -87,31 +87,31 @@ struct ClusterHealth {
     private func answer(for principal: Principal) async throws -> Answer {
         async let failedLinks = FailedLinks(view, for: principal, within: ClusterHealth.timeout)
         async let parked = ParkedQueues(view, for: principal, within: ClusterHealth.timeout)
-        let (nodes, faults) = try await Nodes(view: view).survey(within: ClusterHealth.timeout)
+        let (nodes, faults) = try await Nodes(view: view).listWithFaults(within: ClusterHealth.timeout)
         let running = nodes.filter(\.running)
-        let unready = running.filter { $0.not_ready != nil || $0.rejoining != nil }
+        let unreadyNodes = running.filter { $0.not_ready != nil || $0.rejoining != nil }
         let tolerance = FaultTolerance(nodes: nodes)
         let topology = try await view.read { $0.topology }
         let queues = try await queueHealth(in: topology, for: principal, tolerance)
         let incomplete = try await incompleteReplicas(in: topology, for: principal)
-        let least = queues.tolerances.min { $0.key < $1.key }
+        let lowestTolerance = queues.tolerances.min { $0.key < $1.key }
         let alarms = running.flatMap { node in node.alarms.map { Alarm(node: node.name, resource: $0) } }
         let (name, isInMajority) = try await view.read { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.isInMajority) }
         let zones = try await view.read { $0.metadataCriticalZones }
         return Answer(
             node: name, nodes: nodes.count, in_majority: isInMajority, foreign_nodes: await view.foreignNodes.names,
-            unreachable: nodes.filter { !$0.running }.map(\.name), not_ready: unready.map(\.name),
+            unreachable: nodes.filter { !$0.running }.map(\.name), not_ready: unreadyNodes.map(\.name),
             drained: running.filter { $0.being_drained == true }.map(\.name), missing_links: nodes.unlinkedPairs,
             alarms: alarms, fault_tolerance: tolerance.metadataFailures,
-            queue_fault_tolerance: least?.key,
-            least_tolerant_queues: least?.value ?? 0, leaderless_count: queues.leaderlessCount,
-            leaderless: Array(queues.leaderless.prefix(ClusterHealth.namedQueues)),
-            incomplete_replicas: Array(incomplete.prefix(ClusterHealth.namedQueues)),
+            queue_fault_tolerance: lowestTolerance?.key,
+            least_tolerant_queues: lowestTolerance?.value ?? 0, leaderless_count: queues.leaderlessCount,
+            leaderless: Array(queues.leaderless.prefix(ClusterHealth.maxListedQueues)),
+            incomplete_replicas: Array(incomplete.prefix(ClusterHealth.maxListedQueues)),
             unstarted_links: UnstartedLinks(in: topology, for: principal), failed_links: try await failedLinks,
             dropping_queues: DroppingQueues(await view.metricsHistory.history, in: topology, for: principal),
             parked_queues: try await parked, zone_critical_queues: ZoneCriticalQueues(in: topology, for: principal),
             metadata_critical_zones: zones.isEmpty ? nil : zones,
-            configuration_faults: principal.seesEverything
+            configuration_faults: principal.isMonitorOrAdmin
                 ? faults : faults.map { ConfigurationFault(node: $0.node, kind: $0.kind) })
     }
 
@@ -119,11 +119,11 @@ struct ClusterHealth {
         in topology: Topology, for principal: Principal, _ tolerance: FaultTolerance
     ) async throws -> QueueHealth {
         let queues = await view.queueIndex.value(for: topology).items { principal.sees(vhost: $0, in: topology) }
-        let leaderless = try await view.inSlices(queues.batches(of: NodeView.replicaBatch)) { batch, broker in
+        let leaderless = try await view.mapInTimeSlices(queues.batches(of: NodeView.replicaBatch)) { batch, broker in
             batch.filter { !$0.isTransient && broker.knownLeader(of: $0.group) == nil }.map(\.group)
         }.flatMap { $0 }
         var health = QueueHealth(leaderlessCount: leaderless.count)
-        health.leaderless = leaderless.prefix(ClusterHealth.namedQueues).compactMap { topology.queue(group: $0) }
+        health.leaderless = leaderless.prefix(ClusterHealth.maxListedQueues).compactMap { topology.queue(group: $0) }
             .map { Name(name: $0.name, vhost: $0.vhost) }
         for (replicas, count) in queues.placementCounts {
             health.tolerances[tolerance.failures(of: ReplicaSet(replicas, in: topology)), default: 0] += count

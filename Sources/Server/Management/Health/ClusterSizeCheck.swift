@@ -14,11 +14,11 @@ struct ClusterSizeCheck {
     }
 
     /// Members that are down count too. Otherwise no pod could finish starting while another one is broken.
-    private func verdict(_ broker: NodeBroker) -> HealthVerdict {
-        let joined = Set(broker.topology.nodes.map(\.id) + [broker.nodeID])
-        guard joined.count < target else { return HealthVerdict() }
-        var verdict = HealthVerdict("only \(joined.count) of \(target) nodes have joined the cluster")
-        verdict.online = joined.count { broker.isUp($0) }
+    private func verdict(_ broker: NodeBroker) -> HealthCheckResult {
+        let joinedNodes = Set(broker.topology.nodes.map(\.id) + [broker.nodeID])
+        guard joinedNodes.count < target else { return HealthCheckResult() }
+        var verdict = HealthCheckResult("only \(joinedNodes.count) of \(target) nodes have joined the cluster")
+        verdict.online = joinedNodes.count { broker.isUp($0) }
         verdict.target = target
         return verdict
     }

@@ -7,7 +7,7 @@ import NodeRuntime
 /// Compares a node with its configuration, so that a configured listener is open or a health check fails.
 package struct ConfigurationFaults: Sendable {
     private let listeners: [(kind: ListenerKind, address: ListenAddress)]
-    private let known: [ConfigurationFault.Kind: [String]]
+    private let startupFaults: [ConfigurationFault.Kind: [String]]
 
     /// - Parameter listeners: the listeners that the node tries to open. The other parameters have a line per fault.
     package init(
@@ -15,11 +15,11 @@ package struct ConfigurationFaults: Sendable {
         ignored: [String]
     ) {
         self.listeners = listeners
-        known = [.closedListener: closed, .misspeltSetting: misspelt, .ignoredSetting: ignored]
+        startupFaults = [.closedListener: closed, .misspeltSetting: misspelt, .ignoredSetting: ignored]
     }
 
     /// Whether faults have left the node without any listener for clients.
-    var closesAllListeners: Bool { listeners.isEmpty && !known[.closedListener, default: []].isEmpty }
+    var closesAllListeners: Bool { listeners.isEmpty && !startupFaults[.closedListener, default: []].isEmpty }
 
     func list(_ broker: NodeBroker) -> [ConfigurationFault] {
         let node = Nodes.name(of: broker.nodeID, in: broker.topology)
@@ -29,7 +29,7 @@ package struct ConfigurationFaults: Sendable {
     }
 
     func reasons(_ kind: ConfigurationFault.Kind, _ broker: NodeBroker) -> [String] {
-        known[kind, default: []] + (kind == .closedListener ? unboundListeners(broker) : [])
+        startupFaults[kind, default: []] + (kind == .closedListener ? unboundListeners(broker) : [])
     }
 
     private func unboundListeners(_ broker: NodeBroker) -> [String] {
@@ -37,9 +37,9 @@ package struct ConfigurationFaults: Sendable {
         guard broker.isReady, !broker.isDrained, let loop = broker.loop, !loop.isShuttingDown else { return [] }
         return listeners.filter { kind, address in
             // Sockets report resolved hosts, so match by kind and port, excluding other listeners' exact addresses.
-            let others = listeners.map(\.address).filter { $0 != address }
+            let otherAddresses = listeners.map(\.address).filter { $0 != address }
             return !loop.listeners.contains {
-                $0.kind == kind && [0, $0.address.port].contains(address.port) && !others.contains($0.address)
+                $0.kind == kind && [0, $0.address.port].contains(address.port) && !otherAddresses.contains($0.address)
             }
         }.map { "the \($0.displayName) listener on \($1) could not be opened; the node's log has the cause" }
     }
@@ -48,11 +48,12 @@ package struct ConfigurationFaults: Sendable {
     static func addChecks(to checks: RouterGroup<ManagementContext>, view: NodeView) {
         checks.get("listeners") { _, _ in
             let closed = try await view.read { view.faults.reasons(.closedListener, $0) }
-            return HealthVerdict(closed.isEmpty ? nil : "a configured listener is closed; 'warren status' shows why")
+            return HealthCheckResult(
+                closed.isEmpty ? nil : "a configured listener is closed; 'warren status' shows why")
         }
         checks.get("configuration") { _, _ in
             let faults = try await view.read { view.faults.list($0) }
-            return HealthVerdict(
+            return HealthCheckResult(
                 faults.isEmpty ? nil : "a listener is closed, or a setting is misspelt or ignored; see 'warren status'")
         }
     }

@@ -5,7 +5,7 @@ import Topology
 
 /// The queues that dropped messages at a length or delivery limit in the last minute, without dead-lettering them.
 struct DroppingQueues: Encodable, Sendable {
-    private static let namedQueues = 10
+    private static let maxListedQueues = 10
 
     struct Queue: Encodable, Sendable {
         var name: String
@@ -23,7 +23,8 @@ struct DroppingQueues: Encodable, Sendable {
             .filter { principal.sees(vhost: $0.vhost, in: topology) }
         guard !records.isEmpty else { return nil }
         count = records.count
-        queues = records.sorted { ($0.name, $0.vhost) < ($1.name, $1.vhost) }.prefix(DroppingQueues.namedQueues).map {
+        queues = records.sorted { ($0.name, $0.vhost) < ($1.name, $1.vhost) }.prefix(DroppingQueues.maxListedQueues).map
+        {
             Queue(name: $0.name, vhost: $0.vhost, messages: history.recentDrops(of: $0.group))
         }
     }

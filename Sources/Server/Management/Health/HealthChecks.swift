@@ -19,51 +19,53 @@ struct HealthChecks {
     func addOpenRoutes(to group: RouterGroup<ManagementContext>) {
         let checks = group.group("health/checks")
         checks.get("is-in-service") { _, _ in
-            try await view.read { HealthVerdict($0.isDrained ? "the node is out of service for maintenance" : nil) }
+            try await view.read { HealthCheckResult($0.isDrained ? "the node is out of service for maintenance" : nil) }
         }
         checks.get("ready-to-serve-clients") { _, _ in
             // Failing readiness stops a rolling upgrade before it closes the other nodes' listeners too.
             if view.faults.closesAllListeners {
-                return HealthVerdict("all client listeners are closed; 'warren status' shows why")
+                return HealthCheckResult("all client listeners are closed; 'warren status' shows why")
             }
             // Wait for an election to finish, so that a load balancer does not take the node out of service for it.
-            let limit = Instant.now + HealthChecks.electionLimit
+            let limit = Instant.now + HealthChecks.electionWait
             while Instant.now < limit, try await view.read({ NotReadyReason($0)?.blockingReason.isTransient ?? false })
             {
                 try await Task.sleep(for: .milliseconds(50))
             }
-            return try await view.read { HealthVerdict(readinessOf: $0) }
+            return try await view.read { HealthCheckResult(readinessOf: $0) }
         }
         for path in ["metadata-store/initialized", "metadata-store/initialized/with-data"] {
             checks.get(RouterPath(path)) { _, _ in
                 try await view.read { broker in
-                    HealthVerdict(
+                    HealthCheckResult(
                         broker.topology.isBootstrapped ? nil : "the node has not received the cluster's metadata yet")
                 }
             }
         }
         checks.get("below-node-connection-limit") { _, _ in
             try await view.read { broker in
-                HealthVerdict(broker.loop?.hasReachedConnectionLimit == true ? "connection limit is reached" : nil)
+                HealthCheckResult(broker.loop?.hasReachedConnectionLimit == true ? "connection limit is reached" : nil)
             }
         }
         // Combines the leaderless and quorum-critical checks, without revealing queue names.
         checks.get("quorum") { _, _ in
-            try await view.scan(in: view.lanes.health) { () async throws -> HealthVerdict in
-                let led = try await leaders { _, _ in true }
-                guard led.status == "ok" else { return HealthVerdict(led.reason) }
-                let verdict = try await quorum(for: .nobody)
-                return verdict.status == "ok" ? HealthVerdict() : HealthVerdict("queues would lose their quorum")
+            try await view.scan(in: view.lanes.health) { () async throws -> HealthCheckResult in
+                let leaderVerdict = try await checkLeaders { _, _ in true }
+                guard leaderVerdict.status == "ok" else { return HealthCheckResult(leaderVerdict.reason) }
+                let verdict = try await checkQuorum(for: .nobody)
+                return verdict.status == "ok"
+                    ? HealthCheckResult() : HealthCheckResult("queues would lose their quorum")
             }
         }
-        checks.get("virtual-hosts") { _, _ in HealthVerdict() }
+        checks.get("virtual-hosts") { _, _ in HealthCheckResult() }
         checks.get("alarms") { _, _ in
-            try await view.read { HealthVerdict(alarms: HealthChecks.alarms($0), in: "cluster") }
+            try await view.read { HealthCheckResult(alarms: HealthChecks.alarms($0), in: "cluster") }
         }
         checks.get("local-alarms") { _, _ in
             try await view.read { broker in
-                let own = Nodes.name(of: broker.nodeID, in: broker.topology)
-                return HealthVerdict(alarms: HealthChecks.alarms(broker).filter { $0.node == own }, in: "node")
+                let localName = Nodes.name(of: broker.nodeID, in: broker.topology)
+                return HealthCheckResult(
+                    alarms: HealthChecks.alarms(broker).filter { $0.node == localName }, in: "node")
             }
         }
         ConfigurationFaults.addChecks(to: checks, view: view)
@@ -72,42 +74,42 @@ struct HealthChecks {
                 throw HTTPError(.badRequest, message: "Invalid port")
             }
             let ports = try await view.read { $0.loop?.listeners.map { $0.address.port } ?? [] }
-            return HealthVerdict(port: port, ports: ports + managementListeners.map(\.address.port))
+            return HealthCheckResult(port: port, ports: ports + managementListeners.map(\.address.port))
         }
         checks.get("protocol-listener/:protocol") { _, context in
             let clients = try await view.read { broker in
                 (broker.loop?.listeners ?? []).map(\.kind.protocolName)
             }
             let protocols = ["clustering"] + clients + managementListeners.map(\.protocolName)
-            return HealthVerdict(protocol: try context.part("protocol"), protocols: Set(protocols).sorted())
+            return HealthCheckResult(protocol: try context.part("protocol"), protocols: Set(protocols).sorted())
         }
     }
 
     /// How long the readiness check waits for an election to finish.
-    private static let electionLimit = Interval.milliseconds(900)
+    private static let electionWait = Interval.milliseconds(900)
     /// How long peers may take to report their peer links. Probes time out after one second.
     private static let peerLinksTimeout = Interval.milliseconds(500)
 
     /// Adds the legacy `/api/healthchecks/node` routes.
-    private func addOldRoutes(to group: RouterGroup<ManagementContext>) {
+    private func addLegacyRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("healthchecks/node") { _, _ in
-            let own = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
-            return try await verdict(on: own)
+            let localName = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
+            return try await verdict(on: localName)
         }
         group.get("healthchecks/node/:name") { _, context in try await verdict(on: try context.part("name")) }
     }
 
-    private func verdict(on name: String) async throws -> HealthVerdict {
+    private func verdict(on name: String) async throws -> HealthCheckResult {
         let nodes = try await Nodes(view: view).list(within: HealthChecks.peerLinksTimeout)
         guard let node = nodes.first(where: { $0.name == name }) else { throw HTTPError(.notFound) }
-        return HealthVerdict(on: node)
+        return HealthCheckResult(on: node)
     }
 
     /// Adds the checks that need a login, because they name queues and files.
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        addOldRoutes(to: group)
+        addLegacyRoutes(to: group)
         let checks = group.group("health/checks")
-        checks.get("node-is-quorum-critical") { _, context in try await quorum(for: context.principal) }
+        checks.get("node-is-quorum-critical") { _, context in try await checkQuorum(for: context.principal) }
         checks.get("certificate-expiration/:within/:unit") { _, context in
             guard let count = Int(try context.part("within")), (0...10_000).contains(count) else {
                 throw HTTPError(.badRequest, message: "Invalid expiration value.")
@@ -118,20 +120,22 @@ struct HealthChecks {
                     .badRequest, message: "Time unit not recognised. Supported units: days, weeks, months, years.")
             }
             let end = Date.now.addingTimeInterval(Double(count * unit) * 86_400)
-            return HealthVerdict(
-                expired: certificates.map { HealthVerdict.Certificate($0.file, end: $0.end) }.filter { $0.end <= end })
+            return HealthCheckResult(
+                expired: certificates.map { HealthCheckResult.Certificate($0.file, end: $0.end) }.filter {
+                    $0.end <= end
+                })
         }
-        let elected = checks.group("quorum-queues-without-elected-leaders")
+        let leaderChecks = checks.group("quorum-queues-without-elected-leaders")
         for suffix in ["", "/pattern/:pattern"] {
-            elected.get(RouterPath("all-vhosts" + suffix)) { _, context in
+            leaderChecks.get(RouterPath("all-vhosts" + suffix)) { _, context in
                 let principal = context.principal
-                return try await leaders(matching: try HealthChecks.pattern(context)) {
+                return try await checkLeaders(matching: try HealthChecks.pattern(context)) {
                     principal.sees(vhost: $0.vhost, in: $1.topology)
                 }
             }
-            elected.get(RouterPath("vhost/:vhost" + suffix)) { _, context in
+            leaderChecks.get(RouterPath("vhost/:vhost" + suffix)) { _, context in
                 let vhost = try await view.virtualHost(context).name
-                return try await leaders(matching: try HealthChecks.pattern(context)) { queue, _ in
+                return try await checkLeaders(matching: try HealthChecks.pattern(context)) { queue, _ in
                     queue.vhost.hasSameBytes(as: vhost)
                 }
             }
@@ -145,25 +149,25 @@ struct HealthChecks {
     }
 
     /// The alarms of all nodes that can be reached.
-    private static func alarms(_ broker: NodeBroker) -> [HealthVerdict.Alarm] {
+    private static func alarms(_ broker: NodeBroker) -> [HealthCheckResult.Alarm] {
         guard let loop = broker.loop else { return [] }
         return loop.alarms.alarmedNodes.flatMap { node in
-            HealthVerdict.Alarm.list(
+            HealthCheckResult.Alarm.list(
                 loop.alarms.resources(of: node)?.alarms ?? [], node: Nodes.name(of: node, in: broker.topology))
         }
     }
 
-    private func leaders(
+    private func checkLeaders(
         matching pattern: PermissionPattern? = nil, _ isIncluded: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
-    ) async throws -> HealthVerdict {
-        var leaderless = try await view.mapQueues { queue, broker -> HealthVerdict.Component? in
+    ) async throws -> HealthCheckResult {
+        var leaderless = try await view.mapQueues { queue, broker -> HealthCheckResult.Component? in
             guard !queue.isTransient, isIncluded(queue, broker) else { return nil }
-            return broker.knownLeader(of: queue) == nil ? HealthVerdict.Component(queue) : nil
+            return broker.knownLeader(of: queue) == nil ? HealthCheckResult.Component(queue) : nil
         }
         // A client's pattern may be slow, so it does not run on the event loop.
         if let pattern { leaderless.removeAll { !pattern.matches($0.name) } }
-        guard !leaderless.isEmpty else { return HealthVerdict() }
-        var verdict = HealthVerdict("\(leaderless.count) quorum queues have no leader")
+        guard !leaderless.isEmpty else { return HealthCheckResult() }
+        var verdict = HealthCheckResult("\(leaderless.count) quorum queues have no leader")
         verdict.queues = leaderless
         return verdict
     }
@@ -171,39 +175,39 @@ struct HealthChecks {
     /// Fails if a queue or the metadata group would lose its majority when this node stops.
     ///
     /// - Parameter principal: the answer names only the queues that this user may see.
-    private func quorum(for principal: Principal) async throws -> HealthVerdict {
+    private func checkQuorum(for principal: Principal) async throws -> HealthCheckResult {
         let nodes = try await Nodes(view: view).list(within: HealthChecks.peerLinksTimeout)
         let topology = try await view.read { $0.topology }
         let members =
             try await view.read { $0.shard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
         if members.count <= 1 {
-            var verdict = HealthVerdict()
+            var verdict = HealthCheckResult()
             verdict.reason = "single node cluster"
             return verdict
         }
         let unlinked = nodes.unlinkedPeers
         let groups = try await view.mapReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: unlinked) }
             .joined().sorted()
-        var endangered: [HealthVerdict.Component] = []
-        if groups.contains(.topology) { endangered.append(.metadataStore) }
+        var atRisk: [HealthCheckResult.Component] = []
+        if groups.contains(.topology) { atRisk.append(.metadataStore) }
         let queues = groups.compactMap { topology.queue(group: $0) }
-        endangered += queues.filter { principal.sees(vhost: $0.vhost, in: topology) }.map {
-            HealthVerdict.Component($0)
+        atRisk += queues.filter { principal.sees(vhost: $0.vhost, in: topology) }.map {
+            HealthCheckResult.Component($0)
         }
-        guard !endangered.isEmpty || !queues.isEmpty else { return HealthVerdict() }
-        var verdict = HealthVerdict(
+        guard !atRisk.isEmpty || !queues.isEmpty else { return HealthCheckResult() }
+        var verdict = HealthCheckResult(
             "There are quorum queues that would lose their quorum if the target node is shut down"
                 + (nodes.missingPeerLinks.isEmpty
                     ? "" : " (not connected: \(nodes.missingPeerLinks.joined(separator: ", ")))")
-                + (nodes.lateNodes.isEmpty ? "" : " (not up to date: \(nodes.lateNodes.joined(separator: ", ")))")
+                + (nodes.laggingNodes.isEmpty ? "" : " (not up to date: \(nodes.laggingNodes.joined(separator: ", ")))")
                 + (nodes.silentNodes.isEmpty ? "" : " (not responding: \(nodes.silentNodes.joined(separator: ", ")))"))
-        verdict.queues = endangered
+        verdict.queues = atRisk
         return verdict
     }
 }
 
 /// The result of a health check in RabbitMQ's JSON.
-package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
+package struct HealthCheckResult: Encodable, ResponseGenerator, Sendable {
     /// A queue, or the metadata store, that makes a check fail.
     package struct Component: Codable, Hashable, Sendable {
         package var readable_name: String
@@ -327,7 +331,7 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
 
     /// Passes if each protocol in a comma-separated list has a listener.
     package init(protocol name: String, protocols: [String]) {
-        let missing = name.split(separator: ",").map { HealthVerdict.listener(of: $0.lowercased()) }
+        let missing = name.split(separator: ",").map { HealthCheckResult.listener(of: $0.lowercased()) }
             .filter { !protocols.contains($0) }
         self.init(missing.isEmpty ? nil : "No active listener")
         if !missing.isEmpty { self.missing = .array(missing.map { .string($0) }) }

@@ -30,8 +30,9 @@ extension [NodeStatus] {
                 filter { missing.contains($0.name) }.compactMap { $0.id.map { NodeID($0) } })
         }
         let nodes = compactMap { $0.id.map { NodeID($0) } }
-        for doubtful in self where doubtful.isSilent || doubtful.voteless_copies ?? 0 > 0 || doubtful.isLate {
-            guard let id = doubtful.id.map({ NodeID($0) }) else { continue }
+        for unreliableNode in self
+        where unreliableNode.isSilent || unreliableNode.voteless_copies ?? 0 > 0 || unreliableNode.hasLaggingReplicas {
+            guard let id = unreliableNode.id.map({ NodeID($0) }) else { continue }
             for other in nodes where other != id {
                 unlinkedPeers[other, default: []].insert(id)
                 unlinkedPeers[id, default: []].insert(other)
@@ -44,12 +45,12 @@ extension [NodeStatus] {
     var missingPeerLinks: [String] { unlinkedPairs.map { $0.joined(separator: " with ") } }
 
     /// The nodes with replicas that lack confirmed entries.
-    var lateNodes: [String] { filter(\.isLate).map(\.name) }
+    var laggingNodes: [String] { filter(\.hasLaggingReplicas).map(\.name) }
 
     /// The running nodes that did not report their status.
     var silentNodes: [String] { filter(\.isSilent).map(\.name) }
 }
 
 extension NodeStatus {
-    fileprivate var isLate: Bool { self.late_copies ?? 0 > 0 }
+    fileprivate var hasLaggingReplicas: Bool { self.late_copies ?? 0 > 0 }
 }

@@ -22,7 +22,7 @@ package struct NotReadyReason: Hashable, Sendable {
     /// Returns nil if the node is ready. Maintenance mode is not considered here.
     init?(_ broker: NodeBroker) {
         let shard = broker.shard
-        let hasSpecificReason = broker.isReady || shard.trustKeeper.blockingReason != nil
+        let hasSpecificReason = broker.isReady || shard.trustEnforcer.blockingReason != nil
         guard let blockingReason = hasSpecificReason ? shard.readiness.serviceBlockingReason : .metadataBehind else {
             return nil
         }
@@ -91,9 +91,9 @@ extension NotReadyReason: CustomStringConvertible {
     }
 }
 
-extension HealthVerdict {
+extension HealthCheckResult {
     /// The maximum number of queues that the unauthenticated readiness check names.
-    private static let namedQueues = 10
+    private static let maxListedQueues = 10
 
     /// The result of the readiness check. A node that fails it still serves its clients as well as it can.
     init(readinessOf broker: NodeBroker) {
@@ -104,7 +104,9 @@ extension HealthVerdict {
         let notReady = NotReadyReason(broker)
         self.init(notReady?.description)
         guard case .refilling(let progress) = notReady?.blockingReason else { return }
-        let stuck = (progress.orphans + progress.pairs).prefix(HealthVerdict.namedQueues)
-        if !stuck.isEmpty { queues = stuck.compactMap { broker.topology.queue(group: $0) }.map { Component($0) } }
+        let stuckGroups = (progress.orphans + progress.pairs).prefix(HealthCheckResult.maxListedQueues)
+        if !stuckGroups.isEmpty {
+            queues = stuckGroups.compactMap { broker.topology.queue(group: $0) }.map { Component($0) }
+        }
     }
 }

@@ -7,7 +7,7 @@ import Topology
 
 /// The queues with parked messages, as their reachable leaders report them.
 struct ParkedQueues: Encodable, Sendable {
-    private static let namedQueues = 10
+    private static let maxListedQueues = 10
 
     struct Queue: Encodable, Sendable {
         var name: String
@@ -23,7 +23,7 @@ struct ParkedQueues: Encodable, Sendable {
 
     /// Returns nil if there are none in the virtual hosts that the user can see.
     init?(_ view: NodeView, for principal: Principal, within timeout: Interval) async throws {
-        let answers = try await view.askAll(ParkedMessagesRequest(), within: timeout)
+        let answers = try await view.askAllNodes(ParkedMessagesRequest(), within: timeout)
         let topology = try await view.read { $0.topology }
         // Two nodes can report a queue while its leader changes.
         let counts = Dictionary(answers.joined().map { ($0.group, $0.messages) }) { first, _ in first }
@@ -36,7 +36,7 @@ struct ParkedQueues: Encodable, Sendable {
         let sorted = all.sorted { ($1.messages, $0.name, $0.vhost) < ($0.messages, $1.name, $1.vhost) }
         count = all.count
         messages = all.reduce(0) { $0 &+ $1.messages }
-        queues = Array(sorted.prefix(ParkedQueues.namedQueues))
+        queues = Array(sorted.prefix(ParkedQueues.maxListedQueues))
     }
 }
 

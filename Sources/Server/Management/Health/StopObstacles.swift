@@ -11,19 +11,19 @@ import Topology
 /// `/api/warren/stop-obstacles`: the groups that would lose their quorum if this node stopped, by blocking reason.
 struct StopObstacles {
     /// The number of queues that are named for each blocking reason.
-    private static let namedQueues = 10
+    private static let maxListedQueues = 10
     /// How long peers may take to report their state.
     private static let timeout = Interval.milliseconds(500)
 
     let view: NodeView
 
     private struct Answer: ResponseEncodable, Sendable {
-        /// The keys are the raw values of `StopObstacle`.
-        var obstacles: [String: Affected] = [:]
+        /// The keys are the raw values of `StopBlockingReason`.
+        var obstacles: [String: AffectedGroups] = [:]
         var unreachable: [String] = []
     }
 
-    private struct Affected: Encodable, Sendable {
+    private struct AffectedGroups: Encodable, Sendable {
         var metadata = false
         var queue_count = 0
         var queues: [String] = []
@@ -45,18 +45,18 @@ struct StopObstacles {
         guard nodes.count > 1 else { return Answer() }
         let unlinked = nodes.unlinkedPeers
         let groups = try await view.mapReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: unlinked) }
-        let obstacles = try await view.inSlices(Array(groups.joined())) { group, broker in
+        let obstacles = try await view.mapInTimeSlices(Array(groups.joined())) { group, broker in
             (group, StopObstacles.obstacle(of: group, broker))
         }
         let topology = try await view.read { $0.topology }
         var answer = Answer(unreachable: nodes.filter { !$0.running }.map(\.name))
         for case (let group, let obstacle?) in obstacles {
-            var affected = answer.obstacles[obstacle.rawValue] ?? Affected()
+            var affected = answer.obstacles[obstacle.rawValue] ?? AffectedGroups()
             if group == .topology { affected.metadata = true } else { affected.queue_count += 1 }
-            if affected.queues.count < StopObstacles.namedQueues, let queue = topology.queue(group: group),
+            if affected.queues.count < StopObstacles.maxListedQueues, let queue = topology.queue(group: group),
                 principal.sees(vhost: queue.vhost, in: topology)
             {
-                affected.queues.append(HealthVerdict.Component(queue).readable_name)
+                affected.queues.append(HealthCheckResult.Component(queue).readable_name)
             }
             answer.obstacles[obstacle.rawValue] = affected
         }
@@ -64,7 +64,7 @@ struct StopObstacles {
     }
 
     /// Returns nil for a queue that has been deleted.
-    private static func obstacle(of group: GroupID, _ broker: NodeBroker) -> StopObstacle? {
+    private static func obstacle(of group: GroupID, _ broker: NodeBroker) -> StopBlockingReason? {
         // Count the intended members, because a group has fewer voters while it replaces a lost disk.
         let members: [NodeID]
         let leader: NodeID?
@@ -77,7 +77,7 @@ struct StopObstacles {
             leader = broker.leader(of: group).node
         }
         let others = members.filter { $0 != broker.nodeID }
-        return StopObstacle(
+        return StopBlockingReason(
             members: members.count, others: others.count,
             connected: others.count { broker.shard.states[$0] == .serving },
             hasLeader: leader.map { broker.isUp($0) } ?? false)

@@ -6,7 +6,7 @@ import Topology
 
 /// The queues, streams and MQTT stores that would lose their majority if one zone failed.
 struct ZoneCriticalQueues: Encodable, Sendable {
-    private static let namedQueues = 10
+    private static let maxListedQueues = 10
 
     struct Queue: Encodable, Sendable {
         var name: String
@@ -21,11 +21,11 @@ struct ZoneCriticalQueues: Encodable, Sendable {
     /// Returns nil if there are none in the virtual hosts that the user can see. Without a user, it covers all.
     init?(in topology: Topology, for principal: Principal? = nil) {
         var vhosts: Set<Bytes>?
-        if let principal, !principal.seesEverything {
+        if let principal, !principal.isMonitorOrAdmin {
             let names = topology.virtualHosts.map(\.name).filter { principal.sees(vhost: $0, in: topology) }
             vhosts = Set(names.map { Bytes($0) })
         }
-        let exposure = topology.zoneExposure(examples: ZoneCriticalQueues.namedQueues, vhosts: vhosts)
+        let exposure = topology.zoneExposure(examples: ZoneCriticalQueues.maxListedQueues, vhosts: vhosts)
         guard !exposure.examples.isEmpty else { return nil }
         count = exposure.count
         queues = exposure.examples.map {

@@ -8,7 +8,7 @@ package struct FailoverTracker: Sendable {
     /// A leader that hands over to another node within this time has not failed.
     private static let handoverLimit = Interval.seconds(1)
     /// A suspicion explains the loss of a leader only if it came at most this long before.
-    private static let causeLimit = Interval.seconds(2)
+    private static let causeWindow = Interval.seconds(2)
     /// The number of suspicions that are remembered.
     private static let suspicionLimit = 256
 
@@ -42,7 +42,7 @@ package struct FailoverTracker: Sendable {
         _ records: [EventJournal.Record], microseconds: (Instant) -> Int,
         queue: (GroupID) -> (name: String, vhost: String)?
     ) -> FailoverLog {
-        var found: [Failover] = []
+        var failovers: [Failover] = []
         for record in records {
             lastEvent = record.sequence
             switch record.event {
@@ -63,36 +63,39 @@ package struct FailoverTracker: Sendable {
                 let node = election.lost.node
                 let began = max(microseconds(record.at) - stages.total, 0)
                 if group == .topology {
-                    found.append(Failover(ofMetadata: node, reason: reason, began: began, stages))
+                    failovers.append(Failover(ofMetadata: node, reason: reason, began: began, stages))
                 } else {
                     let (name, vhost) = queue(group) ?? ("", "")
-                    found.append(Failover(of: node, reason: reason, began: began, stages, queue: name, vhost: vhost))
+                    failovers.append(
+                        Failover(of: node, reason: reason, began: began, stages, queue: name, vhost: vhost))
                 }
             default: continue
             }
         }
-        return FailoverLog(observed: found)
+        return FailoverLog(observed: failovers)
     }
 
     /// Splits a failover into its stages. Returns nil for an orderly handover.
     private func analyze(_ election: Election, endedAt: Instant) -> (reason: String, stages: Failover.Stages)? {
         let lost = election.lost
         // Times are signed microseconds before the election, because `Instant` differences cannot be negative.
-        func lead(_ instant: Instant) -> Int {
+        func microsecondsBeforeElection(_ instant: Instant) -> Int {
             Int((election.at - instant).nanoseconds / 1_000) - Int((instant - election.at).nanoseconds / 1_000)
         }
-        let leaderless = Int(lost.gap.nanoseconds / 1_000)
-        let earliest = leaderless + Int(FailoverTracker.causeLimit.nanoseconds / 1_000)
+        let leaderlessMicroseconds = Int(lost.gap.nanoseconds / 1_000)
+        let earliest = leaderlessMicroseconds + Int(FailoverTracker.causeWindow.nanoseconds / 1_000)
         let cause = suspicions.first { suspicion in
-            suspicion.node == lost.node && lead(suspicion.at) <= earliest
-                && (suspicion.endedAt.map { lead($0) <= leaderless } ?? true)
+            suspicion.node == lost.node && microsecondsBeforeElection(suspicion.at) <= earliest
+                && (suspicion.endedAt.map { microsecondsBeforeElection($0) <= leaderlessMicroseconds } ?? true)
         }
         let hasFailed = !lost.isUp || cause.map { $0.reason != .stopping } ?? false
         guard hasFailed || lost.gap >= FailoverTracker.handoverLimit else { return nil }
-        let words = cause.map { EventView.words(for: $0.reason) }
-        let failure = cause.map { lead($0.at) + Int(clamping: min(words?.1 ?? 0, 1 << 50)) } ?? 0
+        let causeDescription = cause.map { EventView.words(for: $0.reason) }
+        let failureMicroseconds =
+            cause.map { microsecondsBeforeElection($0.at) + Int(clamping: min(causeDescription?.1 ?? 0, 1 << 50)) } ?? 0
         let stages = Failover.Stages(
-            detection: max(failure - leaderless, 0), election: leaderless, recovery: max(-lead(endedAt), 0))
-        return (words?.0 ?? (lost.isUp ? "stepped_down" : "lost"), stages)
+            detection: max(failureMicroseconds - leaderlessMicroseconds, 0), election: leaderlessMicroseconds,
+            recovery: max(-microsecondsBeforeElection(endedAt), 0))
+        return (causeDescription?.0 ?? (lost.isUp ? "stepped_down" : "lost"), stages)
     }
 }

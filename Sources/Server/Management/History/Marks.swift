@@ -32,14 +32,14 @@ struct Marks {
             let history = await view.metricsHistory.history
             let age = min(max(request.query.get("age", as: Int.self) ?? ClusterHistory.span, 0), ClusterHistory.span)
             let first = (history.times?.upperBound ?? 0) - age
-            let declared = queue.map { Int(clamping: $0.createdAt.milliseconds / 1_000) } ?? 0
+            let declaredAt = queue.map { Int(clamping: $0.createdAt.milliseconds / 1_000) } ?? 0
             let marks = history.marks.filter { mark in
-                guard mark.time >= declared else { return false }
-                guard mark.node == nil else { return principal.seesEverything }
+                guard mark.time >= declaredAt else { return false }
+                guard mark.node == nil else { return principal.isMonitorOrAdmin }
                 return (queue?.vhost.hasSameBytes(as: mark.vhost) ?? true)
-                    && (principal.seesEverything || principal.makesPolicies(vhost: mark.vhost, in: topology))
+                    && (principal.isMonitorOrAdmin || principal.maySetPolicies(vhost: mark.vhost, in: topology))
             }
-            let subject = queue.map { Subject.queue($0.group) } ?? (principal.seesEverything ? .cluster : nil)
+            let subject = queue.map { Subject.queue($0.group) } ?? (principal.isMonitorOrAdmin ? .cluster : nil)
             return
                 (marks.map { Marks.view(of: $0, topology) } + Marks.elections(subject.map { history[$0].points } ?? []))
                 .filter { $0.timestamp >= first * 1_000 }.sorted { $0.timestamp < $1.timestamp }
@@ -57,14 +57,14 @@ struct Marks {
 
     private static func view(of mark: Mark, _ topology: Topology) -> MarkView {
         let node = mark.node.map { Nodes.name(of: $0, in: topology) }
-        let who = node ?? ""
+        let nodeName = node ?? ""
         let (kind, text) =
             switch mark.kind {
-            case .started: ("restart", "\(who) started")
-            case .lost where !mark.name.isEmpty: ("restart", "\(who) became unreachable from \(mark.name)")
-            case .lost: ("restart", "\(who) became unreachable")
-            case .alarmRaised: ("alarm", "\(mark.name) alarm on \(who): publishers are blocked")
-            case .alarmCleared: ("alarm", "\(mark.name) alarm on \(who) cleared")
+            case .started: ("restart", "\(nodeName) started")
+            case .lost where !mark.name.isEmpty: ("restart", "\(nodeName) became unreachable from \(mark.name)")
+            case .lost: ("restart", "\(nodeName) became unreachable")
+            case .alarmRaised: ("alarm", "\(mark.name) alarm on \(nodeName): publishers are blocked")
+            case .alarmCleared: ("alarm", "\(mark.name) alarm on \(nodeName) cleared")
             case .policySet: ("policy", "policy '\(mark.name)' was set in virtual host '\(mark.vhost)'")
             case .policyCleared: ("policy", "policy '\(mark.name)' was deleted in virtual host '\(mark.vhost)'")
             }

@@ -18,7 +18,7 @@ actor MetricsHistoryKeeper {
     /// How often the journal is checked for failovers. A new leader may fail before its next regular report.
     private static let journalInterval = Duration.milliseconds(500)
     /// The maximum number of times that a message is sent to a reachable node that does not answer.
-    private static let attempts = 3
+    private static let maxAttempts = 3
     /// One round in this many repeats the failover log and asks for missed reports, even if nothing seems missing.
     private static let repairRounds: UInt64 = 12
     /// A report that is dated more than this many seconds ahead comes from a wrong clock, and counts as undated.
@@ -30,12 +30,12 @@ actor MetricsHistoryKeeper {
     private var oldestPeer: ReportRequest.Sender?
 
     /// This node's ID, set at its first report. It identifies the reports that the node receives from itself.
-    private var own: NodeID?
+    private var local: NodeID?
 
     /// How far this node's clock is ahead of the cluster's, in milliseconds.
     private var clockError = 0
     /// The number of remaining rounds in which peers are asked for missed reports.
-    private var fetchesLeft = 0
+    private var fetchRoundsLeft = 0
     /// The metadata version at which deleted queues' series were last pruned; nil if a backfill may have restored some.
     private var prunedVersion: UInt64?
 
@@ -59,8 +59,8 @@ actor MetricsHistoryKeeper {
             try await Task.sleep(for: .milliseconds(min(end - now(), interval)))
             let reading = try await view.reading(after: reporter.lastEvent, round: round)
             let clock = WallClock()
-            let (shared, own) = reporter.report(reading) { (Int(clock.microseconds(at: $0) / 1_000) - error) / 1_000 }
-            history.record(own)
+            let (shared, local) = reporter.report(reading) { (Int(clock.microseconds(at: $0) / 1_000) - error) / 1_000 }
+            history.record(local)
             var request = ReportRequest(report: Data(shared.encoded), sender: sender(reading.node))
             // After the clocks were set back, a dated report would be taken for a duplicate.
             if end / 1_000 > history.times?.upperBound ?? 0 {
@@ -68,10 +68,10 @@ actor MetricsHistoryKeeper {
             }
             if round % MetricsHistoryKeeper.repairRounds == 0 {
                 request.failovers = Data(history.failovers.encoded)
-                fetchesLeft = max(fetchesLeft, 1)
+                fetchRoundsLeft = max(fetchRoundsLeft, 1)
             }
             // A process stall makes the request time out, which must not end the sampling loop.
-            _ = try? await view.askAll(request)
+            _ = try? await view.askAllNodes(request)
             let timeout = MetricsHistoryKeeper.reportTimeout
             try await Task.sleep(for: .milliseconds(min(end + timeout - now(), timeout)))
             // Backfill before closing the interval, or a newly started node would record idle queues as empty.
@@ -89,17 +89,17 @@ actor MetricsHistoryKeeper {
     private func fetchMissedReports(_ view: NodeView, through end: Int, nodes: Int) async {
         let reporters = history.reports.reporters(at: end)
         if reporters.count < nodes || history.times?.upperBound != end - ClusterHistory.interval {
-            fetchesLeft = MetricsHistoryKeeper.attempts
+            fetchRoundsLeft = MetricsHistoryKeeper.maxAttempts
         }
-        guard fetchesLeft > 0 else { return }
-        for peer in reporters.shuffled() where peer != own {
+        guard fetchRoundsLeft > 0 else { return }
+        for peer in reporters.shuffled() where peer != local {
             let request = MissedReportsRequest(gaps: history.gaps(through: end))
             // More than one timeout could delay this node's next report.
-            guard let missed = try? await view.ask(peer, request, within: .milliseconds(1_800)) else { return }
-            for report in missed.compactMap(\.dated) { try? history.record(report) }
-            if !missed.isEmpty { fetchesLeft = MetricsHistoryKeeper.attempts }
+            guard let missedReports = try? await view.ask(peer, request, within: .milliseconds(1_800)) else { return }
+            for report in missedReports.compactMap(\.dated) { try? history.record(report) }
+            if !missedReports.isEmpty { fetchRoundsLeft = MetricsHistoryKeeper.maxAttempts }
         }
-        fetchesLeft -= 1
+        fetchRoundsLeft -= 1
     }
 
     /// Records the failovers that this node observes and sends them to the other nodes, until the task is cancelled.
@@ -114,15 +114,15 @@ actor MetricsHistoryKeeper {
                 return (shard.journal.records(after: after), broker.topology, Int(shard.clock.error))
             }
             let clock = WallClock()
-            let found = tracker.process(
+            let newFailovers = tracker.process(
                 records, microseconds: { Int(clamping: clock.microseconds(at: $0)) - error * 1_000 },
                 queue: { topology.queue(group: $0).map { ($0.name, $0.vhost) } })
-            if !found.isEmpty { history.record(found) }
+            if !newFailovers.isEmpty { history.record(newFailovers) }
             let hasNewPeer = records.contains { if case .nodeUp = $0.event { true } else { false } }
-            if !found.isEmpty || (hasNewPeer && !history.failovers.isEmpty) {
-                attemptsLeft = MetricsHistoryKeeper.attempts
+            if !newFailovers.isEmpty || (hasNewPeer && !history.failovers.isEmpty) {
+                attemptsLeft = MetricsHistoryKeeper.maxAttempts
             }
-            if attemptsLeft > 0 { attemptsLeft = await share(view) ? 0 : attemptsLeft - 1 }
+            if attemptsLeft > 0 { attemptsLeft = await broadcastFailovers(view) ? 0 : attemptsLeft - 1 }
             try await Task.sleep(for: MetricsHistoryKeeper.journalInterval)
         }
     }
@@ -135,11 +135,11 @@ actor MetricsHistoryKeeper {
             try await Task.sleep(for: pause)
             pause = min(pause + .milliseconds(1), MetricsHistoryKeeper.journalInterval)
         }
-        for _ in 0..<MetricsHistoryKeeper.attempts {
-            let isComplete = await share(view, isStarting: true)
+        for _ in 0..<MetricsHistoryKeeper.maxAttempts {
+            let isComplete = await broadcastFailovers(view, isStarting: true)
             await backfill(view)
             if isComplete { return }
-            // Retry later, because `askAll` skips nodes that have also just started.
+            // Retry later, because `askAllNodes` skips nodes that have also just started.
             try await Task.sleep(for: .seconds(1))
         }
     }
@@ -148,7 +148,7 @@ actor MetricsHistoryKeeper {
     ///
     /// - Returns: whether all of them answered.
     @discardableResult
-    fileprivate func share(_ view: NodeView, isStarting: Bool = false) async -> Bool {
+    fileprivate func broadcastFailovers(_ view: NodeView, isStarting: Bool = false) async -> Bool {
         let state = try? await view.read { broker in
             (node: broker.nodeID, reachable: broker.topology.nodes.count { broker.isUp($0.id) })
         }
@@ -156,11 +156,11 @@ actor MetricsHistoryKeeper {
         let request = ReportRequest(
             report: Data(Report().encoded), sender: sender(state.node), failovers: Data(history.failovers.encoded),
             starting: isStarting ? state.node.rawValue : nil)
-        return ((try? await view.askAll(request))?.count ?? 0) >= state.reachable
+        return ((try? await view.askAllNodes(request))?.count ?? 0) >= state.reachable
     }
 
     private func sender(_ node: NodeID) -> ReportRequest.Sender? {
-        own = node
+        local = node
         return history.beginning.map { ReportRequest.Sender(node: node.rawValue, began: $0, size: history.size) }
     }
 
@@ -176,11 +176,11 @@ actor MetricsHistoryKeeper {
         // An undecodable failover log from a later release is ignored.
         let failovers = request.failovers.flatMap { try? FailoverLog(decoding: Bytes([UInt8]($0))) }
         if let failovers, failovers != history.failovers { history.record(failovers) }
-        guard let sender = request.sender, sender.node != own?.rawValue else { return }
+        guard let sender = request.sender, sender.node != local?.rawValue else { return }
         if sender.began < min(oldestPeer?.began ?? .max, history.times?.lowerBound ?? .max) { oldestPeer = sender }
     }
 
-    private func pruneDeletedSubjects(_ reading: NodeReading) {
+    private func pruneDeletedSubjects(_ reading: NodeSample) {
         let topology = reading.topology
         let connections = reporter.connections
         defer { prunedVersion = topology.generation }
@@ -251,7 +251,7 @@ struct ReportRequest: NodeRequest {
         guard view.metricsHistory.isOn else { return false }
         try await view.metricsHistory.receive(self)
         if let starting, try await view.read({ $0.nodeID.rawValue }) != starting {
-            await view.metricsHistory.share(view)
+            await view.metricsHistory.broadcastFailovers(view)
         }
         return true
     }

@@ -20,7 +20,7 @@ struct Reporter: Sendable {
     /// The previous counters of each queue. Followers track them too, so that a new leader continues the series.
     private var queues: [GroupID: QueueTraffic] = [:]
     /// The queues whose previous counters are all 0. They are kept apart from `queues` to save memory.
-    private var unused: Set<GroupID> = []
+    private var queuesWithoutTraffic: Set<GroupID> = []
     private(set) var connections: [String: (received: UInt64, sent: UInt64)] = [:]
     /// The previous policies. Nil until the metadata is current, so that log replay does not count as a change.
     private var policies: Set<PolicyRecord>?
@@ -29,7 +29,7 @@ struct Reporter: Sendable {
 
     /// - Parameter seconds: converts an instant to the metrics history's time.
     /// - Returns: the report to broadcast, and the report that stays on this node.
-    mutating func report(_ reading: NodeReading, seconds: (Instant) -> Int) -> (shared: Report, own: Report) {
+    mutating func report(_ reading: NodeSample, seconds: (Instant) -> Int) -> (shared: Report, own: Report) {
         var shared = Report()
         var own = Report(connectionEntries(reading))
         // The node's start is reported repeatedly, because some peer links are not up at the first report.
@@ -54,11 +54,14 @@ struct Reporter: Sendable {
         commitTimes = reading.commitTimes
         shared.entries += virtualHostEntries(reading)
         shared.entries += queueEntries(reading, elections: elections, at: seconds(reading.at))
-        shared.entries += reading.loops.flatMap(\.exchanges).map { tally in
+        shared.entries += reading.loops.flatMap(\.exchanges).map { exchangeCounts in
             Report.Entry(
-                .exchange(vhost: tally.vhost, name: tally.name),
-                Readings([.published: tally.published, .routed: tally.routed, .unroutable: tally.unroutable]),
-                unroutableKey: tally.unroutableKey)
+                .exchange(vhost: exchangeCounts.vhost, name: exchangeCounts.name),
+                Readings([
+                    .published: exchangeCounts.published, .routed: exchangeCounts.routed,
+                    .unroutable: exchangeCounts.unroutable,
+                ]),
+                unroutableKey: exchangeCounts.unroutableKey)
         }
         if reading.isMetadataCurrent, generation != reading.topology.generation {
             generation = reading.topology.generation
@@ -66,7 +69,7 @@ struct Reporter: Sendable {
             policies = policies ?? reading.initialPolicies
             own.marks = policyMarks(reading.topology, at: seconds(reading.at))
             queues = queues.filter { !reading.topology.isDeleted($0.key) }
-            unused = unused.filter { !reading.topology.isDeleted($0) }
+            queuesWithoutTraffic = queuesWithoutTraffic.filter { !reading.topology.isDeleted($0) }
         }
         lastReading = reading.at
         wasInMajority = reading.isInMajority
@@ -74,7 +77,7 @@ struct Reporter: Sendable {
         return (shared, own)
     }
 
-    private mutating func clusterEntry(_ reading: NodeReading, elections: UInt64) -> Report.Entry {
+    private mutating func clusterEntry(_ reading: NodeSample, elections: UInt64) -> Report.Entry {
         let before = traffic
         let now = reading.loops.reduce(into: MessageTraffic()) { $0 += $1.traffic }
         traffic = now
@@ -83,7 +86,7 @@ struct Reporter: Sendable {
         return Report.Entry(.cluster, readings)
     }
 
-    private mutating func virtualHostEntries(_ reading: NodeReading) -> [Report.Entry] {
+    private mutating func virtualHostEntries(_ reading: NodeSample) -> [Report.Entry] {
         let before = virtualHosts
         virtualHosts = [:]
         for (name, traffic) in reading.loops.flatMap(\.virtualHosts) { virtualHosts[name, default: .init()] += traffic }
@@ -98,7 +101,7 @@ struct Reporter: Sendable {
         }
     }
 
-    private mutating func nodeEntry(_ reading: NodeReading) -> Report.Entry {
+    private mutating func nodeEntry(_ reading: NodeSample) -> Report.Entry {
         defer { bytesWritten = reading.bytesWritten }
         return Report.Entry(
             .node(reading.node),
@@ -110,12 +113,12 @@ struct Reporter: Sendable {
     }
 
     private mutating func queueEntries(
-        _ reading: NodeReading, elections: [GroupID: UInt64], at time: Int
+        _ reading: NodeSample, elections: [GroupID: UInt64], at time: Int
     ) -> [Report.Entry] {
         reading.queues.compactMap { queue in
             guard elections[queue.group] != nil else { return entry(queue, elections: 0, isNew: false) }
-            let declared = reading.topology.queue(group: queue.group)?.createdAt.milliseconds ?? 0
-            let isNew = Int(clamping: declared / 1_000) >= time - ClusterHistory.interval
+            let declaredAt = reading.topology.queue(group: queue.group)?.createdAt.milliseconds ?? 0
+            let isNew = Int(clamping: declaredAt / 1_000) >= time - ClusterHistory.interval
             return entry(queue, elections: elections[queue.group] ?? 0, isNew: isNew)
         }
     }
@@ -124,30 +127,38 @@ struct Reporter: Sendable {
     ///
     /// - Parameter isNew: the queue was declared in this interval, so no earlier leader has reported its traffic.
     private mutating func entry(_ queue: QueueActivity, elections: UInt64, isNew: Bool) -> Report.Entry? {
-        let isUnused = unused.remove(queue.group) != nil
-        var known = queues.removeValue(forKey: queue.group) ?? (isUnused ? QueueTraffic() : nil)
+        let isUnused = queuesWithoutTraffic.remove(queue.group) != nil
+        var savedTraffic = queues.removeValue(forKey: queue.group) ?? (isUnused ? QueueTraffic() : nil)
         // The previous leader has already counted the entries that this replica caught up on before its election.
-        if elections > 0, !wasInMajority { known = nil }
-        let before = known ?? (elections == 0 || isNew ? queue.earlierTraffic : nil) ?? queue.traffic
-        if queue.earlierTraffic != nil { known = queue.traffic }
-        if known == QueueTraffic() { unused.insert(queue.group) } else { queues[queue.group] = known }
+        if elections > 0, !wasInMajority { savedTraffic = nil }
+        let before = savedTraffic ?? (elections == 0 || isNew ? queue.earlierTraffic : nil) ?? queue.traffic
+        if queue.earlierTraffic != nil { savedTraffic = queue.traffic }
+        if savedTraffic == QueueTraffic() {
+            queuesWithoutTraffic.insert(queue.group)
+        } else {
+            queues[queue.group] = savedTraffic
+        }
         guard queue.role != .follower else { return nil }
-        func more(_ count: (QueueTraffic) -> UInt64) -> UInt64 { count(queue.traffic).increase(since: count(before)) }
-        func ended(_ reason: DeathReason) -> UInt64 {
-            more { $0.removals.dropped[reason] + $0.removals.deadLettered[reason] }
+        func counterIncrease(_ count: (QueueTraffic) -> UInt64) -> UInt64 {
+            count(queue.traffic).increase(since: count(before))
+        }
+        func removalIncrease(_ reason: DeathReason) -> UInt64 {
+            counterIncrease { $0.removals.dropped[reason] + $0.removals.deadLettered[reason] }
         }
         var readings = Readings([
             .ready: UInt64(clamping: queue.ready), .unacknowledged: UInt64(clamping: queue.unacknowledged),
-            .consumers: UInt64(clamping: queue.consumers), .acknowledged: more(\.acknowledged),
-            .expired: ended(.expired), .rejected: ended(.rejected), .beyondLengthLimit: ended(.maxlen),
-            .beyondDeliveryLimit: ended(.deliveryLimit), .purged: more(\.removals.purged), .elections: elections,
+            .consumers: UInt64(clamping: queue.consumers), .acknowledged: counterIncrease(\.acknowledged),
+            .expired: removalIncrease(.expired), .rejected: removalIncrease(.rejected),
+            .beyondLengthLimit: removalIncrease(.maxlen),
+            .beyondDeliveryLimit: removalIncrease(.deliveryLimit), .purged: counterIncrease(\.removals.purged),
+            .elections: elections,
         ])
-        readings[.dropped] = more { $0.removals.dropped[.maxlen] + $0.removals.dropped[.deliveryLimit] }
-        for statistic in MessageStatistic.ofQueues { readings[statistic.measure] = more(statistic.count) }
+        readings[.dropped] = counterIncrease { $0.removals.dropped[.maxlen] + $0.removals.dropped[.deliveryLimit] }
+        for statistic in MessageStatistic.ofQueues { readings[statistic.measure] = counterIncrease(statistic.count) }
         return Report.Entry(.queue(queue.group), readings)
     }
 
-    private mutating func connectionEntries(_ reading: NodeReading) -> [Report.Entry] {
+    private mutating func connectionEntries(_ reading: NodeSample) -> [Report.Entry] {
         let before = connections
         connections = [:]
         return reading.loops.flatMap(\.connections).compactMap { now in
@@ -196,7 +207,7 @@ extension JournalEvent {
 
 extension Mark {
     /// Returns nil for an event that charts do not annotate.
-    fileprivate init?(_ event: JournalEvent, in reading: NodeReading, at time: Int) {
+    fileprivate init?(_ event: JournalEvent, in reading: NodeSample, at time: Int) {
         let observer = reading.node
         switch event {
         case .nodeSuspected(let node, _) where event.lostNode != nil:

@@ -18,12 +18,12 @@ package struct SampleRange: Hashable, Sendable {
         self.step = min(step, ClusterHistory.span)
     }
 
-    /// The sample times within `known`: ascending multiples of the increment, up to the latest one. The step is widened
-    /// if more than `limit` samples would follow the first.
-    package func times(within known: ClosedRange<Int>, limit: Int = maxSamples) -> [Int] {
+    /// The sample times within `recordedRange`: ascending multiples of the increment, up to the latest one. The step
+    /// is widened if more than `limit` samples would follow the first.
+    package func times(within recordedRange: ClosedRange<Int>, limit: Int = maxSamples) -> [Int] {
         let step = step(limit: limit)
-        let last = known.upperBound / step * step
-        return stride(from: last, through: max(last - age, known.lowerBound), by: -step).reversed()
+        let last = recordedRange.upperBound / step * step
+        return stride(from: last, through: max(last - age, recordedRange.lowerBound), by: -step).reversed()
     }
 
     /// The sample times of the whole range, including those without data, as in RabbitMQ.
@@ -41,8 +41,8 @@ extension JSON {
     ///
     /// - Parameter rate: the current rate per second; nil to derive it from the last two samples.
     package init(samples: [(time: Int, value: UInt64)], rate: JSON?) {
-        func growth(_ some: ArraySlice<(time: Int, value: UInt64)>) -> Double {
-            guard let first = some.first, let last = some.last, last.time > first.time else { return 0 }
+        func growth(_ window: ArraySlice<(time: Int, value: UInt64)>) -> Double {
+            guard let first = window.first, let last = window.last, last.time > first.time else { return 0 }
             return (Double(last.value) - Double(first.value)) / Double(last.time - first.time)
         }
         let sum = samples.reduce(0.0) { $0 + Double($1.value) }

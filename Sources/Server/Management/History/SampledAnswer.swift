@@ -8,7 +8,7 @@ import Replication
 import Topology
 
 /// An object or a list of them, with the samples that its request asks for, if any.
-enum SampledAnswer<Value: Encodable & Sendable>: ResponseEncodable, QueriedAnswer {
+enum SampledAnswer<Value: Encodable & Sendable>: ResponseEncodable, PreFilteredAnswer {
     case plain(Value)
     case sampled(JSON)
 
@@ -28,7 +28,7 @@ extension NodeView {
 
     /// - Parameters:
     /// - vhosts: the virtual hosts that the response covers; nil for the whole cluster.
-    /// - make: builds the response. It receives the list query and may apply it; see `QueriedAnswer`.
+    /// - make: builds the response. It receives the list query and may apply it; see `PreFilteredAnswer`.
     func sampled<Value: Encodable & Sendable>(
         _ owner: SampledStatistic.Owner, for request: Request, vhosts: [String]? = nil,
         _ make: (ListQuery) async throws -> Value
@@ -36,7 +36,7 @@ extension NodeView {
         var query = try ListQuery(request)
         let parameters = request.query
         let columns = query.columns
-        let wanted = owner.statistics.compactMap { statistic in
+        let requestedStatistics = owner.statistics.compactMap { statistic in
             let name = statistic.family.rawValue
             let age = parameters["\(name)_age"[...]]
             let increment = parameters["\(name)_incr"[...]]
@@ -44,7 +44,7 @@ extension NodeView {
                 (statistic, $0)
             }
         }.filter { statistic, _ in statistic.isAmong(columns) }
-        guard metricsHistory.isOn, !wanted.isEmpty else { return .plain(try await make(query)) }
+        guard metricsHistory.isOn, !requestedStatistics.isEmpty else { return .plain(try await make(query)) }
         // Samples are looked up by name, so the columns are selected only after adding them.
         query.columns = []
         let value = try await make(query)
@@ -52,7 +52,7 @@ extension NodeView {
         let page = query.page == nil ? nil : answer["items"]?.array
         let plain = page ?? answer.array ?? [answer]
         let isPadded = owner != .node && parameters[Queries.recordedSamples[...]] != "true"
-        let items = try await add(wanted, to: plain, of: owner, vhosts: vhosts, isPadded: isPadded)
+        let items = try await add(requestedStatistics, to: plain, of: owner, vhosts: vhosts, isPadded: isPadded)
             .map { $0.narrowed(to: columns) }
         if page != nil { return .sampled(answer.setting("items", to: .array(items))) }
         return .sampled(answer.array == nil ? items[0] : .array(items))
@@ -60,41 +60,44 @@ extension NodeView {
 
     /// - Parameter isPadded: all times of the range get a sample, with 0 where nothing is known, as in RabbitMQ.
     private func add(
-        _ wanted: [(SampledStatistic, SampleRange)], to items: [JSON], of owner: SampledStatistic.Owner,
+        _ requestedStatistics: [(SampledStatistic, SampleRange)], to items: [JSON], of owner: SampledStatistic.Owner,
         vhosts: [String]?,
         isPadded: Bool
     ) async throws -> [JSON] {
         let history = await metricsHistory.history
         guard isPadded || history.times != nil, !items.isEmpty else { return items }
-        let now = try await read { Int(clamping: $0.commonMilliseconds(at: .now, WallClock()) / 1_000) }
-        let known = history.times ?? now...now
-        let limit = min(max(NodeView.maxSamples / (items.count * wanted.count), 1), SampleRange.maxSamples)
+        let now = try await read { Int(clamping: $0.clusterMilliseconds(at: .now, WallClock()) / 1_000) }
+        let recordedRange = history.times ?? now...now
+        let limit = min(max(NodeView.maxSamples / (items.count * requestedStatistics.count), 1), SampleRange.maxSamples)
         // Nodes and connections are each reported by one node, so their samples do not depend on a majority.
-        let ranges = isPadded || owner == .node || owner == .connection ? [] : Set(wanted.map(\.1))
-        let allTimes = Set(ranges.flatMap { $0.times(within: known, limit: limit) })
-        let unknown = allTimes.isEmpty ? [] : allTimes.subtracting(history.reportedByMajority(allTimes.sorted()))
+        let ranges = isPadded || owner == .node || owner == .connection ? [] : Set(requestedStatistics.map(\.1))
+        let allTimes = Set(ranges.flatMap { $0.times(within: recordedRange, limit: limit) })
+        let timesWithoutMajority =
+            allTimes.isEmpty ? [] : allTimes.subtracting(history.reportedByMajority(allTimes.sorted()))
         return zip(items, try await sources(of: items, owner, vhosts: vhosts, in: history)).map { item, source in
             guard let source else { return item }
-            let first = min(max(known.lowerBound, source.began - ClusterHistory.interval), known.upperBound)
-            let own = source.series.map(\.points)
-            let queues = wanted.contains { $0.0.family == .lengths } ? source.queues?.map(\.points) : nil
-            return wanted.reduce(item) { item, selection in
+            let first = min(
+                max(recordedRange.lowerBound, source.began - ClusterHistory.interval), recordedRange.upperBound)
+            let ownPoints = source.series.map(\.points)
+            let queues = requestedStatistics.contains { $0.0.family == .lengths } ? source.queues?.map(\.points) : nil
+            return requestedStatistics.reduce(item) { item, selection in
                 let (statistic, range) = selection
                 let isLength = statistic.family == .lengths
                 var times =
                     isPadded
-                    ? range.times(endingAt: isLength ? now : known.upperBound, roundsUp: isLength, limit: limit)
-                    : range.times(within: first...known.upperBound, limit: limit)
-                times.removeAll { unknown.contains($0) }
-                if owner == .node { times = own[0].covered(times, slack: ClusterHistory.interval) }
+                    ? range.times(endingAt: isLength ? now : recordedRange.upperBound, roundsUp: isLength, limit: limit)
+                    : range.times(within: first...recordedRange.upperBound, limit: limit)
+                times.removeAll { timesWithoutMajority.contains($0) }
+                if owner == .node { times = ownPoints[0].covered(times, slack: ClusterHistory.interval) }
                 return statistic.add(
-                    to: item, isLength ? queues ?? own : own, at: times, endsWithPresent: isPadded && isLength)
+                    to: item, isLength ? queues ?? ownPoints : ownPoints, at: times,
+                    endsWithPresent: isPadded && isLength)
             }
         }
     }
 
     /// The series whose sums are the samples of one item.
-    private struct Source {
+    private struct SampleSource {
         var series: [Series]
         /// For virtual hosts, the per-queue series from which the queue lengths are summed.
         var queues: [Series]?
@@ -105,16 +108,18 @@ extension NodeView {
     /// Finds the time series of each item; nil for an item that no longer exists.
     private func sources(
         of items: [JSON], _ owner: SampledStatistic.Owner, vhosts: [String]?, in history: ClusterHistory
-    ) async throws -> [Source?] {
+    ) async throws -> [SampleSource?] {
         let topology = try await read { $0.topology }
         var connections: [String: Extract] = [:]
         if owner == .connection {
-            for answer in try await askAll(ConnectionHistoryRequest(names: items.compactMap { $0["name"]?.string })) {
+            for answer in try await askAllNodes(
+                ConnectionHistoryRequest(names: items.compactMap { $0["name"]?.string }))
+            {
                 connections[answer.node] = try? Extract(decoding: Bytes([UInt8](answer.extract)))
             }
         }
-        func source(of vhosts: [String]) -> Source {
-            Source(
+        func source(of vhosts: [String]) -> SampleSource {
+            SampleSource(
                 series: vhosts.map { history[.virtualHost(Bytes($0))] },
                 queues: vhosts.flatMap { topology.queues(vhost: $0) }.map { history[.queue($0.group)] })
         }
@@ -122,18 +127,19 @@ extension NodeView {
             let name = item["name"]?.string ?? ""
             let vhost = item["vhost"]?.string ?? ""
             switch owner {
-            case .cluster: return vhosts.map(source) ?? Source(series: [history[.cluster]])
+            case .cluster: return vhosts.map(source) ?? SampleSource(series: [history[.cluster]])
             case .virtualHost: return source(of: [name])
-            case .exchange: return Source(series: [history[.exchange(vhost: Bytes(vhost), name: Bytes(name))]])
+            case .exchange: return SampleSource(series: [history[.exchange(vhost: Bytes(vhost), name: Bytes(name))]])
             case .node:
-                return item["id"]?.integer.map { Source(series: [history[.node(NodeID(UInt16(clamping: $0)))]]) }
+                return item["id"]?.integer.map { SampleSource(series: [history[.node(NodeID(UInt16(clamping: $0)))]]) }
             case .queue:
                 return topology.queue(name, vhost: vhost).map {
-                    Source(series: [history[.queue($0.group)]], began: Int(clamping: $0.createdAt.milliseconds / 1_000))
+                    SampleSource(
+                        series: [history[.queue($0.group)]], began: Int(clamping: $0.createdAt.milliseconds / 1_000))
                 }
             case .connection:
                 return connections[item["node"]?.string ?? ""].map {
-                    Source(
+                    SampleSource(
                         series: [$0.series[.connection(name)] ?? Series()],
                         began: Int(item["connected_at"]?.integer ?? 0) / 1_000)
                 }
@@ -155,8 +161,8 @@ extension SampledStatistic {
             for measure in measures { values = zip(values, points.values(of: measure, at: times)).map(&+) }
         }
         var members = group.map { item[$0] ?? [:] } ?? item
-        if endsWithPresent, let present = members[name]?.integer, let last = values.indices.last {
-            values[last] = UInt64(clamping: present)
+        if endsWithPresent, let currentValue = members[name]?.integer, let last = values.indices.last {
+            values[last] = UInt64(clamping: currentValue)
         }
         let details = JSON(samples: zip(times, values).map { ($0, $1) }, rate: members[name + "_details"]?["rate"])
         members = members.setting(name + "_details", to: details)

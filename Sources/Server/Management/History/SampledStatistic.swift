@@ -25,7 +25,7 @@ struct SampledStatistic: Sendable {
 
 extension SampledStatistic.Owner {
     var statistics: [SampledStatistic] {
-        func some(
+        func makeStatistics(
             _ family: SampledStatistic.Family, in group: String? = nil, _ names: KeyValuePairs<String, [Measure]>
         ) -> [SampledStatistic] {
             names.map { SampledStatistic(family: family, group: group, name: $0.key, measures: $0.value) }
@@ -39,25 +39,26 @@ extension SampledStatistic.Owner {
                 SampledStatistic(family: .messageRates, group: "message_stats", name: $0.name, measures: [$0.measure])
             }
         }
-        let bytes = some(.dataRates, ["recv_oct": [.bytesReceived], "send_oct": [.bytesSent]])
+        let bytes = makeStatistics(.dataRates, ["recv_oct": [.bytesReceived], "send_oct": [.bytesSent]])
         switch self {
-        case .cluster: return some(.lengths, in: "queue_totals", lengths) + traffic(MessageStatistic.ofClients)
-        case .virtualHost: return some(.lengths, lengths) + traffic(MessageStatistic.ofClients) + bytes
+        case .cluster:
+            return makeStatistics(.lengths, in: "queue_totals", lengths) + traffic(MessageStatistic.ofClients)
+        case .virtualHost: return makeStatistics(.lengths, lengths) + traffic(MessageStatistic.ofClients) + bytes
         case .queue:
-            return some(.lengths, lengths) + some(.lengths, ["consumers": [.consumers]])
+            return makeStatistics(.lengths, lengths) + makeStatistics(.lengths, ["consumers": [.consumers]])
                 + traffic(MessageStatistic.ofQueues)
-                + some(
+                + makeStatistics(
                     .messageRates, in: "messages_ended",
                     [
                         "expired": [.expired], "rejected": [.rejected], "maxlen": [.beyondLengthLimit],
                         "delivery_limit": [.beyondDeliveryLimit], "purged": [.purged],
                     ])
         case .exchange:
-            return some(
+            return makeStatistics(
                 .messageRates, in: "message_stats",
                 ["publish_in": [.published], "publish_out": [.routed], "unroutable": [.unroutable]])
         case .node:
-            return some(
+            return makeStatistics(
                 .nodeStatistics,
                 [
                     "mem_used": [.memoryUsed], "disk_free": [.diskFree], "fd_used": [.descriptors],

@@ -13,7 +13,7 @@ struct FailedLinks: Encodable, Sendable {
     init?(_ view: NodeView, for principal: Principal, within timeout: Interval) async throws {
         let topology = try await view.read { $0.topology }
         guard topology.parameter(LinkParameter.placementKey) != nil else { return nil }
-        let failed = Set(try await view.askAll(FailedLinksRequest(), within: timeout).joined()).filter {
+        let failed = Set(try await view.askAllNodes(FailedLinksRequest(), within: timeout).joined()).filter {
             principal.sees(vhost: $0.vhost, in: topology)
         }
         guard !failed.isEmpty else { return nil }

@@ -49,7 +49,7 @@ struct FederationRoutes {
 
     private func upstreams(_ context: ManagementContext) async throws -> [Upstream] {
         let principal = context.principal
-        if !principal.seesEverything { try principal.checkPolicymaker() }
+        if !principal.isMonitorOrAdmin { try principal.checkPolicymaker() }
         let (topology, vhost) = try await scope(context)
         return StoredLink.all(in: topology).filter {
             $0.id.component == .upstream && principal.sees(vhost: $0.id.vhost, in: topology)

@@ -10,7 +10,7 @@ struct LinkChanges {
     let view: NodeView
 
     /// The maximum number of attempts at a change that conflicts with another node's change of the same definition.
-    private static let attempts = 100
+    private static let maxAttempts = 100
 
     /// Stores a definition. This replaces, and thereby starts, an inactive imported definition of the same name.
     ///
@@ -19,12 +19,13 @@ struct LinkChanges {
         guard json.hasValidKeyLengths else { throw Refusals.validationFailed("a key is longer than 255 bytes") }
         let value = json.topologyValue
         // The URIs may name virtual hosts other than the one in the path.
-        try await view.decideVirtualHosts(for: principal)
-        return try await change(id, by: principal) { topology, stored in
+        try await view.authorizeVirtualHosts(for: principal)
+        return try await change(id, by: principal) { topology, storedLink in
             try LinkChanges.checkStart(id, value, by: principal, in: topology)
-            let isPaused = isPaused ?? stored?.parameter?.isPaused ?? false
-            let commands = LinkChanges.storing(id, value, isPaused: isPaused, user: principal.name, in: topology)
-            return (commands, stored == nil)
+            let isPaused = isPaused ?? storedLink?.parameter?.isPaused ?? false
+            let commands = LinkChanges.commandsToStore(
+                id, value, isPaused: isPaused, user: principal.name, in: topology)
+            return (commands, storedLink == nil)
         }
     }
 
@@ -40,14 +41,16 @@ struct LinkChanges {
     }
 
     private func setPaused(_ isPaused: Bool, _ id: LinkName, by principal: Principal) async throws -> Response {
-        if !isPaused { try await view.decideVirtualHosts(for: principal) }
-        return try await change(id, by: principal) { topology, stored in
-            guard let stored else { throw HTTPError(.notFound) }
-            if isPaused && stored.isPaused { return ([], false) }
+        if !isPaused { try await view.authorizeVirtualHosts(for: principal) }
+        return try await change(id, by: principal) { topology, storedLink in
+            guard let storedLink else { throw HTTPError(.notFound) }
+            if isPaused && storedLink.isPaused { return ([], false) }
             // Starting another user's link needs the same access as creating it.
-            if !isPaused { try LinkChanges.checkStart(id, stored.value, by: principal, in: topology) }
-            let user = stored.parameter?.user ?? principal.name
-            return (LinkChanges.storing(id, stored.value, isPaused: isPaused, user: user, in: topology), false)
+            if !isPaused { try LinkChanges.checkStart(id, storedLink.value, by: principal, in: topology) }
+            let user = storedLink.parameter?.user ?? principal.name
+            return (
+                LinkChanges.commandsToStore(id, storedLink.value, isPaused: isPaused, user: user, in: topology), false
+            )
         }
     }
 
@@ -55,9 +58,12 @@ struct LinkChanges {
     func delete(
         _ id: LinkName, by principal: Principal, check: @escaping @Sendable (StoredLink?) throws -> Void
     ) async throws -> Response {
-        try await change(id, by: principal) { topology, stored in
-            try check(stored)
-            return (LinkChanges.removingKept(id, in: topology) + [stored?.parameter?.removal].compactMap { $0 }, false)
+        try await change(id, by: principal) { topology, storedLink in
+            try check(storedLink)
+            return (
+                LinkChanges.commandsToRemoveKept(id, in: topology) + [storedLink?.parameter?.removal].compactMap { $0 },
+                false
+            )
         }
     }
 
@@ -68,23 +74,24 @@ struct LinkChanges {
     func importLink(_ link: ImportedLink) async throws -> String? {
         try await apply { topology -> ([TopologyCommand], String?) in
             let id = link.id
-            let stored = StoredLink.find(link.id, in: topology)
-            let keep = [KeptDefinitions.parameter(id.parameter(link.value))]
+            let storedLink = StoredLink.find(link.id, in: topology)
+            let keepCommands = [KeptDefinitions.parameter(id.parameter(link.value))]
             guard link.isValid else {
-                return stored?.parameter == nil ? (keep, nil) : ([], "the existing definition stays in effect")
+                return storedLink?.parameter == nil
+                    ? (keepCommands, nil) : ([], "the existing definition stays in effect")
             }
             guard topology.virtualHost(id.vhost) != nil else {
-                return (keep, "has no effect, because the virtual host does not exist")
+                return (keepCommands, "has no effect, because the virtual host does not exist")
             }
             guard topology.isEnabled(.links) else {
-                return (keep, "stays paused until all nodes are upgraded and it is resumed")
+                return (keepCommands, "stays paused until all nodes are upgraded and it is resumed")
             }
-            if let stored, stored.parameter == nil {
+            if let storedLink, storedLink.parameter == nil {
                 let note = "stays paused, because it was stored before this cluster could run it; resume it to start it"
-                return (stored.value == link.value ? [] : keep, id.component == .upstreamSet ? nil : note)
+                return (storedLink.value == link.value ? [] : keepCommands, id.component == .upstreamSet ? nil : note)
             }
-            let isPaused = stored?.isPaused ?? link.isPaused
-            return (LinkChanges.storing(id, link.value, isPaused: isPaused, user: link.user, in: topology), nil)
+            let isPaused = storedLink?.isPaused ?? link.isPaused
+            return (LinkChanges.commandsToStore(id, link.value, isPaused: isPaused, user: link.user, in: topology), nil)
         }
     }
 
@@ -120,7 +127,7 @@ struct LinkChanges {
     // MARK: Commands
 
     /// Returns the commands that make a definition a `LinkParameter`; none if that would change nothing.
-    private static func storing(
+    private static func commandsToStore(
         _ id: LinkName, _ value: TopologyValue, isPaused: Bool, user: String, in topology: Topology
     ) -> [TopologyCommand] {
         let previous = topology.linkParameter(id.component, vhost: id.vhost, name: id.name)
@@ -130,16 +137,16 @@ struct LinkChanges {
             user: user)
         next.hasStarted = next.hasStarted || previous?.hasStarted == true
         let isUnchanged = previous?.value == value && previous?.isPaused == next.isPaused
-        var commands = (isUnchanged ? [] : [next.put(replacing: previous)]) + removingKept(id, in: topology)
+        var commands = (isUnchanged ? [] : [next.put(replacing: previous)]) + commandsToRemoveKept(id, in: topology)
         guard id.component == .upstream, !isPaused else { return commands }
         // Policies may reach the upstream only through a set, and sets cannot be resumed by themselves.
         for set in StoredLink.kept(in: topology) where set.isSet(containing: id) {
-            commands += storing(set.id, set.value, isPaused: false, user: user, in: topology)
+            commands += commandsToStore(set.id, set.value, isPaused: false, user: user, in: topology)
         }
         return commands
     }
 
-    private static func removingKept(_ id: LinkName, in topology: Topology) -> [TopologyCommand] {
+    private static func commandsToRemoveKept(_ id: LinkName, in topology: Topology) -> [TopologyCommand] {
         KeptDefinitions.find(id.parameter(.void), in: topology).map { [KeptDefinitions.removal(of: $0)] } ?? []
     }
 
@@ -163,7 +170,7 @@ struct LinkChanges {
         _ build: @escaping @Sendable (Topology) throws -> ([TopologyCommand], Value)
     ) async throws -> Value {
         try await view.changeSerializer.perform { [view] in
-            attempt: for _ in 0..<LinkChanges.attempts {
+            attempt: for _ in 0..<LinkChanges.maxAttempts {
                 let (commands, value) = try build(try await view.read { $0.topology })
                 for command in commands {
                     let outcome = try await view.propose { _ in command }

@@ -60,7 +60,7 @@ struct LinkReports: Sendable {
     /// - Parameter vhost: nil for all virtual hosts.
     init(_ view: NodeView, vhost: String?, ofShovels: Bool) async throws {
         now = try await view.read { $0.wallTime.milliseconds }
-        for report in try await view.askAll(LinksRequest(vhost: vhost, ofShovels: ofShovels)).joined() {
+        for report in try await view.askAllNodes(LinksRequest(vhost: vhost, ofShovels: ofShovels)).joined() {
             // Two nodes can report a link for a moment while it moves.
             if let other = reports[report.status.id], other.status.since >= report.status.since { continue }
             reports[report.status.id] = report
@@ -111,7 +111,7 @@ extension NodeView {
     /// Restarts a link on the node that runs it.
     func restart(_ link: LinkID, isPaused: Bool) async throws -> Response {
         guard !isPaused else { throw HTTPError(.badRequest, message: "the link is paused; resume it instead") }
-        guard try await askAll(LinkRestartRequest(link: link)).contains(true) else {
+        guard try await askAllNodes(LinkRestartRequest(link: link)).contains(true) else {
             throw HTTPError(.serviceUnavailable, message: "no reachable node runs the link at the moment")
         }
         return .changed(isNew: false)

@@ -21,8 +21,9 @@ struct ShovelRoutes {
         }
         // As in RabbitMQ, a shovel that does not exist counts as deleted.
         group.delete("shovels/vhost/:vhost/:name") { _, context in
-            try await LinkChanges(view: view).delete(try LinkName(.shovel, context), by: context.principal) { stored in
-                guard let stored, (try? ShovelDefinition(stored.value))?.isInternal == true else { return }
+            try await LinkChanges(view: view).delete(try LinkName(.shovel, context), by: context.principal) {
+                storedLink in
+                guard let storedLink, (try? ShovelDefinition(storedLink.value))?.isInternal == true else { return }
                 throw HTTPError(.methodNotAllowed, message: "the shovel is protected; delete its parameter instead")
             }
         }
@@ -40,10 +41,10 @@ struct ShovelRoutes {
     }
 
     private func find(_ id: LinkName) async throws -> StoredLink {
-        guard let stored = StoredLink.find(id, in: try await view.read { $0.topology }) else {
+        guard let storedLink = StoredLink.find(id, in: try await view.read { $0.topology }) else {
             throw HTTPError(.notFound)
         }
-        return stored
+        return storedLink
     }
 
     private func list(vhost: String?, _ principal: Principal) async throws -> JSONAnswer {
@@ -86,35 +87,35 @@ struct ShovelRoutes {
         if id.isStatic { members["vhost"] = nil }
         members["state"] = .string(status.state.shovelStateName)
         if status.state.shovelStateName == "running" {
-            let held: [LinkStatus.State: String] = [.refused: "flow", .blocked: "blocked"]
-            members["blocked_status"] = .string(held[status.state] ?? "running")
+            let blockedStatuses: [LinkStatus.State: String] = [.refused: "flow", .blocked: "blocked"]
+            members["blocked_status"] = .string(blockedStatuses[status.state] ?? "running")
         }
         // The link counts a message as moved when it acknowledges it, so RabbitMQ's two counts are the same here.
         let remaining = status.remaining.map { JSON.integer(Int64(clamping: $0)) } ?? "unlimited"
         members["remaining"] = remaining
         members["remaining_unacked"] = remaining
         if let definition = ShovelDefinition(stored: shovel.value, vhost: id.vhost) {
-            for (name, text) in ends(of: definition, status) { members[name] = text.map { JSON.string($0) } }
+            for (name, text) in endpointFields(of: definition, status) { members[name] = text.map { JSON.string($0) } }
         }
         return .object(members)
     }
 
-    private static func ends(of shovel: ShovelDefinition, _ status: LinkStatus) -> [(String, String?)] {
-        var ends: [(String, String?)] = [
+    private static func endpointFields(of shovel: ShovelDefinition, _ status: LinkStatus) -> [(String, String?)] {
+        var endpointFields: [(String, String?)] = [
             ("src_protocol", shovel.sourceProtocol), ("dest_protocol", shovel.targetProtocol),
             ("src_uri", status.sourceURI.isEmpty ? shovel.sourceURIs.first?.redacted : status.sourceURI),
             ("dest_uri", status.targetURI.isEmpty ? shovel.targetURIs.first?.redacted : status.targetURI),
         ]
         switch shovel.source {
-        case .queue(let name): ends.append(("src_queue", name))
-        case .exchange(let name, let key): ends += [("src_exchange", name), ("src_exchange_key", key)]
-        case .address(let address): ends.append(("src_address", address))
+        case .queue(let name): endpointFields.append(("src_queue", name))
+        case .exchange(let name, let key): endpointFields += [("src_exchange", name), ("src_exchange_key", key)]
+        case .address(let address): endpointFields.append(("src_address", address))
         }
         switch shovel.target {
-        case .queue(let name): ends.append(("dest_queue", name))
-        case .exchange(let name, let key): ends += [("dest_exchange", name), ("dest_exchange_key", key)]
-        case .address(let address): ends.append(("dest_address", address))
+        case .queue(let name): endpointFields.append(("dest_queue", name))
+        case .exchange(let name, let key): endpointFields += [("dest_exchange", name), ("dest_exchange_key", key)]
+        case .address(let address): endpointFields.append(("dest_address", address))
         }
-        return ends
+        return endpointFields
     }
 }

@@ -22,7 +22,7 @@ struct AnswerEncoder: ResponseEncoder {
 }
 
 /// A response to which the `ListQuery` may already have been applied.
-protocol QueriedAnswer {
+protocol PreFilteredAnswer {
     /// The value to which the query has not been applied yet, if any.
     var unqueried: (any Encodable)? { get }
 }

@@ -6,7 +6,7 @@ import Topology
 package struct ListQuery: Sendable {
     package struct Page: Sendable {
         package static let defaultSize = 100
-        package static let largestSize = 500
+        package static let maxSize = 500
 
         /// Page numbers start at 1.
         package var number: Int
@@ -47,16 +47,16 @@ package struct ListQuery: Sendable {
     /// - Throws: 400 for an invalid page number, page size or regular expression.
     package init(_ parameter: (String) -> String?) throws {
         func path(_ text: Substring) -> [String] { text.split(separator: ".").map { String($0) } }
-        var known: Set<Substring> = []
-        columns = parameter("columns")?.split(separator: ",").filter { known.insert($0).inserted }.map(path) ?? []
+        var seenColumns: Set<Substring> = []
+        columns = parameter("columns")?.split(separator: ",").filter { seenColumns.insert($0).inserted }.map(path) ?? []
         sort = parameter("sort").flatMap { $0.isEmpty ? nil : path($0[...]) }
         isReversed = parameter("sort_reverse") == "true"
         most = parameter("most")?.split(separator: ",").prefix(8).map(path) ?? []
         guard let number = parameter("page") else { return }
         let size = parameter("page_size") ?? "\(Page.defaultSize)"
-        guard let number = Int(number), let size = Int(size), number > 0, (1...Page.largestSize).contains(size) else {
+        guard let number = Int(number), let size = Int(size), number > 0, (1...Page.maxSize).contains(size) else {
             throw HTTPError(
-                .badRequest, message: "page must be at least 1, and page_size must be between 1 and \(Page.largestSize)"
+                .badRequest, message: "page must be at least 1, and page_size must be between 1 and \(Page.maxSize)"
             )
         }
         page = Page(number: number, size: size, name: try ListQuery.filter(parameter))
@@ -112,14 +112,14 @@ package struct ListQuery: Sendable {
             if let filter = page?.name { order = order.filter { filter.matches(name($0)) } }
             order = sorted(order, name: name) { keys[$0][path: $1] }
         }
-        let shown = try encode(order[page?.range(of: order.count) ?? order.indices], only: columns)
+        let pageItems = try encode(order[page?.range(of: order.count) ?? order.indices], only: columns)
             .map { $0.narrowed(to: columns) }
-        return page?.answer(shown, found: order.count, of: items.count).json ?? .array(shown)
+        return page?.answer(pageItems, found: order.count, of: items.count).json ?? .array(pageItems)
     }
 
-    /// Applies the query to a list, or its columns to an object. Returns nil if a `QueriedAnswer` needs neither.
+    /// Applies the query to a list, or its columns to an object. Returns nil if a `PreFilteredAnswer` needs neither.
     func apply(to value: any Encodable) throws -> JSON? {
-        if let answer = value as? any QueriedAnswer { return try answer.unqueried.flatMap { try apply(to: $0) } }
+        if let answer = value as? any PreFilteredAnswer { return try answer.unqueried.flatMap { try apply(to: $0) } }
         if let list = value as? any EncodableList { return try list.selected(by: self) }
         let answer = try JSON(of: value)
         return try answer.array.map { try apply($0) } ?? answer.narrowed(to: columns)
@@ -138,8 +138,8 @@ extension ListQuery.Page {
     /// The indexes on this page. The page after a full last page is empty, for clients that read until a page is short.
     /// Later pages throw 400.
     func range(of count: Int) throws -> Range<Int> {
-        let (start, isBeyond) = (number - 1).multipliedReportingOverflow(by: size)
-        guard !isBeyond, start <= count else {
+        let (start, didOverflow) = (number - 1).multipliedReportingOverflow(by: size)
+        guard !didOverflow, start <= count else {
             throw HTTPError(
                 .badRequest, message: "Page out of range, page: \(number) page size: \(size), len: \(count)")
         }
@@ -185,14 +185,14 @@ extension JSON {
     /// Keeps only the fields at these paths, or all fields if `columns` is empty.
     func narrowed(to columns: [[String]]) -> JSON {
         guard !columns.isEmpty, case .object(let members) = self else { return self }
-        var kept: [String: JSON] = [:]
+        var selectedFields: [String: JSON] = [:]
         for column in columns {
             guard let first = column.first, let value = members[first] else { continue }
-            guard kept[first] == nil else { continue }
+            guard selectedFields[first] == nil else { continue }
             let rest = columns.filter { $0.first == first }.map { Array($0.dropFirst()) }
-            kept[first] = rest.contains([]) ? value : value.narrowed(to: rest)
+            selectedFields[first] = rest.contains([]) ? value : value.narrowed(to: rest)
         }
-        return .object(kept)
+        return .object(selectedFields)
     }
 
     /// The sort order of JSON values: null, Booleans, numbers, strings by their bytes, then arrays and objects.

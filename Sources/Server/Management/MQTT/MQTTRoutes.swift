@@ -17,7 +17,7 @@ struct MQTTRoutes {
     let view: NodeView
 
     /// An MQTT store without a leader must not delay the list for long.
-    private static let summaryLimit = TimeAmount.seconds(2)
+    private static let summaryTimeout = TimeAmount.seconds(2)
     private static let retainedLimit = 1_000
     /// The response size in bytes after which no further retained messages are added.
     private static let retainedByteLimit = 4 << 20
@@ -38,37 +38,37 @@ struct MQTTRoutes {
             return try await stores()
         }
         let host = group.group("warren/mqtt/:vhost")
-        host.get { _, context in try await describe(try await monitored(context)) }
+        host.get { _, context in try await describe(try await storeForMonitor(context)) }
         host.delete { _, context in
-            guard let store = try await administered(context).record() else { throw HTTPError(.notFound) }
+            guard let store = try await storeForAdministrator(context).record() else { throw HTTPError(.notFound) }
             try await view.propose { _ in .deleteQueue(vhost: store.vhost, name: store.name, expected: store.id) }
                 .check()
             return Response(status: .noContent)
         }
         host.get("sessions") { request, context in
-            try await sessions(in: try await monitored(context), try MQTTRoutes.selection(request.queryObject))
+            try await sessions(in: try await storeForMonitor(context), try MQTTRoutes.selection(request.queryObject))
         }
         host.get("sessions/:client") { _, context in
             var selection = SessionSelection()
             selection.prefix = try MQTTRoutes.name(try context.part("client"))
             selection.isExact = true
-            let page = try await sessions(in: try await monitored(context), selection)
+            let page = try await sessions(in: try await storeForMonitor(context), selection)
             guard let session = page.items.first else { throw HTTPError(.notFound) }
             return session
         }
         host.delete("sessions/:client") { _, context in
             let command = MQTTStoreCommand.discard(
                 clientID: try MQTTRoutes.name(try context.part("client")), stamp: nil)
-            guard try await change(try await administered(context), command) == .done else {
+            guard try await change(try await storeForAdministrator(context), command) == .done else {
                 throw HTTPError(.notFound)
             }
             return Response(status: .noContent)
         }
         host.get("retained") { request, context in
-            try await retained(in: try await administered(context), request.queryObject)
+            try await retained(in: try await storeForAdministrator(context), request.queryObject)
         }
         host.delete("retained") { request, context in
-            let store = try await administered(context)
+            let store = try await storeForAdministrator(context)
             guard let filter = request.queryObject["filter"]?.string else {
                 throw HTTPError(.badRequest, message: "the 'filter' parameter is required")
             }
@@ -76,12 +76,12 @@ struct MQTTRoutes {
         }
     }
 
-    private func monitored(_ context: ManagementContext) async throws -> MQTTStorePath {
+    private func storeForMonitor(_ context: ManagementContext) async throws -> MQTTStorePath {
         try context.principal.checkMonitor()
         return try await MQTTStorePath(view, context)
     }
 
-    private func administered(_ context: ManagementContext) async throws -> MQTTStorePath {
+    private func storeForAdministrator(_ context: ManagementContext) async throws -> MQTTStorePath {
         try context.principal.checkAdministrator()
         return try await MQTTStorePath(view, context)
     }
@@ -106,34 +106,34 @@ struct MQTTRoutes {
     }
 
     private func describe(_ store: MQTTStorePath) async throws -> MQTTStoreView {
-        let answer = try? await store.askAtOnce(.summary, within: MQTTRoutes.summaryLimit)
-        var (described, group) = try await view.read { broker -> (MQTTStoreView, GroupID?) in
-            var described = MQTTStoreView(vhost: store.vhost)
-            guard let record = broker.topology.mqttStore(vhost: store.vhost) else { return (described, nil) }
+        let answer = try? await store.askWithoutMetadataSync(.summary, within: MQTTRoutes.summaryTimeout)
+        var (storeView, group) = try await view.read { broker -> (MQTTStoreView, GroupID?) in
+            var storeView = MQTTStoreView(vhost: store.vhost)
+            guard let record = broker.topology.mqttStore(vhost: store.vhost) else { return (storeView, nil) }
             func name(_ node: NodeID) -> String { Nodes.name(of: node, in: broker.topology) }
-            described.members = record.members.map(name)
-            described.online = record.members.filter { broker.isOnline($0, for: record) }.map(name)
-            described.leader = broker.leader(of: record.group).node.map(name)
-            return (described, record.group)
+            storeView.members = record.members.map(name)
+            storeView.online = record.members.filter { broker.isOnline($0, for: record) }.map(name)
+            storeView.leader = broker.leader(of: record.group).node.map(name)
+            return (storeView, record.group)
         }
         guard let group else {
-            described.add(MQTTStoreSummary())
-            return described
+            storeView.add(MQTTStoreSummary())
+            return storeView
         }
         guard case .summary(let summary) = answer else {
-            described.state = "unavailable"
-            described.leader = nil
-            return described
+            storeView.state = "unavailable"
+            storeView.leader = nil
+            return storeView
         }
-        described.state = "running"
-        described.add(summary)
-        let replicas = try await view.askAll(MembersRequest(group: group.rawValue)).compactMap { $0 }
+        storeView.state = "running"
+        storeView.add(summary)
+        let replicas = try await view.askAllNodes(MembersRequest(group: group.rawValue)).compactMap { $0 }
         if let leader = replicas.filter({ $0.state == "leader" }).max(by: { $0.term ?? 0 < $1.term ?? 0 }) {
-            described.leader = leader.node
-            described.term = leader.term
-            described.last_index = leader.last
+            storeView.leader = leader.node
+            storeView.term = leader.term
+            storeView.last_index = leader.last
         }
-        return described
+        return storeView
     }
 
     // MARK: Sessions
@@ -172,9 +172,9 @@ struct MQTTRoutes {
 
     /// Returns the number of removed messages. Each command is limited to a few milliseconds of work.
     private func clearRetained(in store: MQTTStorePath, _ filter: Bytes) async throws -> Int {
-        let hasParts = try await view.read { $0.topology.isEnabled(.mqttStore2) }
+        let clearsInParts = try await view.read { $0.topology.isEnabled(.mqttStore2) }
         var command: MQTTStoreCommand =
-            hasParts ? .clearRetainedPart(filter: filter, below: nil) : .clearRetained(filter: filter)
+            clearsInParts ? .clearRetainedPart(filter: filter, below: nil) : .clearRetained(filter: filter)
         var total = 0
         while true {
             switch try await change(store, command) {
@@ -195,17 +195,17 @@ struct MQTTRoutes {
         guard case .retained(let matches, var page) = try await store.ask(.retained(filters)) else {
             return Page(items: [], matching: 0)
         }
-        var wanted = matches.prefix(count).map(\.message)[...]
+        var remainingIDs = matches.prefix(count).map(\.message)[...]
         var size = 0
         var items: [RetainedMessageView] = []
         while true {
-            for case let message? in page.messages.prefix(wanted.count) {
+            for case let message? in page.messages.prefix(remainingIDs.count) {
                 items.append(RetainedMessageView(message, now: .now, options))
                 size += items[items.count - 1].payload.utf8.count
             }
-            wanted = wanted.dropFirst(page.messages.count)
-            guard !wanted.isEmpty, size < MQTTRoutes.retainedByteLimit,
-                case .messages(let next) = try await store.ask(.messages(Array(wanted)))
+            remainingIDs = remainingIDs.dropFirst(page.messages.count)
+            guard !remainingIDs.isEmpty, size < MQTTRoutes.retainedByteLimit,
+                case .messages(let next) = try await store.ask(.messages(Array(remainingIDs)))
             else { return Page(items: items, matching: matches.count) }
             page = next
         }

@@ -23,30 +23,32 @@ struct MQTTStorePath: Sendable {
     }
 
     func ask(_ query: MQTTStoreQuery) async throws -> MQTTStoreAnswer {
-        let answer = try await askAtOnce(query, within: NodeView.changeLimit)
+        let answer = try await askWithoutMetadataSync(query, within: NodeView.changeTimeoutAmount)
         guard answer == .noStore, try await record() != nil else { return answer }
-        return try await askAtOnce(query, within: NodeView.changeLimit)
+        return try await askWithoutMetadataSync(query, within: NodeView.changeTimeoutAmount)
     }
 
     /// Queries without syncing the metadata, so a newly created MQTT store may be reported as missing.
-    func askAtOnce(_ query: MQTTStoreQuery, within limit: TimeAmount) async throws -> MQTTStoreAnswer {
-        try await use(within: limit) { router, done in router.ask(query, in: vhost, done) }
+    func askWithoutMetadataSync(_ query: MQTTStoreQuery, within limit: TimeAmount) async throws -> MQTTStoreAnswer {
+        try await withRouter(within: limit) { router, done in router.ask(query, in: vhost, done) }
     }
 
     /// Submits commands, creating the MQTT store if necessary.
     func submit(_ commands: [MQTTStoreCommand]) async throws -> [MQTTStoreOutcome] {
-        try await use(within: NodeView.changeLimit) { router, done in router.submit(commands, in: vhost, done) }
+        try await withRouter(within: NodeView.changeTimeoutAmount) { router, done in
+            router.submit(commands, in: vhost, done)
+        }
     }
 
     /// The store's record in the cluster's current metadata; nil if the virtual host has no store.
     func record() async throws -> QueueRecord? {
-        if let known = try await view.read({ $0.topology.mqttStore(vhost: vhost) }) { return known }
+        if let localRecord = try await view.read({ $0.topology.mqttStore(vhost: vhost) }) { return localRecord }
         try await view.refresh()
         return try await view.read { $0.topology.mqttStore(vhost: vhost) }
     }
 
     /// - Parameter start: returns false if the store is congested.
-    private func use<Value: Sendable>(
+    private func withRouter<Value: Sendable>(
         within limit: TimeAmount, _ start: @escaping @Sendable (MQTTRouter, @escaping (Value) -> Void) -> Bool
     ) async throws -> Value {
         let unavailable = HTTPError(

@@ -124,7 +124,7 @@ struct RetainedMessageView: Encodable, Sendable {
         stored_at = storedAt
         expires_at = content.expiry.map { storedAt + UInt64($0) * 1_000 }
         properties = JSON(MQTTConversion.properties(of: content))
-        (payload, payload_encoding) = ShownMessage.show(content.payload.toArray(), options)
+        (payload, payload_encoding) = MessageJSON.show(content.payload.toArray(), options)
         payload_bytes = content.payload.count
     }
 }

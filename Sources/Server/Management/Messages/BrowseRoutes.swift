@@ -58,8 +58,8 @@ struct BrowseRoutes {
         for name in known where request.query.count(where: { $0.key == name }) > 1 {
             throw HTTPError(.badRequest, message: "'\(name)' is given twice")
         }
-        let accepted = known + ["", "current"]
-        guard let unknown = request.query.first(where: { !accepted.contains(String($0.key)) }) else {
+        let acceptedNames = known + ["", "current"]
+        guard let unknown = request.query.first(where: { !acceptedNames.contains(String($0.key)) }) else {
             return request.queryObject
         }
         throw HTTPError(
@@ -71,7 +71,7 @@ struct BrowseRoutes {
         let (vhost, name) = (try context.part("vhost"), try context.part("name"))
         // The queue may just have been declared through another node.
         if try await view.read({ $0.topology.queue(name, vhost: vhost) == nil }) { try await view.refresh() }
-        return try await view.operate(in: vhost, for: context.principal, namesPermission: true) {
+        return try await view.runOperation(in: vhost, for: context.principal, namesPermission: true) {
             (operations, _, answer: @escaping Operations.Answer<QueueRecord>) in
             answer(.success(try operations.access.queue(named: name, .read)))
         }

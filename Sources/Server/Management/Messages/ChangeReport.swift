@@ -22,23 +22,24 @@ struct ChangeReport: ResponseEncodable, Sendable {
 
     mutating func skip(_ ids: [MessageID], _ reason: @autoclosure () -> String) {
         guard !ids.isEmpty else { return }
-        let listed = ids.prefix(ChangeReport.idLimit - (skipped_ids?.count ?? 0))
+        let listedIDs = ids.prefix(ChangeReport.idLimit - (skipped_ids?.count ?? 0))
         skipped? += ids.count
-        skipped_ids? += listed.map(\.text)
+        skipped_ids? += listedIDs.map(\.text)
         note(reason())
     }
 
     mutating func note(_ sentence: String) {
-        guard let known = notes, known.count < ChangeReport.noteLimit, !known.contains(sentence) else { return }
-        notes = known + [sentence]
+        guard let existingNotes = notes, existingNotes.count < ChangeReport.noteLimit, !existingNotes.contains(sentence)
+        else { return }
+        notes = existingNotes + [sentence]
     }
 
     /// Counts the messages that the queue changed, and records the other requested ones as skipped.
-    mutating func count(_ changed: [MessageID], of asked: [MessageID]) {
+    mutating func count(_ changed: [MessageID], of requestedIDs: [MessageID]) {
         messages += changed.count
-        guard changed.count < asked.count else { return }
+        guard changed.count < requestedIDs.count else { return }
         skip(
-            Set(asked).subtracting(changed).sorted(),
+            Set(requestedIDs).subtracting(changed).sorted(),
             "Some messages were delivered or removed in the meantime, have expired, or are reserved for a move.")
     }
 

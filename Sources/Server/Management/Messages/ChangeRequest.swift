@@ -10,7 +10,7 @@ import Topology
 struct ChangeRequest {
     /// The fields that narrow a selection.
     private static let criteria = ["ids", "filter", "text", "origin", "reason", "count", "end"]
-    static let selecting = MessageSelection.members + ["all"]
+    static let selectionFields = MessageSelection.members + ["all"]
 
     /// The known fields that are not null, under their canonical names.
     var members: [String: JSON]
@@ -23,8 +23,8 @@ struct ChangeRequest {
         let names = known + ["dry_run"]
         var (members, unknown) = ([String: JSON](), [String]())
         let parameters = request.query.map { JSON.object([String($0.key): .string(String($0.value))]) }
-        for case .object(let given) in [body] + parameters {
-            for (key, value) in given where value != .null && !key.isEmpty && key != "current" {
+        for case .object(let rawFields) in [body] + parameters {
+            for (key, value) in rawFields where value != .null && !key.isEmpty && key != "current" {
                 guard let name = key.spelled(as: names) else {
                     unknown.append(String(key.prefix(100)))
                     continue
@@ -67,7 +67,7 @@ extension NodeView {
     /// Finds the path's queue and checks the user's permission on it. For a stream, only `.write` is accepted.
     func editableQueue(_ kind: PermissionKind, _ context: ManagementContext) async throws -> QueueRecord {
         let name = try context.name("name")
-        let queue: QueueRecord = try await operate(
+        let queue: QueueRecord = try await runOperation(
             in: try context.part("vhost"), for: context.principal, namesPermission: true
         ) {
             operations, _, answer in

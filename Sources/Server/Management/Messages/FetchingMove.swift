@@ -19,7 +19,9 @@ struct FetchingMove {
         let deadline = Instant.now + SelectedChange.timeLimit
         let vhost = try context.part("vhost")
         let principal = context.principal
-        try await view.decide(for: principal, in: vhost) { access, _ in _ = access.allows(.write, exchange: "") }
+        try await view.awaitAuthorization(for: principal, in: vhost) { access, _ in
+            _ = access.allows(.write, exchange: "")
+        }
         return try await view.withChannel(to: vhost, context) { channel in
             let queue = try await view.read { broker in
                 guard let queue = broker.topology.queue(destination, vhost: vhost) else {
@@ -30,30 +32,32 @@ struct FetchingMove {
                 }
                 return queue
             }
-            var moved = ChangeReport()
-            defer { context.logChange("moved", count: moved.messages, ["destination": "\(destination)"]) }
-            while Instant.now < deadline, moved.messages < count {
-                guard let taken = try await channel.ask({ $0.take(from: source, $1) }) else { break }
+            var report = ChangeReport()
+            defer { context.logChange("moved", count: report.messages, ["destination": "\(destination)"]) }
+            while Instant.now < deadline, report.messages < count {
+                guard let fetchedMessage = try await channel.ask({ $0.take(from: source, $1) }) else { break }
                 do {
-                    try await store(taken, in: queue)
+                    try await store(fetchedMessage, in: queue)
                 } catch {
                     // No consumer processed the message, so the requeue must not count as a failed delivery.
                     try await channel.settle(.requeue(.unused))
                     throw error
                 }
                 try await channel.settle(.settle)
-                moved.messages += 1
-                moved.left = taken.remaining == 0 || moved.messages == count ? nil : Int(clamping: taken.remaining)
+                report.messages += 1
+                report.left =
+                    fetchedMessage.remaining == 0 || report.messages == count
+                    ? nil : Int(clamping: fetchedMessage.remaining)
             }
-            return moved
+            return report
         }
     }
 
     /// Stores the message only in this queue, regardless of its original routing.
-    private func store(_ taken: TakenMessage, in queue: QueueRecord) async throws {
-        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
+    private func store(_ fetchedMessage: TakenMessage, in queue: QueueRecord) async throws {
+        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
-            let message = MovedMessage(taken, to: queue)
+            let message = MovedMessage(fetchedMessage, to: queue)
             let restored = try RestoredMessage(message.envelope, due: .zero, now: .now, id: nil)
             loop.restore([restored], into: queue.group) { done(.success($0)) }
         }

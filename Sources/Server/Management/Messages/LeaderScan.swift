@@ -47,14 +47,17 @@ struct LeaderScan: Sendable {
     func run(at node: NodeID, _ view: NodeView) async throws -> BrowsedPage {
         let (first, cut) = try await ask(node, offset: 0, view)
         guard let cut, let last = first.messages.last else { return first }
-        var single = LeaderScan(queue: queue, selection: .init(state: selection.state), goal: .bodies, limit: 1)
-        single.selection.ids = [last.id]
+        var singleMessageScan = LeaderScan(
+            queue: queue, selection: .init(state: selection.state), goal: .bodies, limit: 1)
+        singleMessageScan.selection.ids = [last.id]
         var envelope = ByteWriter()
         envelope.write(last.envelope)
         while envelope.count < cut.length {
-            let (page, same) = try await single.ask(node, offset: envelope.count, view)
+            let (page, nextCut) = try await singleMessageScan.ask(node, offset: envelope.count, view)
             // If the message was removed or has new annotations, the caller repeats the scan.
-            guard same == cut, let part = page.messages.first?.envelope, !part.isEmpty else { throw NodeView.Timeout() }
+            guard nextCut == cut, let part = page.messages.first?.envelope, !part.isEmpty else {
+                throw NodeView.Timeout()
+            }
             envelope.write(part)
         }
         var page = first
@@ -62,7 +65,9 @@ struct LeaderScan: Sendable {
         return page
     }
 
-    private func ask(_ node: NodeID, offset: Int, _ view: NodeView) async throws -> (BrowsedPage, BrowseRequest.Cut?) {
+    private func ask(_ node: NodeID, offset: Int, _ view: NodeView) async throws -> (
+        BrowsedPage, BrowseRequest.Truncation?
+    ) {
         let request = BrowseRequest(
             queue: queue.rawValue, selection: selection.parameters, goal: goal, limit: limit, offset: offset,
             job: selection.job.map { [$0.high, $0.low] })
@@ -80,7 +85,7 @@ struct BrowseRequest: NodeRequest {
     private static let partSize = 8 << 20
 
     /// The length and checksum of a whole envelope that an answer has truncated.
-    struct Cut: Codable, Equatable, Sendable {
+    struct Truncation: Codable, Equatable, Sendable {
         var length: Int
         var checksum: UInt32
     }
@@ -88,7 +93,7 @@ struct BrowseRequest: NodeRequest {
     /// Empty if the node does not lead the queue or is busy.
     struct Answer: Codable, Sendable {
         var page: Data?
-        var cut: Cut?
+        var cut: Truncation?
         /// The ID of the message that stops the scan.
         var unreadable: UInt64?
     }
@@ -113,12 +118,12 @@ struct BrowseRequest: NodeRequest {
         } catch {
             return Answer()
         }
-        var cut: Cut?
+        var cut: Truncation?
         if let last = page.messages.indices.last, page.messages[last].envelope.count > Self.partSize {
-            let whole = page.messages[last].envelope
-            let start = min(max(0, offset), whole.count)
-            cut = Cut(length: whole.count, checksum: CRC32C.checksum(whole))
-            page.messages[last].envelope = whole[start..<min(start + Self.partSize, whole.count)]
+            let fullEnvelope = page.messages[last].envelope
+            let start = min(max(0, offset), fullEnvelope.count)
+            cut = Truncation(length: fullEnvelope.count, checksum: CRC32C.checksum(fullEnvelope))
+            page.messages[last].envelope = fullEnvelope[start..<min(start + Self.partSize, fullEnvelope.count)]
         }
         return Answer(page: page.encoded().withUnsafeBytes { Data($0) }, cut: cut)
     }

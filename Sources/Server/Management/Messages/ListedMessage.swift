@@ -33,22 +33,22 @@ struct ListedMessage: Encodable, Sendable {
         id = message.id.text
         self.state = state.name
         published_at = message.publishedAt.milliseconds
-        delivery_count = message.history.deliveryCount
-        redelivered = message.history.redelivered
+        delivery_count = message.deliveryRecord.deliveryCount
+        redelivered = message.deliveryRecord.redelivered
         due = message.due?.milliseconds
         origin = message.origin
         reason = message.reason
         moving = message.isReserved ? true : nil
         message.envelope.withUnsafeBytes { envelope in
             let view = try? MessageView(envelope)
-            if let view { view.withAMQP091 { show($0, options) } } else { unreadable = true }
+            if let view { view.withAMQP091 { fillContent($0, options) } } else { unreadable = true }
             guard isRaw else { return }
-            if let view, payload_bytes <= options.truncate ?? .max, restores(view) { return }
+            if let view, payload_bytes <= options.truncate ?? .max, canRestoreExactly(view) { return }
             stored = Data(envelope).base64EncodedString()
         }
     }
 
-    private mutating func show(_ view: MessageView, _ options: MessageRequest) {
+    private mutating func fillContent(_ view: MessageView, _ options: MessageRequest) {
         exchange = String(decoding: view.exchange, as: UTF8.self)
         routing_key = String(decoding: view.routingKey, as: UTF8.self)
         properties = JSON(view.decodedProperties ?? BasicProperties())
@@ -67,8 +67,8 @@ struct ListedMessage: Encodable, Sendable {
         }
     }
 
-    private func restores(_ view: MessageView) -> Bool {
-        guard view.format == .amqp091, view.deaths == 0, view.furtherKeys == nil, !properties.hasFloats else {
+    private func canRestoreExactly(_ view: MessageView) -> Bool {
+        guard view.format == .amqp091, view.deaths == 0, view.extraRoutingKeys == nil, !properties.hasFloats else {
             return false
         }
         return Bytes(exchange) == Bytes(copying: view.exchange) && Bytes(routing_key) == Bytes(copying: view.routingKey)

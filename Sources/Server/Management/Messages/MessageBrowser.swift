@@ -42,8 +42,8 @@ struct MessageBrowser {
             scan.selection.after = next
             scan.limit = limit - page.messages.count
             // Return the partial page. If the failure persists, the request for the next page reports it.
-            guard let more = try? await run(scan, retryingUntil: deadline) else { break }
-            page.extend(by: more)
+            guard let nextPage = try? await run(scan, retryingUntil: deadline) else { break }
+            page.extend(by: nextPage)
         }
         return page
     }

@@ -13,38 +13,39 @@ import Topology
 struct MessageEdits {
     let view: NodeView
 
-    private static var unconfirmed: HTTPError {
+    private static var unconfirmedError: HTTPError {
         HTTPError(.serviceUnavailable, message: "the queue did not confirm the change; repeat the request")
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.delete("queues/:vhost/:name/messages") { request, context -> ChangeReport in
             let body = try await request.json(context)
-            let asked = try ChangeRequest(body, request, known: ChangeRequest.selecting + ["key"])
-            try asked.refuseUnknown()
-            if asked.members["key"] != nil { return try await cancel(asked, context) }
-            return try await edit(.delete, "deleted", asked, context)
+            let changeRequest = try ChangeRequest(body, request, known: ChangeRequest.selectionFields + ["key"])
+            try changeRequest.refuseUnknown()
+            if changeRequest.members["key"] != nil { return try await cancel(changeRequest, context) }
+            return try await edit(.delete, "deleted", changeRequest, context)
         }
         group.post("queues/:vhost/:name/messages/requeue") { request, context -> ChangeReport in
-            let asked = try ChangeRequest(try await request.json(context), request, known: ChangeRequest.selecting)
-            try asked.refuseUnknown()
-            return try await edit(.makeReady, "made ready", asked, context)
+            let changeRequest = try ChangeRequest(
+                try await request.json(context), request, known: ChangeRequest.selectionFields)
+            try changeRequest.refuseUnknown()
+            return try await edit(.makeReady, "made ready", changeRequest, context)
         }
     }
 
     private func edit(
-        _ action: MessageEdit.Action, _ verb: String, _ asked: ChangeRequest, _ context: ManagementContext
+        _ action: MessageEdit.Action, _ verb: String, _ changeRequest: ChangeRequest, _ context: ManagementContext
     )
         async throws -> ChangeReport
     {
         let queue = try await view.editableQueue(.read, context)
-        try asked.requireCriterion()
-        let selection = try MessageSelection(asked.json)
+        try changeRequest.requireCriterion()
+        let selection = try MessageSelection(changeRequest.json)
         if case .makeReady = action, selection.state == .ready {
             throw HTTPError(.badRequest, message: "'state' must be delayed or parked")
         }
         let change = SelectedChange(
-            view: view, queue: queue, selection: selection, isDryRun: asked.isDryRun, context: context)
+            view: view, queue: queue, selection: selection, isDryRun: changeRequest.isDryRun, context: context)
         return try await change.run(verb, withBodies: false) { messages, report in
             try await apply(action, to: messages, of: change, &report)
         }
@@ -61,23 +62,24 @@ struct MessageEdits {
         let (ids, group, status) = (messages.map(\.id), change.queue.group, change.selection.state)
         guard !change.isDryRun else { return report.count(messages.filter { !$0.isReserved }.map(\.id), of: ids) }
         let drops = try await view.read { MoveTarget(change.queue, in: $0.topology).drops }
-        var rest = ids
-        var advancedAt = Instant.now
+        var remainingIDs = ids
+        var lastProgressAt = Instant.now
         while true {
-            let changed = try await send(action, in: status, ids: rest, to: group)
+            let changed = try await send(action, in: status, ids: remainingIDs, to: group)
             let deferred =
-                action == .makeReady && drops ? try await waiting(among: rest, except: changed, of: change) : []
-            report.count(changed, of: rest.filter { !deferred.contains($0) })
+                action == .makeReady && drops
+                ? try await stillPresent(among: remainingIDs, except: changed, of: change) : []
+            report.count(changed, of: remainingIDs.filter { !deferred.contains($0) })
             guard !deferred.isEmpty else { return }
-            if !changed.isEmpty { advancedAt = .now }
+            if !changed.isEmpty { lastProgressAt = .now }
             // Wait up to a second without progress for consumers to make room, and never beyond the request's deadline.
-            guard Instant.now < min(advancedAt + .seconds(1), change.roomDeadline) else {
+            guard Instant.now < min(lastProgressAt + .seconds(1), change.roomDeadline) else {
                 throw HTTPError(
                     .badRequest,
                     message: "queue '\(change.queue.name)' is full, and would drop other messages for the rest "
                         + "(\(report.messages) made ready by this request)")
             }
-            rest = deferred.sorted()
+            remainingIDs = deferred.sorted()
             try await view.pause(for: .milliseconds(10))
         }
     }
@@ -86,17 +88,18 @@ struct MessageEdits {
         async throws -> [MessageID]
     {
         let deadline = Instant.now + NodeView.changeTimeout
-        let changed: [MessageID]? = try await view.ask(within: NodeView.changeLimit) { broker, done in
+        let changed: [MessageID]? = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             MessageEditor(loop, queue: group).edit(
                 action, in: status, ids: ids, mustFit: true, while: { Instant.now < deadline }, { done(.success($0)) })
         }
-        guard let changed else { throw MessageEdits.unconfirmed }
+        guard let changed else { throw MessageEdits.unconfirmedError }
         return changed
     }
 
     /// Returns the messages that an edit did not change, although they are still in the queue and not reserved.
-    private func waiting(among ids: [MessageID], except changed: [MessageID], of change: SelectedChange) async throws
+    private func stillPresent(among ids: [MessageID], except changed: [MessageID], of change: SelectedChange)
+        async throws
         -> Set<MessageID>
     {
         guard changed.count < ids.count else { return [] }
@@ -129,17 +132,19 @@ struct MessageEdits {
         } while true
     }
 
-    private func cancel(_ asked: ChangeRequest, _ context: ManagementContext) async throws -> ChangeReport {
+    private func cancel(_ changeRequest: ChangeRequest, _ context: ManagementContext) async throws -> ChangeReport {
         let queue = try await view.editableQueue(.read, context)
-        if let name = ChangeRequest.selecting.first(where: { asked.members[$0] != nil }) {
+        if let name = ChangeRequest.selectionFields.first(where: { changeRequest.members[$0] != nil }) {
             throw HTTPError(.badRequest, message: "'key' and '\(name)' exclude each other")
         }
-        let text = try asked.members["key"]?.integer.map { String($0) } ?? asked.json.text(of: "key")
+        let text = try changeRequest.members["key"]?.integer.map { String($0) } ?? changeRequest.json.text(of: "key")
         guard let key = try await view.read({ JobKey(text: text, of: queue, in: $0.topology) }) else {
             throw HTTPError(
                 .badRequest, message: "queue '\(queue.name)' has no job keys: it lacks 'x-message-deduplication'")
         }
-        guard !asked.isDryRun else { return ChangeReport(messages: try await isWaiting(key, in: queue) ? 1 : 0).brief }
+        guard !changeRequest.isDryRun else {
+            return ChangeReport(messages: try await isWaiting(key, in: queue) ? 1 : 0).brief
+        }
         do {
             let count = try await cancel(key, in: queue) ? 1 : 0
             context.logChange("cancelled", count: count)
@@ -164,12 +169,12 @@ struct MessageEdits {
 
     private func cancel(_ key: JobKey, in queue: QueueRecord) async throws -> Bool {
         let deadline = Instant.now + NodeView.changeTimeout
-        let isRemoved: Bool? = try await view.ask(within: NodeView.changeLimit) { broker, done in
+        let isRemoved: Bool? = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             MessageEditor(loop, queue: queue.group).cancel(
                 key, while: { Instant.now < deadline }, { done(.success($0)) })
         }
-        guard let isRemoved else { throw MessageEdits.unconfirmed }
+        guard let isRemoved else { throw MessageEdits.unconfirmedError }
         return isRemoved
     }
 }

@@ -28,7 +28,7 @@ struct MessageImports {
             let target = try await target(context)
             // Publish an empty batch first, so that a resource alarm is reported before the body is read into memory.
             _ = try await publish([], to: target.queue)
-            // JSON takes up to six bytes for a byte of text, and `stored` repeats the body.
+            // JSON takes up to six bytes for a byte of text, and `storedCount` repeats the body.
             let limit = max(context.maxUploadSize, 8 * min(target.sizeLimit, MessageImports.bodyLimit / 8))
             let values = try await view.valueLimit(dividingMemoryBy: 5)
             let body = try await request.exactJSON(context, upTo: limit, valueLimit: values)
@@ -39,22 +39,22 @@ struct MessageImports {
     private func run(
         _ body: JSON, of request: Request, for target: Target, _ context: ManagementContext
     ) async throws -> ChangeReport {
-        let asked = try ChangeRequest(body, request, known: ["id", "first", "messages"])
-        try asked.refuseUnknown()
-        guard asked.members["id"] == nil || asked.members["first"] != nil else {
+        let changeRequest = try ChangeRequest(body, request, known: ["id", "first", "messages"])
+        try changeRequest.refuseUnknown()
+        guard changeRequest.members["id"] == nil || changeRequest.members["first"] != nil else {
             throw HTTPError(.badRequest, message: "'id' needs 'first', the number of this request's first message")
         }
         var report = ChangeReport()
-        let messages = try parse(asked.json, for: target, &report)
+        let messages = try parse(changeRequest.json, for: target, &report)
         try await authorize(messages, for: target, context)
-        if !asked.isDryRun { try await store(messages, in: target.queue, context) }
+        if !changeRequest.isDryRun { try await store(messages, in: target.queue, context) }
         report.messages = messages.count
         return report.brief
     }
 
     private func target(_ context: ManagementContext) async throws -> Target {
         let queue = try await view.editableQueue(.write, context)
-        return try await view.operate(in: queue.vhost, for: context.principal, namesPermission: true) {
+        return try await view.runOperation(in: queue.vhost, for: context.principal, namesPermission: true) {
             operations, broker, answer in
             try operations.access.check(.write, exchange: "")
             let limit = broker.loop?.configuration.maxMessageSize ?? 0
@@ -110,7 +110,7 @@ struct MessageImports {
     private func authorize(_ messages: [ImportedMessage], for target: Target, _ context: ManagementContext) async throws
     {
         let claims = target.isTrusted ? [] : Array(Set(messages.flatMap(\.claims)))
-        try await view.operate(in: target.queue.vhost, for: context.principal, namesPermission: true) {
+        try await view.runOperation(in: target.queue.vhost, for: context.principal, namesPermission: true) {
             operations, _, answer in
             try operations.access.check(.write, exchange: "")
             try operations.access.check(.write, queue: target.queue.name)
@@ -121,35 +121,35 @@ struct MessageImports {
 
     private func store(_ messages: [ImportedMessage], in queue: QueueRecord, _ context: ManagementContext) async throws
     {
-        var stored = 0
+        var storedCount = 0
         do {
             let target = try await view.read { MoveTarget(queue, in: $0.topology) }
             let deadline = Instant.now + Interval.seconds(10)
-            while stored < messages.count {
-                let rest = messages[stored...]
+            while storedCount < messages.count {
+                let rest = messages[storedCount...]
                 let lengths = rest.lazy.map { $0.content.readyLength }
                 let count = try await target.batchSize(of: lengths, mayDrop: false, deadline: deadline, view)
                 guard count > 0 else { break }
-                let refused = try await publish(rest.prefix(count).map(\.content), to: queue)
-                stored += count - refused
-                guard refused == 0 else { break }
+                let refusedCount = try await publish(rest.prefix(count).map(\.content), to: queue)
+                storedCount += count - refusedCount
+                guard refusedCount == 0 else { break }
             }
-            guard stored == messages.count else {
+            guard storedCount == messages.count else {
                 throw HTTPError(
                     .badRequest,
                     message: "queue '\(queue.name)' is full; repeat the import with the same id to store the rest "
-                        + "(it has \(stored) of this request's \(messages.count) messages)")
+                        + "(it has \(storedCount) of this request's \(messages.count) messages)")
             }
         } catch {
-            context.logChange("imported", count: stored, failure: error)
+            context.logChange("imported", count: storedCount, failure: error)
             throw error
         }
-        context.logChange("imported", count: stored)
+        context.logChange("imported", count: storedCount)
     }
 
     /// Returns the number of messages that the queue refused.
     private func publish(_ messages: [RestoredMessage], to queue: QueueRecord) async throws -> Int {
-        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
+        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
             // A publish cannot be withdrawn, so repeated requests must not pile up at a queue without a leader.
             loop.queues.counts(of: queue) { answer in
@@ -158,7 +158,7 @@ struct MessageImports {
             }
         }
         switch outcome {
-        case .stored(let refused): return refused
+        case .stored(let refusedCount): return refusedCount
         case .alarm(let reason): throw HTTPError(.serviceUnavailable, message: "publishers are blocked: \(reason)")
         case .unknown:
             throw HTTPError(.serviceUnavailable, message: "the queue did not confirm the messages; repeat the request")

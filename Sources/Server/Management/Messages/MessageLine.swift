@@ -9,7 +9,7 @@ import Primitives
 /// A message of an export, or one that was written by hand, converted from JSON.
 struct MessageLine {
     /// The fields that are read, and the fields of a listing that only describe the message in its old queue.
-    private static let members: Set = [
+    private static let knownFields: Set = [
         "exchange", "routing_key", "properties", "payload", "payload_encoding", "payload_bytes", "stored", "due", "id",
         "state", "published_at", "delivery_count", "redelivered", "origin", "reason", "consumer_tag", "moving",
         "message_count", "unreadable",
@@ -23,12 +23,12 @@ struct MessageLine {
     /// - Parameter queue: the routing key of a line that has none.
     /// - Throws: 400.
     init(_ line: JSON, queue: String) throws {
-        guard case .object(let given) = line else { throw HTTPError(.badRequest, message: "it is not a JSON object") }
+        guard case .object(let fields) = line else { throw HTTPError(.badRequest, message: "it is not a JSON object") }
         due = WallTime(milliseconds: try line.wholeNumber("due") ?? 0)
-        notes = given.keys.filter { !MessageLine.members.contains($0) }.sorted().map {
+        notes = fields.keys.filter { !MessageLine.knownFields.contains($0) }.sorted().map {
             "The unknown field '\($0.prefix(100))' was ignored."
         }
-        if FieldValue.int64(Int64(clamping: due.milliseconds)).isMistakenTime {
+        if FieldValue.int64(Int64(clamping: due.milliseconds)).isMalformedDeliveryTime {
             notes.append("Some messages are not delayed: 'due' takes milliseconds since 1970, but looks like seconds.")
         }
         guard (line["stored"] ?? .null) != .null else {
@@ -76,11 +76,14 @@ struct MessageLine {
                 .badRequest, message: "'\(name)' differs from 'stored'; remove 'stored' to import an edited message")
         }
         if line["payload"] != nil {
-            let shown = try MessageRoutes.payload(line)
-            let isCut =
-                try line.wholeNumber("payload_bytes") == UInt64(parts.body.count) && shown.count < parts.body.count
-            guard shown == (isCut ? parts.body[0..<shown.count] : parts.body) else { throw refuse("payload") }
-            if isCut { notes.append("Some payloads are truncated, so the whole body was taken from 'stored'.") }
+            let linePayload = try MessageRoutes.payload(line)
+            let isTruncated =
+                try line.wholeNumber("payload_bytes") == UInt64(parts.body.count)
+                && linePayload.count < parts.body.count
+            guard linePayload == (isTruncated ? parts.body[0..<linePayload.count] : parts.body) else {
+                throw refuse("payload")
+            }
+            if isTruncated { notes.append("Some payloads are truncated, so the whole body was taken from 'stored'.") }
         }
         if let exchange = line["exchange"], exchange.string != parts.exchange { throw refuse("exchange") }
         if let key = line["routing_key"], key.string != parts.key { throw refuse("routing_key") }
@@ -98,8 +101,8 @@ extension JSON {
         case .integer, .unsigned, .number: return double.map { .number($0) } ?? .null
         case .array(let elements): return .array(elements.map(\.reserialized))
         case .object(let members):
-            let kept = members.mapValues(\.reserialized).filter { $0.value != .null }
-            return kept.isEmpty ? .array([]) : .object(kept)
+            let nonNullMembers = members.mapValues(\.reserialized).filter { $0.value != .null }
+            return nonNullMembers.isEmpty ? .array([]) : .object(nonNullMembers)
         case .null, .bool, .string: return self
         }
     }

@@ -25,15 +25,16 @@ struct MessageListing {
     private let count: Int
     private var messages: [ListedMessage] = []
     /// The consumer that holds each of `messages`, by index.
-    private var holders: [Int: ConsumerID] = [:]
+    private var consumerByIndex: [Int: ConsumerID] = [:]
     private var size = 0
 
     /// - Throws: 400 for an invalid parameter.
     init(of queue: QueueRecord, _ query: JSON, view: NodeView) throws {
         let selection = try MessageSelection(query)
         let order = query["order"]?.string ?? "id"
-        let isWhole = !selection.examinesContents && ["ids", "after", "end"].allSatisfy { query[$0] == nil }
-        guard order == "id" || order == "place" || order == "delivery" && selection.state == .ready && isWhole else {
+        let isUnfiltered = !selection.examinesContents && ["ids", "after", "end"].allSatisfy { query[$0] == nil }
+        guard order == "id" || order == "place" || order == "delivery" && selection.state == .ready && isUnfiltered
+        else {
             throw HTTPError(
                 .badRequest, message: "'order' must be id, place, or delivery for ready messages without other criteria"
             )
@@ -49,11 +50,11 @@ struct MessageListing {
     }
 
     mutating func answer(until deadline: Instant) async throws -> BrowseRoutes.Answer {
-        if order == "place" { try await selection.preferPlaces(browser.view) }
+        if order == "place" { try await selection.preferDeliveryOrder(browser.view) }
         var answer = order == "delivery" ? try await listNextDeliveries() : try await listSelected(until: deadline)
-        if !holders.isEmpty {
-            let tags = try await browser.view.askAll(ConsumerTagsRequest(vhost: queue.vhost, queue: queue.name))
-            for (position, holder) in holders {
+        if !consumerByIndex.isEmpty {
+            let tags = try await browser.view.askAllNodes(ConsumerTagsRequest(vhost: queue.vhost, queue: queue.name))
+            for (position, holder) in consumerByIndex {
                 messages[position].consumer_tag = tags.compactMap { $0[holder.text] }.first
             }
         }
@@ -76,18 +77,18 @@ struct MessageListing {
 
     /// Reads the delivery order once, and then the messages of each run of ascending IDs.
     private mutating func listNextDeliveries() async throws -> BrowseRoutes.Answer {
-        var plan = try await browser.page(of: queue, selection, limit: count, goal: .deliveryOrder, until: .now)
+        var orderPage = try await browser.page(of: queue, selection, limit: count, goal: .deliveryOrder, until: .now)
         let deadline = Instant.now + NodeView.changeTimeout
-        var rest = plan.order[...]
+        var rest = orderPage.order[...]
         while !rest.isEmpty, size < Self.peekSizeLimit, Instant.now < deadline {
-            let stretch = rest.prefix(1 + zip(rest, rest.dropFirst()).prefix { $0 < $1 }.count)
+            let ascendingRun = rest.prefix(1 + zip(rest, rest.dropFirst()).prefix { $0 < $1 }.count)
             selection = MessageSelection()
-            selection.ids = Array(stretch)
+            selection.ids = Array(ascendingRun)
             let page = try await addPage(until: deadline)
-            rest = rest.dropFirst(stretch.count { $0 <= page.next ?? $0 })
-            plan.scanned += page.scanned
+            rest = rest.dropFirst(ascendingRun.count { $0 <= page.next ?? $0 })
+            orderPage.scanned += page.scanned
         }
-        return BrowseRoutes.Answer(plan)
+        return BrowseRoutes.Answer(orderPage)
     }
 
     private mutating func addPage(until deadline: Instant) async throws -> BrowsedPage {
@@ -95,7 +96,7 @@ struct MessageListing {
             of: queue, selection, limit: count - messages.count, withBodies: true, deadline: deadline)
         for message in order == "place" ? page.messages.sortedByPlace() : page.messages {
             let listed = ListedMessage(message, in: selection.state, options, isRaw: isRaw)
-            if selection.state == .unacknowledged { holders[messages.count] = message.consumer }
+            if selection.state == .unacknowledged { consumerByIndex[messages.count] = message.consumer }
             messages.append(listed)
             size += max(0, message.envelope.count - listed.payload_bytes) + listed.payload.utf8.count
             size += listed.stored?.utf8.count ?? 0
@@ -114,10 +115,10 @@ struct ConsumerTagsRequest: NodeRequest {
     var queue: String
 
     func answer(_ view: NodeView) async throws -> [String: String] {
-        let wanted = ConsumerView.Queue(name: queue, vhost: vhost)
+        let queueName = ConsumerView.Queue(name: queue, vhost: vhost)
         var tags: [String: String] = [:]
         for consumer in try await view.collect({ $0.consumerSnapshots(ClientFilter()) }) {
-            if let id = consumer.id, ConsumerView.Queue(consumer) == wanted { tags[id.text] = consumer.tag }
+            if let id = consumer.id, ConsumerView.Queue(consumer) == queueName { tags[id.text] = consumer.tag }
         }
         return tags
     }

@@ -12,7 +12,7 @@ extension MessageSelection {
     static let members = ["state", "ids", "filter", "text", "origin", "reason", "first_death", "count", "after", "end"]
     private static let idLimit = 10_000
     /// Marks a cursor as a position in delivery order, so that a follow-up request keeps the order of the first.
-    private static let placeMark: UInt64 = 1 << 62
+    private static let deliveryOrderFlag: UInt64 = 1 << 62
 
     /// Reads a request's body or its `queryObject`. Other fields are left to the caller.
     ///
@@ -35,7 +35,7 @@ extension MessageSelection {
         count = try json.wholeNumber("count").map { Int(clamping: $0) }
         let cursor = try json.wholeNumber("after") ?? 0
         isByPlace = cursor >> 62 == 1 && ids == nil
-        after = MessageID(rawValue: isByPlace ? cursor - Self.placeMark : cursor)
+        after = MessageID(rawValue: isByPlace ? cursor - Self.deliveryOrderFlag : cursor)
         end = try json.wholeNumber("end").map { MessageID(rawValue: $0) }
         do { _ = try MessageSearch(filter: filter, text: text) } catch {
             throw HTTPError(.badRequest, message: error.reason)
@@ -44,7 +44,7 @@ extension MessageSelection {
 
     /// Orders each replacement message at the queue position of the message that it replaced. A selection with IDs or a
     /// cursor keeps its order, because it would otherwise select other messages.
-    mutating func preferPlaces(_ view: NodeView) async throws {
+    mutating func preferDeliveryOrder(_ view: NodeView) async throws {
         guard after.rawValue == 0, ids == nil else { return }
         isByPlace = try await view.read { $0.topology.isEnabled(.browsingInDeliveryOrder) }
     }
@@ -55,7 +55,7 @@ extension MessageSelection {
     }
 
     private func cursor(_ id: MessageID, isPlace: Bool) -> String {
-        String(id.rawValue | (isPlace ? Self.placeMark : 0))
+        String(id.rawValue | (isPlace ? Self.deliveryOrderFlag : 0))
     }
 
     /// The selection as query parameters, without its count.
@@ -70,8 +70,8 @@ extension MessageSelection {
 
     private static func ids(in json: JSON) throws -> [MessageID]? {
         guard json != .null else { return nil }
-        let listed = json.string?.split(separator: ",", maxSplits: idLimit).map { JSON.string(String($0)) }
-        let items = listed ?? json.array ?? [json]
+        let splitIDs = json.string?.split(separator: ",", maxSplits: idLimit).map { JSON.string(String($0)) }
+        let items = splitIDs ?? json.array ?? [json]
         guard items.count <= idLimit else {
             throw HTTPError(.badRequest, message: "'ids' has more than \(idLimit) IDs")
         }

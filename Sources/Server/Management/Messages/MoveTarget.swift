@@ -65,19 +65,19 @@ struct MoveTarget: Sendable {
     }
 
     /// Returns nil if the queue is gone, or if no leader answers and the numbers are not required.
-    private func leaderNumbers(areRequired: Bool, _ view: NodeView) async throws -> QueueNumbers? {
+    private func leaderNumbers(areRequired: Bool, _ view: NodeView) async throws -> QueueStatistics? {
         let request = QueuesRequest(groups: [queue.group.rawValue])
-        let numbers = try await view.askAll(request).joined().first
+        let numbers = try await view.askAllNodes(request).joined().first
         guard numbers == nil, areRequired else { return numbers }
         // Wait until the queue has elected a leader.
-        let exists: Bool = try await view.ask(within: NodeView.changeLimit) { broker, done in
+        let exists: Bool = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             let isKnown = broker.topology.queue(queue.name, vhost: queue.vhost)?.group == queue.group
             guard isKnown else { return done(.success(false)) }
             loop.queues.counts(of: queue) { _ in done(.success(true)) }
         }
         guard exists else { return nil }
-        if let numbers = try await view.askAll(request).joined().first { return numbers }
+        if let numbers = try await view.askAllNodes(request).joined().first { return numbers }
         throw HTTPError(.serviceUnavailable, message: "queue '\(queue.name)' did not answer; repeat the request")
     }
 }
@@ -100,7 +100,7 @@ extension NodeView {
     func origin(_ name: String, in vhost: String, for principal: Principal) async throws -> Result<
         MoveTarget, MoveTarget.Obstacle
     > {
-        try await decide(for: principal, in: vhost) { access, _ in _ = access.allows(.write, queue: name) }
+        try await awaitAuthorization(for: principal, in: vhost) { access, _ in _ = access.allows(.write, queue: name) }
         let isAllowed = try await read { broker in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             return Access(loop, principal, vhost: vhost).allows(.write, queue: name)

@@ -30,7 +30,7 @@ struct SelectedChange {
         var failure: (any Error)?
         do { try await scan(into: &report, withBodies: withBodies, change) } catch { failure = error }
         if !isDryRun {
-            let details = details.merging(["state": "\(selection.state.name)"]) { own, _ in own }
+            let details = details.merging(["state": "\(selection.state.name)"]) { existing, _ in existing }
             context.logChange(verb, count: report.messages, details, failure: failure)
         }
         if let failure { throw failure }
@@ -39,22 +39,23 @@ struct SelectedChange {
 
     private func scan(into report: inout ChangeReport, withBodies: Bool, _ change: Change) async throws {
         let deadline = Instant.now + SelectedChange.timeLimit
-        var rest = selection
-        var wanted = selection.count ?? .max
+        var remaining = selection
+        var remainingCount = selection.count ?? .max
         repeat {
             let page = try await MessageBrowser(view: view).page(
-                of: queue, rest, limit: max(min(wanted, pageLimit), 1), withBodies: withBodies,
+                of: queue, remaining, limit: max(min(remainingCount, pageLimit), 1), withBodies: withBodies,
                 deadline: deadline)
-            let chosen = Array(page.messages.prefix(wanted))
-            wanted -= chosen.count
+            let selectedMessages = Array(page.messages.prefix(remainingCount))
+            remainingCount -= selectedMessages.count
             let before = report.messages
             if selection.state == .unacknowledged {
-                report.skip(chosen.map(\.id), "Messages that a consumer holds cannot be changed.")
-            } else if !chosen.isEmpty {
-                try await change(chosen, &report)
+                report.skip(selectedMessages.map(\.id), "Messages that a consumer holds cannot be changed.")
+            } else if !selectedMessages.isEmpty {
+                try await change(selectedMessages, &report)
             }
-            let last = wanted == 0 ? chosen.map(\.id).max() ?? rest.after : nil
-            skipMissing(from: chosen, after: rest.after, through: last ?? page.next ?? selection.end, &report)
+            let last = remainingCount == 0 ? selectedMessages.map(\.id).max() ?? remaining.after : nil
+            skipMissing(
+                from: selectedMessages, after: remaining.after, through: last ?? page.next ?? selection.end, &report)
             report.scanned = (report.scanned ?? 0) + page.scanned
             report.total = max(page.total - (isDryRun ? 0 : report.messages - before), 0)
             report.end = (last ?? page.end).text
@@ -62,9 +63,9 @@ struct SelectedChange {
                 report.next = nil
                 return
             }
-            report.next = rest.cursor(after: page)
-            rest.after = next
-            rest.end = page.end
+            report.next = remaining.cursor(after: page)
+            remaining.after = next
+            remaining.end = page.end
         } while Instant.now < deadline
     }
 

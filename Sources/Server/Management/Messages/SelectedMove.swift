@@ -29,7 +29,7 @@ struct SelectedMove {
     private var source: QueueRecord { change.queue }
 
     func run() async throws -> ChangeReport {
-        let isTrusted: Bool = try await view.operate(
+        let isTrusted: Bool = try await view.runOperation(
             in: source.vhost, for: change.context.principal, namesPermission: true
         ) {
             operations, _, answer in
@@ -63,14 +63,14 @@ struct SelectedMove {
             return try await change.run("moved", ["destination": "\(name)"], withBodies: true) { messages, report in
                 guard !takesAll else { return try await moveAll(messages, to: target, &report) }
                 let candidates = convert(
-                    messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadable, &report)
+                    messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadableNote, &report)
                 try await move(candidates, to: target, &report)
             }
         }
     }
 
-    private static let unreadable = "Some messages cannot be read by this release."
-    private static let unverified =
+    private static let unreadableNote = "Some messages cannot be read by this release."
+    private static let unverifiedNote =
         "Some messages name an origin that the broker did not record, because they were published or moved with their "
         + "x-death header. Move them to a named queue, or set 'trust_headers'."
 
@@ -102,7 +102,8 @@ struct SelectedMove {
                 try await requeue(group, &report)
                 continue
             }
-            let reason = trustsHeaders ? "Some messages have an incomplete x-death header." : SelectedMove.unverified
+            let reason =
+                trustsHeaders ? "Some messages have an incomplete x-death header." : SelectedMove.unverifiedNote
             let address: MoveOrder.Address = trustsHeaders ? .claimedOrigin : .origin
             let candidates = convert(group, for: name, address, orSkip: reason, &report)
             guard !candidates.isEmpty else { continue }
@@ -128,7 +129,7 @@ struct SelectedMove {
     {
         var rejected = ChangeReport()
         let candidates = convert(
-            messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadable, &report)
+            messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadableNote, &report)
         let batch = try await prepare(candidates, for: target.queue, &rejected)
         let skipped = report.skipped
         try await send(
@@ -139,8 +140,8 @@ struct SelectedMove {
         selection.ids = messages.map(\.id).sorted()
         let rest = try await MessageBrowser(view: view).page(
             of: source, selection, limit: messages.count, withBodies: false, deadline: .now + SelectedChange.timeLimit)
-        let reserved = rest.messages.count { $0.isReserved }
-        if reserved > 0 { report.left = (report.left ?? 0) + reserved }
+        let reservedCount = rest.messages.count { $0.isReserved }
+        if reservedCount > 0 { report.left = (report.left ?? 0) + reservedCount }
     }
 
     private func move(_ candidates: [Candidate], to target: MoveTarget, _ report: inout ChangeReport) async throws {
@@ -175,7 +176,7 @@ struct SelectedMove {
         let order = MoveOrder(destination: target.queue.id, address: target.address, mustFit: !mayDrop)
         let outcome: MoveOutcome
         do {
-            outcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
+            outcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
                 guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
                 MessageMover(loop, from: source, in: status, order).move(
                     batch.map(\.moving), while: { Instant.now < deadline }, { done(.success($0)) })
@@ -185,8 +186,8 @@ struct SelectedMove {
         }
         guard let obstacle = outcome.obstacle else {
             // Do not report a message as skipped if an earlier request has moved it since it was listed.
-            let asked = batch.map(\.message).filter { !$0.isReserved || !outcome.gone.contains($0.id) }
-            return report.count(outcome.moved, of: asked.map(\.id))
+            let attempted = batch.map(\.message).filter { !$0.isReserved || !outcome.gone.contains($0.id) }
+            return report.count(outcome.moved, of: attempted.map(\.id))
         }
         report.messages += outcome.moved.count
         // Fail without a cursor, or later messages would overtake the ones that were not moved.

@@ -21,7 +21,7 @@ struct ClientMetrics {
         var kind: Exposition.Kind { name.hasSuffix("_total") ? .counter : .gauge }
     }
 
-    private static let levels: [Series<ChannelSnapshot>] = [
+    private static let channelGauges: [Series<ChannelSnapshot>] = [
         Series("channel_consumers", "Consumers of a channel") { $0.consumers },
         Series("channel_messages_unacked", "Deliveries that are not acknowledged") { $0.unacknowledged },
         Series("channel_messages_unconfirmed", "Publishes that are not confirmed") { $0.unconfirmed },
@@ -50,18 +50,18 @@ struct ClientMetrics {
         Series("channel_messages_redelivered_total", "Redeliveries") { $0.deliveries.redelivered },
         Series("channel_messages_acked_total", "Acknowledged deliveries") { $0.deliveries.acknowledged },
     ]
-    private static let ofChannels = [
-        "channel_metrics": levels, "channel_exchange_metrics": publishes.map(ofChannel),
-        "channel_queue_metrics": deliveries.map(ofChannel),
+    private static let channelFamilies = [
+        "channel_metrics": channelGauges, "channel_exchange_metrics": publishes.map(channelSeries),
+        "channel_queue_metrics": deliveries.map(channelSeries),
     ]
-    private static let ofConnections: [String: [Series<ConnectionSnapshot>]] = [
+    private static let connectionFamilies: [String: [Series<ConnectionSnapshot>]] = [
         "connection_coarse_metrics": [
             Series("connection_incoming_bytes_total", "Bytes received from a client") { $0.receivedBytes },
             Series("connection_outgoing_bytes_total", "Bytes sent to a client") { $0.sentBytes },
         ],
         "connection_metrics": [Series("connection_channels", "Channels of a connection") { $0.channels }],
     ]
-    static let families: Set<String> = Set(ofChannels.keys).union(ofConnections.keys)
+    static let families: Set<String> = Set(channelFamilies.keys).union(connectionFamilies.keys)
     /// Metrics need no login, so a label must not reveal a client's address.
     private static let salt = UInt64.random(in: .min ... .max)
 
@@ -69,7 +69,7 @@ struct ClientMetrics {
     let families: Set<String>
     var prefix = DetailedMetrics.prefix
 
-    private static func ofChannel(_ series: Series<MessageTraffic>) -> Series<ChannelSnapshot> {
+    private static func channelSeries(_ series: Series<MessageTraffic>) -> Series<ChannelSnapshot> {
         Series(series.name, series.help) { UInt64(series.value($0.traffic)) }
     }
 
@@ -96,14 +96,14 @@ struct ClientMetrics {
                 metrics.family(series.kind, prefix + series.name, series.help, labelled.map { ($0, series.value($1)) })
             }
         }
-        if !families.isDisjoint(with: ClientMetrics.ofChannels.keys) {
+        if !families.isDisjoint(with: ClientMetrics.channelFamilies.keys) {
             write(
-                ClientMetrics.ofChannels,
+                ClientMetrics.channelFamilies,
                 of: try await view.collect { $0.channelSnapshots(ClientFilter()) }.map { ($0.client, $0.number, $0) })
         }
-        if !families.isDisjoint(with: ClientMetrics.ofConnections.keys) {
+        if !families.isDisjoint(with: ClientMetrics.connectionFamilies.keys) {
             write(
-                ClientMetrics.ofConnections,
+                ClientMetrics.connectionFamilies,
                 of: try await view.collect { $0.connectionSnapshots(ClientFilter()) }.map { ($0.client, 0, $0) })
         }
     }

@@ -35,11 +35,12 @@ struct DetailedMetrics {
         ("channel_queue_exchange_metrics", [QueueMetric.published(as: "queue_messages_published_total")]),
         ("ra_metrics", QueueMetric.raft + [QueueMetric.commitLatency]),
     ]
-    static let served = Set(nodeFamilies.keys).union(queueFamilies.map(\.name)).union(ClientMetrics.families).union([
-        "stream_consumer_metrics", "stream_metrics", "work_queue_metrics", "link_metrics", "vhost_status",
-        "exchange_names",
-        "exchange_bindings", "node_persister_metrics",
-    ])
+    static let supportedFamilies = Set(nodeFamilies.keys).union(queueFamilies.map(\.name)).union(ClientMetrics.families)
+        .union([
+            "stream_consumer_metrics", "stream_metrics", "work_queue_metrics", "link_metrics", "vhost_status",
+            "exchange_names",
+            "exchange_bindings", "node_persister_metrics",
+        ])
 
     let view: NodeView
     let families: Set<String>
@@ -63,7 +64,7 @@ struct DetailedMetrics {
 
     private func addNode(_ node: NodeMetricValues, to metrics: inout Exposition) {
         let prefix = DetailedMetrics.prefix
-        if families.contains("node_persister_metrics") { metrics.logWrites(node, prefix: prefix) }
+        if families.contains("node_persister_metrics") { metrics.addLogWrites(node, prefix: prefix) }
         let names = families.flatMap { DetailedMetrics.nodeFamilies[$0] ?? [] }
         guard !names.isEmpty else { return }
         metrics.write(only: Dictionary(uniqueKeysWithValues: names.map { ("rabbitmq_" + $0, prefix + $0) })) {
@@ -103,22 +104,23 @@ struct DetailedMetrics {
             try await StreamMetrics(view, [], isWanted: isSelected).addLags(
                 to: &metrics, prefix: DetailedMetrics.prefix)
         }
-        let asked = DetailedMetrics.queueFamilies.filter { families.contains($0.name) }
+        let requestedFamilies = DetailedMetrics.queueFamilies.filter { families.contains($0.name) }
         // RabbitMQ has the segments in `queue_metrics`. Their own family is a cheap way to tell streams from queues.
         let hasSegments = !families.isDisjoint(with: ["queue_metrics", "stream_metrics"])
         let hasWorkQueues = families.contains("work_queue_metrics")
-        guard !asked.isEmpty || hasSegments || hasWorkQueues else { return }
-        let found = try await view.queueMetricValues(
+        guard !requestedFamilies.isEmpty || hasSegments || hasWorkQueues else { return }
+        let queueValues = try await view.queueMetricValues(
             families.contains("queue_metrics") ? .summed : .leftOut, isWanted: isSelected)
         if hasSegments {
-            try await StreamMetrics(view, found).addSegments(to: &metrics, prefix: DetailedMetrics.prefix)
+            try await StreamMetrics(view, queueValues).addSegments(to: &metrics, prefix: DetailedMetrics.prefix)
         }
-        if hasWorkQueues { metrics.workQueues(among: found) }
-        var written: Set<String> = []
-        for (family, wanted) in asked {
+        if hasWorkQueues { metrics.workQueues(among: queueValues) }
+        var writtenNames: Set<String> = []
+        for (family, familyMetrics) in requestedFamilies {
             metrics.queues(
-                wanted.filter { written.insert($0.name).inserted },
-                of: family == "ra_metrics" ? found.filter { !$0.isTransient } : found, prefix: DetailedMetrics.prefix)
+                familyMetrics.filter { writtenNames.insert($0.name).inserted },
+                of: family == "ra_metrics" ? queueValues.filter { !$0.isTransient } : queueValues,
+                prefix: DetailedMetrics.prefix)
         }
     }
 
@@ -154,7 +156,7 @@ actor MissingFamilies {
     private var logged: Set<String> = []
 
     func report(_ families: Set<String>, logger: Logger) {
-        let missing = families.subtracting(DetailedMetrics.served).sorted().map { $0.clipped(toBytes: 100) }
+        let missing = families.subtracting(DetailedMetrics.supportedFamilies).sorted().map { $0.clipped(toBytes: 100) }
         for name in missing where logged.count < MissingFamilies.logLimit && logged.insert(name).inserted {
             logger.warning("a request for metrics names a family that Warren lacks", metadata: ["family": "\(name)"])
         }

@@ -20,8 +20,8 @@ struct LinkMetrics: Sendable {
     /// Adds the series whose number does not depend on the number of links. All states are reported, so that an alert
     /// finds its series before a link fails.
     func addCounts(to metrics: inout Exposition) {
-        func counts(_ words: [String], _ found: [String]) -> [(labels: Exposition.Labels, value: Double)] {
-            words.map { word in ([("status", word)], Double(found.count { $0 == word })) }
+        func counts(_ statusNames: [String], _ linkStates: [String]) -> [(labels: Exposition.Labels, value: Double)] {
+            statusNames.map { statusName in ([("status", statusName)], Double(linkStates.count { $0 == statusName })) }
         }
         let shovels = links.filter { $0.id.kind == .shovel && !$0.id.isStatic }.map(\.state.shovelStateName)
         let shovelStates = ["starting", "running", "terminated", "paused"]
@@ -40,10 +40,11 @@ struct LinkMetrics: Sendable {
             LinkMetrics.states.map { state in
                 ([("state", state.rawValue)], Double(links.count { $0.state == state }))
             })
-        let waits = links.filter { $0.pending > 0 }.map { now - min($0.lastProgress ?? $0.since, now) }
+        let stallMilliseconds = links.filter { $0.pending > 0 }.map { now - min($0.lastProgress ?? $0.since, now) }
         metrics.family(
             .gauge, "warren_link_max_stall_seconds",
-            "Longest time since the last confirm among the links that wait for one", Double(waits.max() ?? 0) / 1_000)
+            "Longest time since the last confirm among the links that wait for one",
+            Double(stallMilliseconds.max() ?? 0) / 1_000)
     }
 
     func addTotals(to metrics: inout Exposition) {
@@ -53,7 +54,8 @@ struct LinkMetrics: Sendable {
 
     /// Adds at most four series for each link.
     func addEach(to metrics: inout Exposition, isWanted: (_ vhost: String) -> Bool = { _ in true }) {
-        let wanted: [(labels: Exposition.Labels, link: LinkStatus)] = links.filter { isWanted($0.id.vhost) }.map {
+        let selectedLinks: [(labels: Exposition.Labels, link: LinkStatus)] = links.filter { isWanted($0.id.vhost) }.map
+        {
             let id = $0.id
             return (
                 [("vhost", id.vhost), ("kind", id.kind.rawValue), ("name", id.name), ("upstream", id.upstream)], $0
@@ -61,15 +63,15 @@ struct LinkMetrics: Sendable {
         }
         metrics.family(
             .gauge, "warren_link_state", "1 for the current state of a link",
-            wanted.map { ($0.labels + [("state", $0.link.state.rawValue)], 1) })
+            selectedLinks.map { ($0.labels + [("state", $0.link.state.rawValue)], 1) })
         metrics.family(
             .counter, "warren_link_forwarded_messages_total", "Messages that a link's target has confirmed",
-            wanted.map { ($0.labels, Double($0.link.forwarded)) })
+            selectedLinks.map { ($0.labels, Double($0.link.forwarded)) })
         metrics.family(
             .gauge, LinkMetrics.pendingName, LinkMetrics.pendingHelp,
-            wanted.map { ($0.labels, Double($0.link.pending)) })
+            selectedLinks.map { ($0.labels, Double($0.link.pending)) })
         metrics.family(
             .gauge, "warren_link_last_progress_timestamp_seconds", "When a link's target last confirmed a message",
-            wanted.compactMap { labels, link in link.lastProgress.map { (labels, Double($0) / 1_000) } })
+            selectedLinks.compactMap { labels, link in link.lastProgress.map { (labels, Double($0) / 1_000) } })
     }
 }

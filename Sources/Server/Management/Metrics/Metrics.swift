@@ -17,23 +17,23 @@ struct Metrics {
 
     func addRoutes(to router: Router<ManagementContext>) {
         router.get("metrics") { _, context in
-            try admit(context)
+            try checkAccess(context)
             return try await view.scan(in: view.lanes.metrics) {
                 isPerObject ? try await perObject(endpoint: "aggregated") : try await aggregated()
             }
         }
         router.get("metrics/per-object") { _, context in
-            try admit(context)
+            try checkAccess(context)
             return try await view.scan(in: view.lanes.metrics) { try await perObject(endpoint: "per-object") }
         }
-        let missing = MissingFamilies()
+        let missingFamilyLog = MissingFamilies()
         router.get("metrics/detailed") { request, context in
-            try admit(context)
+            try checkAccess(context)
             let query = request.query
             let page = DetailedMetrics(
                 view: view, families: Set(query.getAll("family")), vhosts: Set(query.getAll("vhost")),
                 queues: Set(query.getAll("queue")))
-            await missing.report(page.families, logger: context.logger)
+            await missingFamilyLog.report(page.families, logger: context.logger)
             // Always use a separate lane: patterns and clients are expensive even with few queues.
             return try await view.lanes.detailedMetrics.run {
                 Metrics.answer(try await page.collect(try await node()))
@@ -41,13 +41,13 @@ struct Metrics {
         }
     }
 
-    private func admit(_ context: ManagementContext) throws {
+    private func checkAccess(_ context: ManagementContext) throws {
         if context.isLoopback { return }
-        let own = listeners.filter { $0.address.port == context.local?.port || $0.address.port == 0 }
-        let isServed = own.allSatisfy { listener in
+        let matchingListeners = listeners.filter { $0.address.port == context.local?.port || $0.address.port == 0 }
+        let isServed = matchingListeners.allSatisfy { listener in
             listener.metricsHosts.contains { ["::", "0.0.0.0"].contains($0) || context.hasArrived(at: $0) }
         }
-        guard isServed, !own.isEmpty else {
+        guard isServed, !matchingListeners.isEmpty else {
             throw HTTPError(.forbidden, message: "the prometheus.* settings do not allow metrics at this address")
         }
     }
@@ -65,12 +65,12 @@ struct Metrics {
     }
 
     /// The metrics that `/metrics` and `/metrics/per-object` share.
-    private static func general(_ node: NodeMetricValues, _ queues: QueueTotals, endpoint: String) -> Exposition {
+    private static func commonMetrics(_ node: NodeMetricValues, _ queues: QueueTotals, endpoint: String) -> Exposition {
         var metrics = Exposition()
         metrics.identity(node, endpoint: endpoint)
         metrics.process(node, DescriptorCount())
         metrics.churn(node.churn)
-        metrics.logWrites(node, prefix: "rabbitmq_")
+        metrics.addLogWrites(node, prefix: "rabbitmq_")
         metrics.family(.gauge, "rabbitmq_connections", "Connections currently open", Double(node.clients.connections))
         metrics.family(.gauge, "rabbitmq_channels", "Channels currently open", Double(node.clients.channels))
         metrics.family(.gauge, "rabbitmq_consumers", "Consumers currently connected", Double(node.clients.consumers))
@@ -93,7 +93,7 @@ struct Metrics {
     private func aggregated() async throws -> Response {
         let queues = try await view.queueTotals()
         let node = try await node()
-        var metrics = Metrics.general(node, queues, endpoint: "aggregated")
+        var metrics = Metrics.commonMetrics(node, queues, endpoint: "aggregated")
         ClientMetrics.addTotals(of: node, to: &metrics)
         queues.messages.write(to: &metrics)
         queues.writeCapacity(to: &metrics)
@@ -106,11 +106,12 @@ struct Metrics {
         try await metrics.zones(of: view)
         try await metrics.setAsideData(of: view)
         queues.raft.write(to: &metrics)
-        let slowest = queues.slowestCommit
+        let slowestLatency = queues.slowestCommit
         metrics.family(
             .gauge, "rabbitmq_raft_max_commit_latency_seconds", "Longest time taken for a log entry to be committed",
-            slowest)
-        metrics.family(.gauge, "rabbitmq_" + QueueMetric.commitLatency.name, QueueMetric.commitLatency.help, slowest)
+            slowestLatency)
+        metrics.family(
+            .gauge, "rabbitmq_" + QueueMetric.commitLatency.name, QueueMetric.commitLatency.help, slowestLatency)
         return Metrics.answer(metrics)
     }
 
@@ -119,7 +120,7 @@ struct Metrics {
         var totals = QueueTotals()
         totals.add(queues)
         let node = try await node()
-        var metrics = Metrics.general(node, totals, endpoint: endpoint)
+        var metrics = Metrics.commonMetrics(node, totals, endpoint: endpoint)
         metrics.queues(
             QueueMetric.depths + QueueMetric.consumers + QueueMetric.details + QueueMetric.capacity, of: queues,
             prefix: "rabbitmq_")

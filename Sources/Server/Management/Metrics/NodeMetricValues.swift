@@ -74,7 +74,7 @@ struct NodeMetricValues: Sendable {
         let topology = broker.topology
         name = Nodes.name(of: broker.nodeID, in: topology)
         cluster = broker.clusterName
-        clusterID = shard.initialMembers.first.map { "\($0.store)" } ?? ""
+        clusterID = shard.initialMembers.first.map { "\($0.directoryID)" } ?? ""
         uptime = .now - replication.startedAt
         resources = broker.loop?.alarms.resources(of: broker.nodeID)
         times = shard.times

@@ -75,15 +75,15 @@ extension Exposition {
             ("auth_attempts_succeeded", "successful authentication attempts", churn.loginsSucceeded),
             ("auth_attempts_failed", "failed authentication attempts", churn.loginsFailed),
         ]
-        for (name, what, count) in counts {
-            family(.counter, "rabbitmq_\(name)_total", "Total number of \(what)", Double(count))
+        for (name, helpText, count) in counts {
+            family(.counter, "rabbitmq_\(name)_total", "Total number of \(helpText)", Double(count))
         }
     }
 
     mutating func traffic(_ node: NodeMetricValues) {
         // Dead letters have no protocol. Those that match no queue are reported under AMQP 0-9-1.
         let deadLetters = node.deadLetters.unroutableDeadLetters
-        let published: [(String, String, (ProtocolMetricValues) -> UInt64)] = [
+        let publishCounters: [(String, String, (ProtocolMetricValues) -> UInt64)] = [
             ("received", "received from clients", \.traffic.received),
             ("received_confirm", "received from publishers using publisher confirms", \.traffic.receivedToConfirm),
             ("confirmed", "confirmed to publishers", \.traffic.confirmed),
@@ -97,9 +97,9 @@ extension Exposition {
                 \.traffic.returned
             ),
         ]
-        for (name, what, count) in published {
+        for (name, helpText, count) in publishCounters {
             family(
-                .counter, "rabbitmq_global_messages_\(name)_total", "Total number of messages \(what)",
+                .counter, "rabbitmq_global_messages_\(name)_total", "Total number of messages \(helpText)",
                 node.protocols.map { ($0.labels, Double(count($0))) })
         }
         let delivered: [(String, String, (DeliveryTraffic) -> UInt64)] = [
@@ -115,9 +115,9 @@ extension Exposition {
             ("redelivered", "redelivered", \.redelivered),
             ("acknowledged", "acknowledged by consumers", \.acknowledged),
         ]
-        for (name, what, count) in delivered {
+        for (name, helpText, count) in delivered {
             family(
-                .counter, "rabbitmq_global_messages_\(name)_total", "Total number of messages \(what)",
+                .counter, "rabbitmq_global_messages_\(name)_total", "Total number of messages \(helpText)",
                 node.protocols.flatMap { values in
                     QueueType.allCases.map { type -> (labels: Labels, value: Double) in
                         (values.labels + [("queue_type", type.metricLabel)], Double(count(values.traffic[type])))
@@ -141,7 +141,7 @@ extension Exposition {
             node.protocols.compactMap { values in values.messageSizes.map { (values.labels, $0) } })
     }
 
-    mutating func logWrites(_ node: NodeMetricValues, prefix: String) {
+    mutating func addLogWrites(_ node: NodeMetricValues, prefix: String) {
         family(.counter, prefix + "io_write_bytes_total", "Bytes written to the log", Double(node.writtenBytes))
         family(.counter, prefix + "io_sync_ops_total", "Syncs of the log", Double(node.syncs.counts.reduce(0, +)))
         family(
@@ -156,10 +156,10 @@ extension Exposition {
             (.maxlen, "maxlen", "their queue exceeded its length limit"),
             (.deliveryLimit, "delivery_limit", "they reached the delivery limit"),
         ]
-        for (reason, name, why) in deaths {
+        for (reason, name, cause) in deaths {
             family(
                 .counter, "rabbitmq_global_messages_dead_lettered_\(name)_total",
-                "Total number of messages that left their queues because \(why)",
+                "Total number of messages that left their queues because \(cause)",
                 node.removals.flatMap { kind, counts in
                     // Warren never uses `at_most_once`, but tools query that series too.
                     [
@@ -179,7 +179,7 @@ extension Exposition {
                     Double(node.deadLetters.deadLettered)
                 )
             ])
-        let others: [(String, UInt64)] = [
+        let otherRemovals: [(String, UInt64)] = [
             ("purged", node.removals.reduce(0) { $0 + $1.counts.purged }),
             ("queue_deleted", node.removals.reduce(0) { $0 + $1.counts.deleted }),
             ("circle", node.deadLetters.droppedInCycle),
@@ -187,7 +187,7 @@ extension Exposition {
         family(
             .counter, "warren_messages_dropped_total",
             "Total number of messages that were purged, deleted with their queue, or dropped in a dead-letter cycle",
-            others.map { ([("reason", $0)], Double($1)) })
+            otherRemovals.map { ([("reason", $0)], Double($1)) })
         family(
             .counter, "warren_messages_possibly_duplicated_total",
             "Total number of dead-lettered or moved messages that could not be checked for a repetition",
@@ -206,28 +206,29 @@ extension Exposition {
 
     /// Writes the metrics of latency, the log, the clock and the peer links.
     mutating func times(_ node: NodeMetricValues) {
-        let seconds = 1e9
+        let nanosecondsPerSecond = 1e9
         if let confirms = node.confirms {
             histogram(
                 "warren_confirm_latency_seconds",
                 "Time from receiving a publish to confirming it, sampled one publish per channel at a time", confirms,
-                unit: seconds)
+                unit: nanosecondsPerSecond)
         }
         histogram(
             "warren_commit_latency_seconds",
             "Time from proposing a log entry to committing it, sampled one entry per queue at a time",
             node.times.commits,
-            unit: seconds)
+            unit: nanosecondsPerSecond)
         histogram(
-            "warren_log_sync_duration_seconds", "Time taken to write and fdatasync the log", node.syncs, unit: seconds)
+            "warren_log_sync_duration_seconds", "Time taken to write and fdatasync the log", node.syncs,
+            unit: nanosecondsPerSecond)
         histogram(
             "warren_election_duration_seconds",
             "Time from the start of an election on this node until it became leader", node.times.elections,
-            unit: seconds)
+            unit: nanosecondsPerSecond)
         histogram(
             "warren_failover_duration_seconds",
             "Time from the first local queue losing its leader until all local queues had a leader again",
-            node.times.failovers, unit: seconds)
+            node.times.failovers, unit: nanosecondsPerSecond)
         family(.counter, "warren_log_written_bytes_total", "Bytes written to the log", Double(node.writtenBytes))
         family(
             .counter, "warren_disk_failed_writes_total", "Writes and syncs in the data directory that failed",

@@ -20,7 +20,7 @@ struct QueueMetricValues: Sendable {
     /// Whether the queue has several members and would lose its majority if one more failed.
     let isCritical: Bool
     /// Nil unless the queue is paused or has message groups or delivery limits.
-    let delivery: DeliveryNumbers?
+    let delivery: DeliveryStatistics?
     /// Parked messages and blocked dead letters; 0 on a follower.
     let parked: Int
     let jobKeys: Int
@@ -39,9 +39,11 @@ extension NodeView {
     func queueMetricValues(
         _ sizes: QueueMetricValues.MessageSizes = .summed, isWanted: (String, String) -> Bool = { _, _ in true }
     ) async throws -> [QueueMetricValues] {
-        var all: [QueueMetricValues] = []
-        try await forEachQueueBatch { all += try await values(of: $0.filter { isWanted($0.vhost, $0.name) }, sizes) }
-        return all
+        var allValues: [QueueMetricValues] = []
+        try await forEachQueueBatch {
+            allValues += try await values(of: $0.filter { isWanted($0.vhost, $0.name) }, sizes)
+        }
+        return allValues
     }
 
     func queueTotals() async throws -> QueueTotals {
@@ -53,7 +55,7 @@ extension NodeView {
     private func values(of queues: [QueueRecord], _ sizes: QueueMetricValues.MessageSizes) async throws
         -> [QueueMetricValues]
     {
-        try await inSlices(queues) { queue, broker -> QueueMetricValues? in
+        try await mapInTimeSlices(queues) { queue, broker -> QueueMetricValues? in
             broker.withShard(of: queue.group) { shard in
                 guard let status = shard.queues.status(of: queue.group) else { return nil }
                 let isLeader = status.leader == shard.node
@@ -65,7 +67,7 @@ extension NodeView {
                     stream: shard.queues.streamSummary(of: queue.group),
                     isCritical: queue.members.count > 1
                         && queue.holders.count { broker.isOnline($0, for: queue) } <= queue.holders.count / 2 + 1,
-                    delivery: DeliveryNumbers(shard.queues.deliveryStatus(of: queue.group), broker),
+                    delivery: DeliveryStatistics(shard.queues.deliveryStatus(of: queue.group), broker),
                     parked: isLeader ? shard.queues.parkedMessages(of: queue.group) : 0,
                     jobKeys: shard.queues.jobKeyCount(of: queue.group))
             }

@@ -10,13 +10,13 @@ struct QueueMetric {
     let isLeaderOnly: Bool
     let value: @Sendable (QueueMetricValues) -> Double
 
-    private static func leaders(
+    private static func leaderMetric(
         _ kind: Exposition.Kind, _ name: String, _ help: String, _ value: @escaping @Sendable (QueueMetricValues) -> Int
     ) -> QueueMetric {
         QueueMetric(kind: kind, name: name, help: help, isLeaderOnly: true) { Double(value($0)) }
     }
 
-    private static func members(
+    private static func replicaGauge(
         _ name: String, _ help: String, _ value: @escaping @Sendable (QueueMetricValues) -> UInt64
     ) -> QueueMetric {
         QueueMetric(kind: .gauge, name: name, help: help, isLeaderOnly: false) { Double(value($0)) }
@@ -24,41 +24,42 @@ struct QueueMetric {
 
     /// The message counts: RabbitMQ's family `queue_coarse_metrics`.
     static let depths = [
-        leaders(.gauge, "queue_messages_ready", "Messages ready to be delivered to consumers", \.status.messagesReady),
-        leaders(
+        leaderMetric(
+            .gauge, "queue_messages_ready", "Messages ready to be delivered to consumers", \.status.messagesReady),
+        leaderMetric(
             .gauge, "queue_messages_unacked", "Messages delivered to consumers but not yet acknowledged",
             \.status.messagesUnacknowledged),
-        leaders(.gauge, "queue_messages", "Sum of ready and unacknowledged messages") {
+        leaderMetric(.gauge, "queue_messages", "Sum of ready and unacknowledged messages") {
             $0.status.messagesReady + $0.status.messagesUnacknowledged
         },
     ]
 
     /// RabbitMQ's family `queue_consumer_count`.
-    static let consumers = [leaders(.gauge, "queue_consumers", "Consumers on a queue", \.status.consumers)]
+    static let consumers = [leaderMetric(.gauge, "queue_consumers", "Consumers on a queue", \.status.consumers)]
 
     /// The parts of RabbitMQ's families `queue_metrics` and `queue_delivery_metrics` that apply to Warren.
     static let details =
         [
-            leaders(.gauge, "queue_messages_bytes", "Size in bytes of the messages of a queue") {
+            leaderMetric(.gauge, "queue_messages_bytes", "Size in bytes of the messages of a queue") {
                 $0.streamBytes ?? $0.details?.messageBytes ?? 0
             },
-            leaders(.gauge, "queue_messages_ready_bytes", "Size in bytes of ready messages") {
+            leaderMetric(.gauge, "queue_messages_ready_bytes", "Size in bytes of ready messages") {
                 $0.streamBytes ?? $0.details?.contents.readyBytes ?? 0
             },
-            leaders(.gauge, "queue_messages_unacked_bytes", "Size in bytes of unacknowledged messages") {
+            leaderMetric(.gauge, "queue_messages_unacked_bytes", "Size in bytes of unacknowledged messages") {
                 $0.details?.contents.unacknowledgedBytes ?? 0
             },
-            leaders(
+            leaderMetric(
                 .gauge, "queue_messages_delayed", "Delayed messages that are not due yet", \.status.messagesDelayed),
-            leaders(
+            leaderMetric(
                 .gauge, "queue_messages_dlx", "Messages that are waiting to be dead-lettered or are parked",
                 \.status.messagesDead
             ),
             published(as: "queue_messages_published_total"),
-            leaders(.counter, "queue_messages_delivered_total", "Messages delivered to consumers") {
+            leaderMetric(.counter, "queue_messages_delivered_total", "Messages delivered to consumers") {
                 Int(clamping: $0.status.traffic.delivered)
             },
-        ] + outcomes
+        ] + deliveryOutcomes
 
     /// `queue_consumer_utilisation` is RabbitMQ's older name for the same metric.
     static let capacity = ["queue_consumer_capacity", "queue_consumer_utilisation"].map { name in
@@ -68,7 +69,7 @@ struct QueueMetric {
         ) { $0.details?.consumerCapacity ?? 0 }
     }
 
-    private static let outcomes = [
+    private static let deliveryOutcomes = [
         counter("queue_messages_redelivered_total", "Messages redelivered to consumers", \.redelivered),
         counter("queue_messages_acked_total", "Messages acknowledged by consumers", \.manuallyAcknowledged),
     ]
@@ -82,7 +83,7 @@ struct QueueMetric {
             counter("queue_messages_delivered_ack_total", "Deliveries with manual acknowledgement", \.toConsumers),
             counter(
                 "queue_messages_delivered_total", "Deliveries with automatic acknowledgement", \.toAutoAckConsumers),
-        ] + outcomes
+        ] + deliveryOutcomes
 
     static func published(as name: String) -> QueueMetric {
         counter(name, "Messages published to a queue", \.published)
@@ -91,43 +92,47 @@ struct QueueMetric {
     private static func counter(_ name: String, _ help: String, _ value: @escaping @Sendable (QueueTraffic) -> UInt64)
         -> QueueMetric
     {
-        leaders(.counter, name, help) { Int(clamping: value($0.status.traffic)) }
+        leaderMetric(.counter, name, help) { Int(clamping: value($0.status.traffic)) }
     }
 
     /// Warren's family `work_queue_metrics`.
     static let work = [
-        leaders(.gauge, "queue_paused", "Queues that are paused") { $0.delivery?.isPaused == true ? 1 : 0 },
-        leaders(.gauge, "queue_limited", "Queues with ready messages that are at delivery-rate or max-unacknowledged") {
+        leaderMetric(.gauge, "queue_paused", "Queues that are paused") { $0.delivery?.isPaused == true ? 1 : 0 },
+        leaderMetric(
+            .gauge, "queue_limited", "Queues with ready messages that are at delivery-rate or max-unacknowledged"
+        ) {
             guard let delivery = $0.delivery, !delivery.isPaused, $0.status.messagesReady > 0 else { return 0 }
             return delivery.isAtUnacknowledgedLimit || (delivery.isRateLimited && $0.status.consumers > 0) ? 1 : 0
         },
-        leaders(.gauge, "queue_groups", "Message groups with ready messages") { $0.delivery?.groups ?? 0 },
-        leaders(.gauge, "queue_groups_eligible", "Message groups whose next message may be delivered") {
+        leaderMetric(.gauge, "queue_groups", "Message groups with ready messages") { $0.delivery?.groups ?? 0 },
+        leaderMetric(.gauge, "queue_groups_eligible", "Message groups whose next message may be delivered") {
             $0.delivery?.eligibleGroups ?? 0
         },
-        leaders(.gauge, "queue_groups_parked", "Message groups that a parked message holds") {
+        leaderMetric(.gauge, "queue_groups_parked", "Message groups that a parked message holds") {
             $0.delivery?.parkedGroups ?? 0
         },
-        leaders(.gauge, "queue_messages_blocked", "Ready messages in groups that are not eligible") {
+        leaderMetric(.gauge, "queue_messages_blocked", "Ready messages in groups that are not eligible") {
             $0.delivery?.blockedMessages ?? 0
         },
-        leaders(.gauge, "queue_deduplication_keys", "Deduplication keys that are taken or remembered", \.jobKeys),
+        leaderMetric(.gauge, "queue_deduplication_keys", "Deduplication keys that are taken or remembered", \.jobKeys),
     ]
 
     /// Part of `work_queue_metrics`. A queue without work-queue features exports it only while it is above 0.
-    static let parked = [leaders(.gauge, "queue_messages_parked", "Parked messages and blocked dead letters", \.parked)]
+    static let parked = [
+        leaderMetric(.gauge, "queue_messages_parked", "Parked messages and blocked dead letters", \.parked)
+    ]
 
     /// RabbitMQ's family `ra_metrics`, with the names since 4.2 and those before.
     static let raft = [
-        members("raft_term", "Current Raft term number") { $0.status.term.rawValue },
-        members("raft_commit_index", "Raft log commit index") { $0.status.commit.rawValue },
-        members("raft_last_written_index", "Raft log last written index") { $0.status.durable.rawValue },
-        members("raft_last_applied", "Raft log last applied index") { $0.status.applied.rawValue },
-        members("raft_snapshot_index", "Raft log snapshot index") { $0.status.snapshot.rawValue },
-        members("raft_log_commit_index", "Raft log commit index") { $0.status.commit.rawValue },
-        members("raft_log_last_written_index", "Raft log last written index") { $0.status.durable.rawValue },
-        members("raft_log_last_applied_index", "Raft log last applied index") { $0.status.applied.rawValue },
-        members("raft_log_snapshot_index", "Raft log snapshot index") { $0.status.snapshot.rawValue },
+        replicaGauge("raft_term", "Current Raft term number") { $0.status.term.rawValue },
+        replicaGauge("raft_commit_index", "Raft log commit index") { $0.status.commit.rawValue },
+        replicaGauge("raft_last_written_index", "Raft log last written index") { $0.status.durable.rawValue },
+        replicaGauge("raft_last_applied", "Raft log last applied index") { $0.status.applied.rawValue },
+        replicaGauge("raft_snapshot_index", "Raft log snapshot index") { $0.status.snapshot.rawValue },
+        replicaGauge("raft_log_commit_index", "Raft log commit index") { $0.status.commit.rawValue },
+        replicaGauge("raft_log_last_written_index", "Raft log last written index") { $0.status.durable.rawValue },
+        replicaGauge("raft_log_last_applied_index", "Raft log last applied index") { $0.status.applied.rawValue },
+        replicaGauge("raft_log_snapshot_index", "Raft log snapshot index") { $0.status.snapshot.rawValue },
     ]
 
     static let commitLatency = QueueMetric(

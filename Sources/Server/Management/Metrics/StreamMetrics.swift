@@ -16,7 +16,7 @@ struct StreamMetrics: Sendable {
     }
 
     private var replicas: [(labels: Exposition.Labels, isLeader: Bool, summary: StreamSummary)] = []
-    private var readers: [(labels: Exposition.Labels, consumers: [StreamConsumerSnapshot])] = []
+    private var consumersByStream: [(labels: Exposition.Labels, consumers: [StreamConsumerSnapshot])] = []
 
     /// - Parameters:
     ///   - queues: the replicas to report.
@@ -31,7 +31,7 @@ struct StreamMetrics: Sendable {
         let topology = try await view.read { $0.topology }
         for (group, consumers) in try await view.streamConsumers().sorted(by: { $0.key < $1.key }) {
             guard let queue = topology.queue(group: group), isWanted(queue.vhost, queue.name) else { continue }
-            readers.append(([("vhost", queue.vhost), ("queue", queue.name)], consumers))
+            consumersByStream.append(([("vhost", queue.vhost), ("queue", queue.name)], consumers))
         }
     }
 
@@ -42,13 +42,15 @@ struct StreamMetrics: Sendable {
     func addSegments(to metrics: inout Exposition, prefix: String) { add([segments(prefix)], to: &metrics) }
 
     /// Adds all metrics, with one sample per stream.
-    func addAll(to metrics: inout Exposition) { add([lag("rabbitmq_"), segments("rabbitmq_")] + own, to: &metrics) }
+    func addAll(to metrics: inout Exposition) {
+        add([lag("rabbitmq_"), segments("rabbitmq_")] + warrenFamilies, to: &metrics)
+    }
 
     /// Adds all metrics, with one sample that aggregates all streams.
     func addTotals(to metrics: inout Exposition) {
         let lag = lag("rabbitmq_")
         metrics.family(lag.kind, lag.name, lag.help, lag.samples.map(\.value).max() ?? 0)
-        for family in [segments("rabbitmq_")] + own {
+        for family in [segments("rabbitmq_")] + warrenFamilies {
             metrics.family(family.kind, family.name, family.help, family.samples.reduce(0) { $0 + $1.value })
         }
     }
@@ -60,7 +62,7 @@ struct StreamMetrics: Sendable {
     private func lag(_ prefix: String) -> Family {
         Family(
             name: prefix + "stream_consumer_max_offset_lag", help: "Highest consumer offset lag",
-            samples: readers.map { ($0.labels, Double($0.consumers.activeLags.max() ?? 0)) })
+            samples: consumersByStream.map { ($0.labels, Double($0.consumers.activeLags.max() ?? 0)) })
     }
 
     /// The segment count is a gauge, because retention lowers it. RabbitMQ declares it as a counter.
@@ -73,12 +75,12 @@ struct StreamMetrics: Sendable {
     }
 
     /// The metrics that RabbitMQ does not have.
-    private var own: [Family] {
-        let led = replicas.filter(\.isLeader)
+    private var warrenFamilies: [Family] {
+        let leaderReplicas = replicas.filter(\.isLeader)
         return [
             Family(
                 name: "warren_stream_consumers", help: "Consumers of streams and histories connected to this node",
-                samples: readers.map { ($0.labels, Double($0.consumers.count)) }),
+                samples: consumersByStream.map { ($0.labels, Double($0.consumers.count)) }),
             Family(
                 name: "warren_stream_disk_bytes", help: "Size of this node's files of streams and histories",
                 samples: replicas.map { ($0.labels, Double($0.summary.diskBytes)) }),
@@ -89,10 +91,14 @@ struct StreamMetrics: Sendable {
             Family(
                 kind: .counter, name: "warren_stream_duplicates_total",
                 help: "Messages that a stream dropped because their publishing ID was not new",
-                samples: led.filter { !$0.summary.isHistory }.map { ($0.labels, Double($0.summary.duplicateCount)) }),
+                samples: leaderReplicas.filter { !$0.summary.isHistory }.map {
+                    ($0.labels, Double($0.summary.duplicateCount))
+                }),
             Family(
                 name: "warren_queue_history_messages", help: "Acknowledged messages that a queue keeps for replay",
-                samples: led.filter(\.summary.isHistory).map { ($0.labels, Double($0.summary.status.recordCount)) }),
+                samples: leaderReplicas.filter(\.summary.isHistory).map {
+                    ($0.labels, Double($0.summary.status.recordCount))
+                }),
         ]
     }
 }

@@ -54,13 +54,13 @@ struct Nodes {
 
     /// Lists all nodes, with the statistics of those that answer within `timeout`.
     func list(within timeout: Interval = NodeView.peerTimeout) async throws -> [NodeStatus] {
-        try await survey(within: timeout).nodes
+        try await listWithFaults(within: timeout).nodes
     }
 
     /// Like `list(within:)`, but also returns the configuration faults of the nodes that answer.
-    func survey(within timeout: Interval) async throws -> (nodes: [NodeStatus], faults: [ConfigurationFault]) {
+    func listWithFaults(within timeout: Interval) async throws -> (nodes: [NodeStatus], faults: [ConfigurationFault]) {
         var nodes = try await view.read { Nodes.list($0) }
-        let answers = try await view.askAll(NodeStatsRequest(), within: timeout)
+        let answers = try await view.askAllNodes(NodeStatsRequest(), within: timeout)
         for statistics in answers {
             if let index = nodes.firstIndex(where: { $0.isDescribed(by: statistics) }) { nodes[index].show(statistics) }
         }
@@ -134,49 +134,49 @@ struct NodeStatsRequest: NodeRequest {
     func answer(_ view: NodeView) async throws -> NodeOwnStatistics {
         let descriptors = DescriptorCount()
         let threads = ThreadCount()
-        let setAside = SetAsideData.directories(
+        let setAsideDirectories = SetAsideData.directories(
             in: try await view.read { $0.replication.configuration.directory })
         let lateReplicas = try await view.mapReplicas { $1.readiness.lateReplicas(among: $0) }.reduce(0, +)
         return try await view.read(at: { [$0.clientTotals.connections] }) { broker, connections in
             let notReady = NotReadyReason(broker)
             let name = Nodes.name(of: broker.nodeID, in: broker.topology)
-            var own = NodeOwnStatistics(
+            var ownStatistics = NodeOwnStatistics(
                 .init(name: name, id: broker.nodeID.rawValue, configuration_faults: view.faults.list(broker)))
-            own.process.os_pid = "\(ProcessInfo.processInfo.processIdentifier)"
-            own.process.uptime = (Instant.now - broker.replication.startedAt).nanoseconds / 1_000_000
-            own.process.processors = ProcessInfo.processInfo.activeProcessorCount
-            own.process.fd_used = descriptors.open
-            own.process.fd_total = descriptors.limit
-            own.process.sockets_used = connections.reduce(0, +)
-            own.process.being_drained = broker.isDrained
-            own.process.product_version = Release.version
-            own.process.proc_used = threads.all
-            own.process.run_queue = threads.running
-            own.process.proc_total = threads.limit
-            own.process.cluster_links = Nodes.peerLinks(broker)
-            own.process.not_ready = notReady?.description
+            ownStatistics.process.os_pid = "\(ProcessInfo.processInfo.processIdentifier)"
+            ownStatistics.process.uptime = (Instant.now - broker.replication.startedAt).nanoseconds / 1_000_000
+            ownStatistics.process.processors = ProcessInfo.processInfo.activeProcessorCount
+            ownStatistics.process.fd_used = descriptors.open
+            ownStatistics.process.fd_total = descriptors.limit
+            ownStatistics.process.sockets_used = connections.reduce(0, +)
+            ownStatistics.process.being_drained = broker.isDrained
+            ownStatistics.process.product_version = Release.version
+            ownStatistics.process.proc_used = threads.all
+            ownStatistics.process.run_queue = threads.running
+            ownStatistics.process.proc_total = threads.limit
+            ownStatistics.process.cluster_links = Nodes.peerLinks(broker)
+            ownStatistics.process.not_ready = notReady?.description
             if case .refilling(let progress) = notReady?.blockingReason {
-                own.process.rejoining = RejoinView(queues: progress.queues, whole: progress.whole)
+                ownStatistics.process.rejoining = RejoinView(queues: progress.queues, whole: progress.whole)
             }
-            own.process.set_aside = setAside
-            own.process.voteless_copies = broker.shard.readiness.votelessReplicas
-            own.process.reliable = broker.shard.readiness.isReliable
-            own.process.late_copies = lateReplicas
-            own.process.clock_error = broker.shard.clock.error
-            return own
+            ownStatistics.process.set_aside = setAsideDirectories
+            ownStatistics.process.voteless_copies = broker.shard.readiness.votelessReplicas
+            ownStatistics.process.reliable = broker.shard.readiness.isReliable
+            ownStatistics.process.late_copies = lateReplicas
+            ownStatistics.process.clock_error = broker.shard.clock.error
+            return ownStatistics
         }
     }
 }
 
 extension NodeStatus: ResponseEncodable {
     /// Whether a report comes from this node. IDs are preferred, since a node without metadata does not know its name.
-    func isDescribed(by own: NodeOwnStatistics) -> Bool {
-        own.header.id.map { $0 == listing.id } ?? (own.header.name == listing.name)
+    func isDescribed(by ownStatistics: NodeOwnStatistics) -> Bool {
+        ownStatistics.header.id.map { $0 == listing.id } ?? (ownStatistics.header.name == listing.name)
     }
 
-    package mutating func show(_ own: NodeOwnStatistics) {
-        process = own.process
-        process.sockets_total = own.process.fd_total
+    package mutating func show(_ ownStatistics: NodeOwnStatistics) {
+        process = ownStatistics.process
+        process.sockets_total = ownStatistics.process.fd_total
     }
 
     package mutating func show(_ resources: NodeResources) {

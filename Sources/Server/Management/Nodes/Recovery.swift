@@ -17,9 +17,10 @@ struct Recovery {
             let name = try context.part("name")
             try context.principal.checkMonitor()
             let source = try await view.read { broker in
-                let own = Nodes.name(of: broker.shard.node, in: broker.topology)
-                guard name == own else {
-                    throw HTTPError(.notFound, message: "this node is \(own); send the request to \(name) directly")
+                let localName = Nodes.name(of: broker.shard.node, in: broker.topology)
+                guard name == localName else {
+                    throw HTTPError(
+                        .notFound, message: "this node is \(localName); send the request to \(name) directly")
                 }
                 return RecoverySource(broker)
             }
@@ -32,7 +33,7 @@ struct Recovery {
 private struct RecoverySource: Sendable {
     let topology: Topology
     let layout: ShardLayout
-    let ledgers: [RecoveryLedger]
+    let ledgers: [RecoveryStatistics]
     let opening: DirectoryOpening
     let scrub: ScrubView
 
@@ -60,17 +61,18 @@ package struct NodeRecovery: ResponseEncodable {
 
     fileprivate init(_ source: RecoverySource, name: String) {
         let topology = source.topology
-        func row(_ name: String, _ vhost: String, _ group: GroupID) -> QueueRecovery? {
-            source.ledgers[source.layout.shard(of: group)][group].map { found in
+        func groupRecovery(_ name: String, _ vhost: String, _ group: GroupID) -> QueueRecovery? {
+            source.ledgers[source.layout.shard(of: group)][group].map { recovered in
                 QueueRecovery(
-                    name: name, vhost: vhost, found, leader: found.leader.map { Nodes.name(of: $0, in: topology) })
+                    name: name, vhost: vhost, recovered,
+                    leader: recovered.leader.map { Nodes.name(of: $0, in: topology) })
             }
         }
         self.init(
             node: name, source.opening, scrub: source.scrub,
-            metadata: row("", "", .topology),
+            metadata: groupRecovery("", "", .topology),
             queues: topology.groups.compactMap { queue in
-                row(queue.name, queue.vhost, queue.group)
+                groupRecovery(queue.name, queue.vhost, queue.group)
             })
     }
 
@@ -152,20 +154,20 @@ package struct QueueRecovery: Encodable, Sendable {
     /// The leader when the replica caught up; omitted if there was nothing to apply.
     package var leader: String?
 
-    package init(name: String, vhost: String, _ found: GroupRecovery, leader: String?) {
+    package init(name: String, vhost: String, _ recovered: GroupRecovery, leader: String?) {
         self.name = name
         self.vhost = vhost
-        entries = found.entries
-        entry_bytes = found.entryBytes
-        snapshot_index = found.snapshotIndex.rawValue
-        snapshot_bytes = found.snapshotBytes
-        last_index = found.lastIndex.rawValue
-        missing = found.missing
-        damaged = found.damaged
-        repaired = found.repaired
-        replayed = found.replayed
-        caught_up = found.isCaughtUp
-        caught_up_milliseconds = found.caughtUpAfter.map { $0.nanoseconds / 1_000_000 }
+        entries = recovered.entries
+        entry_bytes = recovered.entryBytes
+        snapshot_index = recovered.snapshotIndex.rawValue
+        snapshot_bytes = recovered.snapshotBytes
+        last_index = recovered.lastIndex.rawValue
+        missing = recovered.missing
+        damaged = recovered.damaged
+        repaired = recovered.repaired
+        replayed = recovered.replayed
+        caught_up = recovered.isCaughtUp
+        caught_up_milliseconds = recovered.caughtUpAfter.map { $0.nanoseconds / 1_000_000 }
         self.leader = leader
     }
 }

@@ -113,13 +113,13 @@ struct Parameters {
         if let vhost { _ = try VirtualHosts.find(vhost, principal, topology) }
         let hosts = vhost.map { [$0] } ?? topology.virtualHosts.map(\.name)
         let listing = ParameterListing(topology)
-        return hosts.filter { principal.makesPolicies(vhost: $0, in: topology) }
+        return hosts.filter { principal.maySetPolicies(vhost: $0, in: topology) }
             .flatMap { listing.parameters(of: $0) }.filter { component == nil || $0.component == component }
     }
 
     // MARK: Global parameters
 
-    private struct Global: ResponseEncodable {
+    private struct GlobalParameterView: ResponseEncodable {
         var name: String
         var value: JSON
 
@@ -130,7 +130,7 @@ struct Parameters {
     }
 
     /// Parameters for administrators only: tracing exposes other users' messages, and all clients see the cluster name.
-    private static let administrators: Set<String> = [
+    private static let administratorOnlyNames: Set<String> = [
         Topology.traceIntervalParameter, Topology.copiedVirtualHostsParameter, Topology.clusterNameParameter,
         Topology.protectedVirtualHostsParameter,
     ]
@@ -140,8 +140,8 @@ struct Parameters {
         KeptDefinitions.isKept(name) || LinkParameter.isReserved(name) || name.hasPrefix(Departure.parameterPrefix)
     }
 
-    static func checkRight(to name: String, _ principal: Principal) throws {
-        if administrators.contains(name) || DefinitionsDocument.isInternal(name) {
+    static func checkPermission(to name: String, _ principal: Principal) throws {
+        if administratorOnlyNames.contains(name) || DefinitionsDocument.isInternal(name) {
             try principal.checkAdministrator()
         } else {
             try principal.checkPolicymaker()
@@ -149,7 +149,7 @@ struct Parameters {
     }
 
     func put(_ name: String, _ value: JSON, _ principal: Principal) async throws -> Response {
-        try Parameters.checkRight(to: name, principal)
+        try Parameters.checkPermission(to: name, principal)
         guard !LinkParameter.isReserved(name) else { throw Refusals.validationFailed("the name is reserved") }
         let parameter = GlobalParameter(name: name, value: value.topologyValue)
         if let problem = parameter.problem { throw Refusals.validationFailed(problem) }
@@ -162,7 +162,7 @@ struct Parameters {
         group.get { _, context in
             try context.principal.checkPolicymaker()
             return try await view.read { broker in
-                broker.topology.parameters.filter { !Parameters.isHidden($0.name) }.map { Global($0) }
+                broker.topology.parameters.filter { !Parameters.isHidden($0.name) }.map { GlobalParameterView($0) }
             }
         }
         group.get(":name") { _, context in
@@ -172,11 +172,11 @@ struct Parameters {
                 guard let parameter = broker.topology.parameter(name), !Parameters.isHidden(name) else {
                     throw HTTPError(.notFound)
                 }
-                return Global(parameter)
+                return GlobalParameterView(parameter)
             }
         }
         group.put(":name") { request, context in
-            try Parameters.checkRight(to: try context.part("name"), context.principal)
+            try Parameters.checkPermission(to: try context.part("name"), context.principal)
             guard let value = try await request.json(context)["value"] else {
                 throw HTTPError(.badRequest, message: "'value' is missing")
             }
@@ -184,7 +184,7 @@ struct Parameters {
         }
         group.delete(":name") { _, context in
             let name = try context.part("name")
-            try Parameters.checkRight(to: name, context.principal)
+            try Parameters.checkPermission(to: name, context.principal)
             try await view.propose { broker in
                 guard broker.topology.parameter(name) != nil, !LinkParameter.isReserved(name) else {
                     throw HTTPError(.notFound)
@@ -210,17 +210,20 @@ struct ParameterView: ResponseEncodable, Sendable {
 struct ParameterListing {
     private let topology: Topology
     /// Links and kept parameters, by the bytes of their virtual host's name.
-    private let others: [Bytes: [ParameterView]]
+    private let storedParameters: [Bytes: [ParameterView]]
 
     init(_ topology: Topology) {
         self.topology = topology
-        let kept = KeptDefinitions(in: topology).parameters.filter {
+        let inactiveParameters = KeptDefinitions(in: topology).parameters.filter {
             LinkParameter.Component(rawValue: $0.component) == nil
         }
-        others = Dictionary(grouping: StoredLink.all(in: topology).map(\.view) + kept) { Bytes($0.vhost) }
+        storedParameters = Dictionary(grouping: StoredLink.all(in: topology).map(\.view) + inactiveParameters) {
+            Bytes($0.vhost)
+        }
     }
 
     func parameters(of vhost: String) -> [ParameterView] {
-        Parameters.Component.allCases.flatMap { $0.list(vhost: vhost, topology) } + (others[Bytes(vhost)] ?? [])
+        Parameters.Component.allCases.flatMap { $0.list(vhost: vhost, topology) }
+            + (storedParameters[Bytes(vhost)] ?? [])
     }
 }

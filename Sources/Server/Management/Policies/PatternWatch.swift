@@ -13,15 +13,15 @@ struct PatternWatch {
     /// Runs until the task is cancelled.
     func run() async throws {
         var generation: UInt64?
-        var reported: Set<String> = []
+        var loggedPatterns: Set<String> = []
         while true {
             if let topology = try? await view.read({ $0.topology }), topology.generation != generation {
                 generation = topology.generation
                 let broken = topology.brokenPatterns
-                for pattern in broken where !reported.contains(pattern) {
+                for pattern in broken where !loggedPatterns.contains(pattern) {
                     logger.error("the pattern \(pattern) does not compile on this node and matches nothing")
                 }
-                reported = Set(broken)
+                loggedPatterns = Set(broken)
             }
             try await Task.sleep(for: PatternWatch.interval)
         }

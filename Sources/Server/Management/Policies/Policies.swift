@@ -95,10 +95,10 @@ extension PolicyRecord {
         guard let definition = body["definition"]?.fieldTable else {
             throw HTTPError(.badRequest, message: "'definition' must be an object")
         }
-        let word = body["apply-to"]?.string ?? PolicyScope.all.rawValue
-        guard let scope = PolicyScope(rawValue: word) else {
+        let scopeName = body["apply-to"]?.string ?? PolicyScope.all.rawValue
+        guard let scope = PolicyScope(rawValue: scopeName) else {
             throw Refusals.validationFailed(
-                "apply-to '\(word)' unrecognised; should be one of: 'queues', 'classic_queues', 'quorum_queues', "
+                "apply-to '\(scopeName)' unrecognised; should be one of: 'queues', 'classic_queues', 'quorum_queues', "
                     + "'streams', 'exchanges', or 'all'")
         }
         let priority = body["priority"] ?? .integer(0)

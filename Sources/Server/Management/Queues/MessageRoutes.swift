@@ -13,15 +13,15 @@ struct MessageRoutes {
     let view: NodeView
 
     /// The response size in bytes at which fetching stops, and the estimated overhead per message.
-    private static let answerLimit = 64 << 20
+    private static let responseSizeLimit = 64 << 20
     private static let messageOverhead = 512
 
-    private struct Publication: ResponseEncodable {
+    private struct PublishResult: ResponseEncodable {
         var routed: Bool
     }
 
     /// The parts of the request that a publish needs, so that its JSON can be freed before the queues copy the message.
-    private struct Outgoing {
+    private struct PublishRequest {
         let key: String
         let payload: Bytes
         let properties: Bytes
@@ -40,26 +40,26 @@ struct MessageRoutes {
         }
         group.post("exchanges/:vhost/:name/publish") { request, context in
             let exchange = Exchanges.name(try context.name("name"))
-            return try await publish(exchange, try await Outgoing(request, context), context)
+            return try await publish(exchange, try await PublishRequest(request, context), context)
         }
     }
 
     private func get(_ queue: String, _ options: MessageRequest, _ context: ManagementContext) async throws
-        -> [ShownMessage]
+        -> [MessageJSON]
     {
         if options.mode.isPeek,
-            let shown = try await QueuePeek(view: view).messages(
-                of: queue, options, limit: MessageRoutes.answerLimit, context)
+            let displayed = try await QueuePeek(view: view).messages(
+                of: queue, options, limit: MessageRoutes.responseSizeLimit, context)
         {
-            return shown
+            return displayed
         }
         return try await view.withChannel(to: try context.part("vhost"), context) { channel in
-            var messages: [ShownMessage] = []
+            var messages: [MessageJSON] = []
             var size = 0
-            while messages.count < options.count && size < MessageRoutes.answerLimit {
-                guard let taken = try await channel.ask({ $0.take(from: queue, $1) }) else { break }
-                let message = ShownMessage(taken, options)
-                size += message.payload.utf8.count + taken.properties.count + MessageRoutes.messageOverhead
+            while messages.count < options.count && size < MessageRoutes.responseSizeLimit {
+                guard let fetched = try await channel.ask({ $0.take(from: queue, $1) }) else { break }
+                let message = MessageJSON(fetched, options)
+                size += message.payload.utf8.count + fetched.properties.count + MessageRoutes.messageOverhead
                 messages.append(message)
             }
             try await channel.settle(options.mode.settlement)
@@ -67,7 +67,8 @@ struct MessageRoutes {
         }
     }
 
-    private func publish(_ exchange: String, _ sent: Outgoing, _ context: ManagementContext) async throws -> Publication
+    private func publish(_ exchange: String, _ sent: PublishRequest, _ context: ManagementContext) async throws
+        -> PublishResult
     {
         try await view.withChannel(to: try context.part("vhost"), context) { channel in
             let isAlarmed = try await view.read { $0.loop?.alarms.reason != nil }
@@ -80,7 +81,7 @@ struct MessageRoutes {
             if case .refused(let reason) = outcome {
                 throw HTTPError(.badRequest, message: "the message was rejected: \(reason)")
             }
-            return Publication(routed: outcome == .stored)
+            return PublishResult(routed: outcome == .stored)
         }
     }
 
@@ -139,10 +140,10 @@ package struct MessageRequest: Hashable, Sendable {
 
     /// Parses the request body. Throws 400 for a missing or invalid option.
     package init(_ body: JSON) throws {
-        let word = try body.text(of: "ackmode")
-        guard let mode = Mode(rawValue: word) else {
-            let words = Mode.allCases.map(\.rawValue).joined(separator: ", ")
-            throw HTTPError(.badRequest, message: "'ackmode' must be one of \(words)")
+        let modeName = try body.text(of: "ackmode")
+        guard let mode = Mode(rawValue: modeName) else {
+            let modeNames = Mode.allCases.map(\.rawValue).joined(separator: ", ")
+            throw HTTPError(.badRequest, message: "'ackmode' must be one of \(modeNames)")
         }
         self.mode = mode
         guard let count = try body.wholeNumber("count") else {
@@ -159,7 +160,7 @@ package struct MessageRequest: Hashable, Sendable {
 }
 
 /// A message in RabbitMQ's JSON.
-package struct ShownMessage: ResponseEncodable, Sendable {
+package struct MessageJSON: ResponseEncodable, Sendable {
     /// The body's size before truncation.
     package var payload_bytes: Int
     package var redelivered: Bool
@@ -172,22 +173,22 @@ package struct ShownMessage: ResponseEncodable, Sendable {
     /// `string` or `base64`.
     package var payload_encoding: String
 
-    fileprivate init(_ taken: TakenMessage, _ options: MessageRequest) {
-        payload_bytes = taken.body.count
-        redelivered = taken.redelivered
-        exchange = String(decoding: taken.exchange)
-        routing_key = String(decoding: taken.routingKey)
-        message_count = Int(clamping: taken.remaining)
-        let decoded = taken.properties.withUnsafeBytes { try? BasicProperties(decoding: $0) }
+    fileprivate init(_ fetched: TakenMessage, _ options: MessageRequest) {
+        payload_bytes = fetched.body.count
+        redelivered = fetched.redelivered
+        exchange = String(decoding: fetched.exchange)
+        routing_key = String(decoding: fetched.routingKey)
+        message_count = Int(clamping: fetched.remaining)
+        let decoded = fetched.properties.withUnsafeBytes { try? BasicProperties(decoding: $0) }
         properties = JSON(decoded ?? BasicProperties())
-        (payload, payload_encoding) = ShownMessage.show(taken.body.toArray(), options)
+        (payload, payload_encoding) = MessageJSON.show(fetched.body.toArray(), options)
     }
 
     /// Returns nil if the stored message cannot be decoded.
-    init?(_ seen: PeekedMessage, _ options: MessageRequest) {
-        self.init(envelope: seen.message, options)
-        redelivered = seen.history.redelivered
-        message_count = Int(clamping: seen.remaining)
+    init?(_ peeked: PeekedMessage, _ options: MessageRequest) {
+        self.init(envelope: peeked.message, options)
+        redelivered = peeked.deliveryRecord.redelivered
+        message_count = Int(clamping: peeked.remaining)
     }
 
     /// Returns nil if the stored message cannot be decoded.
@@ -208,14 +209,14 @@ package struct ShownMessage: ResponseEncodable, Sendable {
         routing_key = parts.key
         message_count = 0
         properties = JSON(parts.properties ?? BasicProperties())
-        (payload, payload_encoding) = ShownMessage.show(parts.body, options)
+        (payload, payload_encoding) = MessageJSON.show(parts.body, options)
     }
 
     /// Truncates a body and encodes it as text or Base64.
     package static func show(_ body: [UInt8], _ options: MessageRequest) -> (payload: String, encoding: String) {
-        let shown = body.prefix(options.truncate ?? .max)
-        if options.showsText, let text = String(validating: shown, as: UTF8.self) { return (text, "string") }
-        return (Data(shown).base64EncodedString(), "base64")
+        let displayed = body.prefix(options.truncate ?? .max)
+        if options.showsText, let text = String(validating: displayed, as: UTF8.self) { return (text, "string") }
+        return (Data(displayed).base64EncodedString(), "base64")
     }
 }
 

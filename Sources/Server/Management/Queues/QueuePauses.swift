@@ -11,9 +11,9 @@ struct QueuePauses {
     let view: NodeView
 
     /// Ten years, in milliseconds. A later end is probably a time in microseconds.
-    private static let longestPause: UInt64 = 3_653 * 86_400_000
+    private static let maxPauseDuration: UInt64 = 3_653 * 86_400_000
     /// Current times in seconds are below this number, and those in milliseconds are above it.
-    private static let secondsBound: UInt64 = 100_000_000_000
+    private static let minMillisecondTimestamp: UInt64 = 100_000_000_000
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.put("queues/:vhost/:name/pause") { request, context in
@@ -37,10 +37,10 @@ struct QueuePauses {
         try checkFields(of: body, known: ["until"])
         guard let until = try body.wholeNumber("until") else { return QueueMachine.indefinitely }
         let rule = "'until' must be a time in milliseconds since 1970"
-        guard until >= secondsBound else {
+        guard until >= minMillisecondTimestamp else {
             throw HTTPError(.badRequest, message: "\(rule), but \(until) looks like seconds or a duration")
         }
-        guard until <= WallTime.now.milliseconds + longestPause else {
+        guard until <= WallTime.now.milliseconds + maxPauseDuration else {
             throw HTTPError(.badRequest, message: "\(rule), and at most ten years from now")
         }
         return WallTime(milliseconds: until)
@@ -59,7 +59,7 @@ struct QueuePauses {
     private func pause(until end: WallTime, _ context: ManagementContext) async throws -> Response {
         let name = try context.part("name")
         try await view.refresh()
-        try await view.operate(in: try context.part("vhost"), for: context.principal) {
+        try await view.runOperation(in: try context.part("vhost"), for: context.principal) {
             (operations, _, answer: @escaping Operations.Answer<Void>) in
             // The path must match the queue's name exactly.
             _ = try operations.access.queue(named: name, .configure)

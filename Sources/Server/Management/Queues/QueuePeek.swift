@@ -17,17 +17,19 @@ struct QueuePeek {
     /// - Throws: 400 for `reject_requeue_true` on a queue that is declared as `quorum`.
     func messages(
         of name: String, _ options: MessageRequest, limit: Int, _ context: ManagementContext
-    ) async throws -> [ShownMessage]? {
+    ) async throws -> [MessageJSON]? {
         let vhost = try context.part("vhost")
         let principal = context.principal
-        try await view.decide(for: principal, in: vhost) { access, _ in _ = access.allows(.read, queue: name) }
+        try await view.awaitAuthorization(for: principal, in: vhost) { access, _ in
+            _ = access.allows(.read, queue: name)
+        }
         let found = try await view.read { broker in
             guard let queue = broker.topology.queue(name, vhost: vhost) else { return nil as QueueRecord? }
             // An exclusive queue is fetched through a channel instead, because only a channel checks its owner.
             let keepsKeys =
                 options.mode == .ack_requeue_true && !queue.isExclusive
                 && broker.topology.deduplication(of: queue).isActive
-            guard keepsKeys || broker.loop?.isOrdered(queue) == true else { return nil }
+            guard keepsKeys || broker.loop?.hasSingleActiveConsumer(queue) == true else { return nil }
             _ = try VirtualHosts.find(vhost, principal, broker)
             guard let loop = broker.loop, Access(loop, principal, vhost: vhost).allows(.read, queue: name) else {
                 throw Refusals.accessRefused
@@ -43,28 +45,28 @@ struct QueuePeek {
             return queue
         }
         guard let queue = found else { return nil }
-        var shown: [ShownMessage] = []
-        // `seen` also counts unreadable messages, which are not shown.
-        var seen = 0
+        var peekedMessages: [MessageJSON] = []
+        // `readCount` also counts unreadable messages, which are not shown.
+        var readCount = 0
         var size = 0
-        var largest = limit / QueuePeek.batchSizes.lowerBound
-        while shown.count < options.count && size < limit {
-            let fitting = min(max((limit - size) / max(largest, 1), 1), QueuePeek.batchSizes.upperBound)
-            let count = min(options.count - shown.count, fitting)
-            let skipped = seen
-            let part: [PeekedMessage]? = try await view.ask(within: NodeView.changeLimit) { broker, done in
+        var largestSize = limit / QueuePeek.batchSizes.lowerBound
+        while peekedMessages.count < options.count && size < limit {
+            let messagesThatFit = min(max((limit - size) / max(largestSize, 1), 1), QueuePeek.batchSizes.upperBound)
+            let count = min(options.count - peekedMessages.count, messagesThatFit)
+            let skipped = readCount
+            let batch: [PeekedMessage]? = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
                 guard let loop = broker.loop else { return done(.success(nil)) }
                 loop.peek(at: queue, skipping: skipped, count: count) { done(.success($0)) }
             }
-            guard let part else { throw HTTPError(.notFound) }
-            seen += part.count
-            largest = part.map(\.message.count).max() ?? 0
-            for message in part {
+            guard let batch else { throw HTTPError(.notFound) }
+            readCount += batch.count
+            largestSize = batch.map(\.message.count).max() ?? 0
+            for message in batch {
                 size += message.message.count
-                if let view = ShownMessage(message, options) { shown.append(view) }
+                if let view = MessageJSON(message, options) { peekedMessages.append(view) }
             }
-            guard part.count == count else { break }
+            guard batch.count == count else { break }
         }
-        return shown
+        return peekedMessages
     }
 }

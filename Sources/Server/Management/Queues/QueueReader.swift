@@ -12,7 +12,7 @@ struct QueueReader {
     private let view: NodeView
     private let timeout: Interval
     /// A node that has failed to answer is not asked again, so that it delays the request only once.
-    private var silent: Set<NodeID> = []
+    private var unresponsiveNodes: Set<NodeID> = []
 
     /// - Parameter count: the number of queues in all batches.
     init(_ view: NodeView, count: Int) {
@@ -22,37 +22,37 @@ struct QueueReader {
 
     /// The statistics of queues without a local replica come from their leaders.
     mutating func describe(_ queues: [QueueRecord]) async throws -> [QueueView] {
-        var views = try await view.inSlices(queues) { QueueView($0, $1) }
-        var remote: [UInt64: Int] = [:]
+        var views = try await view.mapInTimeSlices(queues) { QueueView($0, $1) }
+        var indexByGroup: [UInt64: Int] = [:]
         var groups: [NodeID: [UInt64]] = [:]
         for (index, queue) in queues.enumerated() where views[index].summary.message_stats == nil {
-            remote[queue.id] = index
-            for replica in queue.replicas where !silent.contains(replica.node) {
+            indexByGroup[queue.id] = index
+            for replica in queue.replicas where !unresponsiveNodes.contains(replica.node) {
                 groups[replica.node, default: []].append(queue.id)
             }
         }
         for (node, answer) in try await ask(groups) {
-            if answer == nil { silent.insert(node) }
+            if answer == nil { unresponsiveNodes.insert(node) }
             for numbers in answer ?? [] {
-                if let index = remote[numbers.group] { views[index].show(numbers) }
+                if let index = indexByGroup[numbers.group] { views[index].show(numbers) }
             }
         }
-        let logs = queues.indices.filter { queues[$0].type == .stream || views[$0].stream.history != nil }
-        let parts = try await view.streamParts(of: logs.map { queues[$0].group })
-        for index in logs {
+        let streamIndexes = queues.indices.filter { queues[$0].type == .stream || views[$0].stream.history != nil }
+        let parts = try await view.streamParts(of: streamIndexes.map { queues[$0].group })
+        for index in streamIndexes {
             views[index].show(parts[queues[index].group] ?? [], isStream: queues[index].type == .stream)
         }
         return views
     }
 
-    private func ask(_ groups: [NodeID: [UInt64]]) async throws -> [(NodeID, [QueueNumbers]?)] {
+    private func ask(_ groups: [NodeID: [UInt64]]) async throws -> [(NodeID, [QueueStatistics]?)] {
         guard !groups.isEmpty else { return [] }
-        let own = try await view.read { $0.nodeID }
-        return try await withThrowingTaskGroup(of: (NodeID, [QueueNumbers]?).self) { [view, timeout] tasks in
-            for (node, groups) in groups where node != own {
+        let localNode = try await view.read { $0.nodeID }
+        return try await withThrowingTaskGroup(of: (NodeID, [QueueStatistics]?).self) { [view, timeout] tasks in
+            for (node, groups) in groups where node != localNode {
                 tasks.addTask { (node, try await view.ask(node, QueuesRequest(groups: groups), within: timeout)) }
             }
-            var answers: [(NodeID, [QueueNumbers]?)] = []
+            var answers: [(NodeID, [QueueStatistics]?)] = []
             for try await answer in tasks { answers.append(answer) }
             return answers
         }

@@ -15,7 +15,7 @@ struct QueueScope {
 
     init(for principal: Principal, user: String? = nil, vhost: String? = nil) {
         self.user = user
-        includesDelayQueue = principal.seesEverything
+        includesDelayQueue = principal.isMonitorOrAdmin
         includesVirtualHost = { name, topology in
             vhost.map(name.hasSameBytes) ?? principal.sees(vhost: name, in: topology)
         }
@@ -38,17 +38,17 @@ struct QueueSelection {
         let isPageOfNames = query.page != nil && query.isInOrderOfNames
         var order: QueueIndex.Order = query.most.isEmpty ? .id : .nameThenID
         if isPageOfNames { order = query.sort == nil ? .virtualHostThenName : .nameThenVirtualHost }
-        var all = await view.queueIndex.value(for: topology).items(by: order) {
+        var visibleItems = await view.queueIndex.value(for: topology).items(by: order) {
             scope.includesVirtualHost($0, topology)
         }
-        if !scope.includesDelayQueue { all.removeAll { $0.name == QueueRecord.delayQueueName } }
+        if !scope.includesDelayQueue { visibleItems.removeAll { $0.name == QueueRecord.delayQueueName } }
         if let user = scope.user {
-            all.removeAll { topology.queue(group: $0.group)?.declaration.user.hasSameBytes(as: user) != true }
+            visibleItems.removeAll { topology.queue(group: $0.group)?.declaration.user.hasSameBytes(as: user) != true }
         }
         self.view = view
         self.topology = topology
-        total = all.count
-        items = query.page?.name.map { filter in all.filter { filter.matches($0.name) } } ?? all
+        total = visibleItems.count
+        items = query.page?.name.map { filter in visibleItems.filter { filter.matches($0.name) } } ?? visibleItems
         if isPageOfNames || query.sortFields.isEmpty {
             if query.isReversed { items.reverse() }
         } else if let ranks = try await ranks(by: query.sortFields) {
@@ -65,11 +65,11 @@ struct QueueSelection {
 
     /// Returns nil if the nodes cannot rank queues by these fields.
     private func ranks(by fields: [[String]]) async throws -> [GroupID: Double]? {
-        let own = try await view.read { $0.nodeID }
-        guard let request = QueueRanksRequest(fields: fields, asker: own) else { return nil }
-        let needsPeers = fields.contains(["consumers"]) || !items.haveMember(own)
+        let localNode = try await view.read { $0.nodeID }
+        guard let request = QueueRanksRequest(fields: fields, asker: localNode) else { return nil }
+        let needsPeers = fields.contains(["consumers"]) || !items.haveMember(localNode)
         guard !needsPeers || topology.isEnabled(.largeClusters) else { return nil }
-        let answers = needsPeers ? try await view.askAll(request) : [try await request.answer(view)]
+        let answers = needsPeers ? try await view.askAllNodes(request) : [try await request.answer(view)]
         return Dictionary(answers.joined().map { (GroupID($0.group), $0.value) }) { $0 + $1 }
     }
 
@@ -85,7 +85,7 @@ struct QueueSelection {
             }
             let queues =
                 QueueSelection.summaryFields.isSuperset(of: fields)
-                ? try await view.inSlices(records(of: batch)) { QueueView(withoutStatistics: $0, $1) }
+                ? try await view.mapInTimeSlices(records(of: batch)) { QueueView(withoutStatistics: $0, $1) }
                 : try await reader.describe(records(of: batch))
             values += queues.map { queue in fields.map { queue.value(at: $0) } }
         }

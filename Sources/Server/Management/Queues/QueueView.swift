@@ -13,17 +13,17 @@ struct QueueView: ResponseEncodable, Sendable {
     var details: QueueAttributes
     var usage = QueueUsage()
     var stream = StreamUsage()
-    var delivery = DeliveryNumbers()
+    var delivery = DeliveryStatistics()
     /// The longest and the blocked message groups, for the queue diagnosis. They are not encoded.
     var messageGroups: [MessageGroupInfo] = []
     /// The lag of each active consumer of a stream. It is not encoded.
     var consumerLags: [UInt64] = []
     /// The blocked dead letters, for the queue diagnosis. They are not encoded.
-    var blockedLetters: QueueDiagnosisInput.Blockage?
+    var blockedLetters: QueueDiagnosisInput.BlockedDeadLetters?
 
     init(_ record: QueueRecord, _ broker: NodeBroker) {
         self.init(withoutStatistics: record, broker)
-        if let numbers = QueueNumbers(of: record.group, broker) { show(numbers) }
+        if let numbers = QueueStatistics(of: record.group, broker) { show(numbers) }
     }
 
     init(withoutStatistics record: QueueRecord, _ broker: NodeBroker) {
@@ -58,12 +58,12 @@ struct QueueView: ResponseEncodable, Sendable {
         }
     }
 
-    mutating func show(_ numbers: QueueNumbers) {
+    mutating func show(_ numbers: QueueStatistics) {
         summary.show(numbers)
         details.show(numbers, isQuorum: summary.type == "quorum")
         usage.show(numbers)
         stream.show(numbers)
-        delivery = numbers.delivery ?? DeliveryNumbers()
+        delivery = numbers.delivery ?? DeliveryStatistics()
         blockedLetters = numbers.blocked_letters
     }
 }
@@ -84,7 +84,7 @@ struct QueueUsage: Encodable, Sendable {
     var exclusive_consumer_tag = JSON.null
     var deduplication_keys = 0
 
-    mutating func show(_ numbers: QueueNumbers) {
+    mutating func show(_ numbers: QueueStatistics) {
         message_bytes_ready = numbers.message_bytes_ready ?? 0
         message_bytes_unacknowledged = numbers.message_bytes_unacknowledged ?? 0
         head_message_timestamp = numbers.head_message_timestamp.map { .integer(Int64(clamping: $0)) } ?? .null
@@ -132,11 +132,11 @@ struct QueueAttributes: Encodable, Sendable {
         let zones = [record.members, record.holders].flatMap(topology.criticalZones)
         critical_zones = record.isTransient ? [] : Set(zones).sorted()
         if topology.hasClassicDefaults(record) { classic_defaults = true }
-        let ignored = broker.loop.map { IgnoredSettings.of(record, in: topology, $0.configuration) } ?? []
-        if !ignored.isEmpty { warnings = ignored }
+        let ignoredSettings = broker.loop.map { IgnoredSettings.of(record, in: topology, $0.configuration) } ?? []
+        if !ignoredSettings.isEmpty { warnings = ignoredSettings }
     }
 
-    mutating func show(_ numbers: QueueNumbers, isQuorum: Bool) {
+    mutating func show(_ numbers: QueueStatistics, isQuorum: Bool) {
         messages_ready_details = JSON(rate: numbers.ready_rate ?? 0)
         messages_unacknowledged_details = JSON(rate: numbers.unacknowledged_rate ?? 0)
         message_bytes = numbers.message_bytes
@@ -166,7 +166,7 @@ extension QueueSummary {
         consumers = 0
     }
 
-    fileprivate mutating func show(_ numbers: QueueNumbers) {
+    fileprivate mutating func show(_ numbers: QueueStatistics) {
         messages_ready = numbers.messages_ready
         messages_unacknowledged = numbers.messages_unacknowledged
         messages = numbers.messages_ready + numbers.messages_unacknowledged
@@ -196,9 +196,9 @@ extension NodeView {
     /// Describes a queue with the consumers of all users. The caller must filter them.
     func describeWithConsumers(_ record: QueueRecord) async throws -> QueueView {
         var queue = try await describe([record])[0]
-        let own = ConsumerView.Queue(name: record.name, vhost: record.vhost)
-        queue.details.consumer_details = try await askAll(ConsumersRequest(queue: own)).joined().filter {
-            $0.queue == own
+        let queueName = ConsumerView.Queue(name: record.name, vhost: record.vhost)
+        queue.details.consumer_details = try await askAllNodes(ConsumersRequest(queue: queueName)).joined().filter {
+            $0.queue == queueName
         }
         .map { $0.marked(active: queue.usage.single_active_consumer_id) }
         return queue

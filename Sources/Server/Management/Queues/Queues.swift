@@ -74,11 +74,11 @@ struct Queues {
         let hasExtras = request.query.contains { $0.key == "diagnosis" || $0.key.hasSuffix("_age") }
         guard query.page == nil, !hasExtras, try await view.read({ $0.topology.groupCount }) >= ScanLanes.minQueueCount
         else { return try await list(request, context.principal, scope).response(from: request, context: context) }
-        return try await longList(of: try await QueueSelection(view, query, scope), columns: query.columns)
+        return try await largeListResponse(of: try await QueueSelection(view, query, scope), columns: query.columns)
     }
 
     /// Encodes a batch of queues at a time, because encoding takes many times the memory of the resulting text.
-    private func longList(of selection: QueueSelection, columns: [[String]]) async throws -> Response {
+    private func largeListResponse(of selection: QueueSelection, columns: [[String]]) async throws -> Response {
         let encoder = AnswerEncoder.plain
         var reader = QueueReader(view, count: selection.items.count)
         var parts = [ByteBuffer(string: "[")]
@@ -107,9 +107,9 @@ struct Queues {
                     message: "'diagnosis' needs 'page', and a 'page_size' of at most \(QueueDiagnoses.largestPage)")
             }
             // The diagnosis needs the names, so the columns are selected afterwards.
-            var whole = query
-            whole.columns = []
-            let page = try JSON(of: try await list(by: whole, scope))
+            var allColumnsQuery = query
+            allColumnsQuery.columns = []
+            let page = try JSON(of: try await list(by: allColumnsQuery, scope))
             let items = try await QueueDiagnoses(view: view).add(to: page["items"]?.array ?? [], for: principal)
             return .chosen(page.setting("items", to: .array(items.map { $0.narrowed(to: query.columns) })))
         }
@@ -128,13 +128,13 @@ struct Queues {
         // The statistics may have changed since the queues were selected.
         if !query.isInOrderOfNames { items = query.sorted(items, name: \.name) { $0.value(at: $1) } }
         guard query.columns.isEmpty else {
-            let narrow = try items.map { try JSON(of: $0).narrowed(to: query.columns) }
-            return .chosen(page.answer(narrow, found: found, of: selection.total).json)
+            let narrowedItems = try items.map { try JSON(of: $0).narrowed(to: query.columns) }
+            return .chosen(page.answer(narrowedItems, found: found, of: selection.total).json)
         }
         return .page(page.answer(items, found: found, of: selection.total))
     }
 
-    private enum QueueList: ResponseEncodable, QueriedAnswer {
+    private enum QueueList: ResponseEncodable, PreFilteredAnswer {
         case all([QueueView])
         case page(PageView<QueueView>)
         case chosen(JSON)
@@ -158,8 +158,8 @@ struct Queues {
         guard let arguments = (body["arguments"] ?? .null).fieldTable else {
             throw HTTPError(.badRequest, message: "arguments must be an object")
         }
-        let isNew = try await view.operate(in: target.vhost, for: principal) { operations, broker, answer in
-            let name = operations.access.plain(queue: target.name)
+        let isNew = try await view.runOperation(in: target.vhost, for: principal) { operations, broker, answer in
+            let name = operations.access.normalizedName(queue: target.name)
             try operations.access.check(.configure, queue: name)
             try QueueRequest.check(name: name, vhost: target.vhost)
             operations.declare(QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments)) {
@@ -180,16 +180,16 @@ struct Queues {
         -> Response
     {
         try await view.refresh()
-        let ready = try await view.operate(in: target.vhost, for: principal) { operations, _, answer in
+        let deletedCount = try await view.runOperation(in: target.vhost, for: principal) { operations, _, answer in
             _ = try operations.access.queue(named: target.name, .configure)
             operations.deleteQueue(target.name, conditions, isCounted: false, answer)
         }
-        guard ready != nil else { throw HTTPError(.notFound) }
+        guard deletedCount != nil else { throw HTTPError(.notFound) }
         return Response(status: .noContent)
     }
 
     private func perform(_ action: BulkAction, on target: QueuePath, _ principal: Principal) async throws -> Response {
-        _ = try await view.operate(in: target.vhost, for: principal) { operations, _, answer in
+        _ = try await view.runOperation(in: target.vhost, for: principal) { operations, _, answer in
             _ = try operations.access.queue(named: target.name, .read)
             operations.perform(action, on: target.name, answer)
         }

@@ -38,8 +38,8 @@ package struct ElectionHistory: Codable, Sendable {
         switch record.step {
         case .suspected(let peer, let reason, let silence):
             var event = RaftEvent(.suspected, at: at, "suspects \(name(peer)): \(reason)", peer: name(peer))
-            let (word, duration) = EventView.words(for: reason)
-            event.reason = word
+            let (reasonName, duration) = EventView.words(for: reason)
+            event.reason = reasonName
             event.duration_microseconds = Int(duration ?? silence.nanoseconds / 1_000)
             events.append(event)
         case .leaderLost(let leader, let lastAppend):
@@ -95,7 +95,7 @@ extension RaftEvent {
                 term: term)
             return
         }
-        let why =
+        let explanation =
             switch refusal {
             case .mayNotVote: "it may not vote yet"
             case .staleLog: "the candidate's log is behind its own"
@@ -104,7 +104,8 @@ extension RaftEvent {
             case .alreadyVoted: decision.isPreVote ? "it is a candidate too" : "it has voted already"
             }
         self.init(
-            decision.isPreVote ? .preVoteRefused : .voteRefused, at: time, "refuses \(vote): \(why)", peer: candidate,
+            decision.isPreVote ? .preVoteRefused : .voteRefused, at: time, "refuses \(vote): \(explanation)",
+            peer: candidate,
             term: term)
         reason = refusal.rawValue
     }

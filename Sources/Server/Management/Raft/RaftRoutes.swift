@@ -48,9 +48,10 @@ struct RaftRoutes {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/raft/:vhost/:name") { request, context in
             var target = try await find(context)
-            let question = RaftStateRequest(group: target.group, steps: Self.recentSteps, seconds: Self.recentSeconds)
+            let stateRequest = RaftStateRequest(
+                group: target.group, steps: Self.recentSteps, seconds: Self.recentSeconds)
             let peers = request.query["local"] == "true" ? [] : target.peers
-            target.state.nodes = try await ask(question, peers, clockProbes: 0).map {
+            target.state.nodes = try await ask(stateRequest, peers, clockProbes: 0).map {
                 NodeState(
                     node: $0.history.node, microseconds: $0.microseconds, incarnation: $0.incarnation,
                     confirmed: $0.confirmed,
@@ -60,8 +61,8 @@ struct RaftRoutes {
         }
         group.get("warren/raft/:vhost/:name/failovers") { _, context in
             let target = try await find(context)
-            let question = RaftStateRequest(group: target.group, steps: RaftStateRequest.stepLimit)
-            let histories = try await ask(question, target.peers, clockProbes: Self.clockProbes).map(\.history)
+            let stateRequest = RaftStateRequest(group: target.group, steps: RaftStateRequest.stepLimit)
+            let histories = try await ask(stateRequest, target.peers, clockProbes: Self.clockProbes).map(\.history)
             let members = target.state.members
             var timelines =
                 TimelineBuilder(members: members, histories: histories.filter { members.contains($0.node) }).timelines
@@ -77,7 +78,7 @@ struct RaftRoutes {
         return try await view.read { broker in
             let queue = try Membership.group(name, vhost: vhost, broker)
             let members = queue.replicas.map(\.node).sorted()
-            let timeout = broker.replication.configuration.liveness.minimumSilence
+            let timeout = broker.replication.configuration.liveness.minimumFailureTimeout
             let state = QueueState(
                 queue: name, vhost: vhost, observer: Nodes.name(of: broker.nodeID, in: broker.topology),
                 members: members.map { Nodes.name(of: $0, in: broker.topology) },
@@ -89,31 +90,32 @@ struct RaftRoutes {
     }
 
     /// Returns the answers of this node and of those peers that answer in time, all on this node's clock.
-    private func ask(_ question: RaftStateRequest, _ peers: [NodeID], clockProbes: Int) async throws
+    private func ask(_ stateRequest: RaftStateRequest, _ peers: [NodeID], clockProbes: Int) async throws
         -> [RaftStateRequest.Answer]
     {
         try await withThrowingTaskGroup(of: RaftStateRequest.Answer?.self) { tasks in
-            for peer in peers { tasks.addTask { try await ask(question, peer, clockProbes: clockProbes) } }
-            var answers = [try await question.answer(view)]
+            for peer in peers { tasks.addTask { try await ask(stateRequest, peer, clockProbes: clockProbes) } }
+            var answers = [try await stateRequest.answer(view)]
             for try await case let answer? in tasks { answers.append(answer) }
             return answers.sorted { $0.history.node < $1.history.node }
         }
     }
 
-    private func ask(_ question: RaftStateRequest, _ peer: NodeID, clockProbes: Int) async throws -> RaftStateRequest
+    private func ask(_ stateRequest: RaftStateRequest, _ peer: NodeID, clockProbes: Int) async throws
+        -> RaftStateRequest
         .Answer?
     {
-        var asked = ClockRequest.now
-        guard var answer = try await view.ask(peer, question, within: NodeView.peerTimeout),
+        var sentAt = ClockRequest.now
+        guard var answer = try await view.ask(peer, stateRequest, within: NodeView.peerTimeout),
             ElectionHistory.plausibleTimes.contains(answer.microseconds), answer.history.isPlausible
         else { return nil }
-        var offset = ClockOffset(asked: asked, reading: answer.microseconds, answered: ClockRequest.now)
+        var offset = ClockOffset(asked: sentAt, reading: answer.microseconds, answered: ClockRequest.now)
         for _ in 0..<clockProbes {
-            asked = ClockRequest.now
+            sentAt = ClockRequest.now
             guard let reading = try await view.ask(peer, ClockRequest(), within: NodeView.peerTimeout),
                 ElectionHistory.plausibleTimes.contains(reading)
             else { break }
-            offset.narrow(to: ClockOffset(asked: asked, reading: reading, answered: ClockRequest.now))
+            offset.narrow(to: ClockOffset(asked: sentAt, reading: reading, answered: ClockRequest.now))
         }
         answer.microseconds -= offset.estimate
         answer.history.correct(by: offset)

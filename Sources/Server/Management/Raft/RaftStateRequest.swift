@@ -43,9 +43,9 @@ struct ReplicaView: Codable {
         applied_index = state.applied.rawValue
         snapshot_index = shard.inspector.base(of: group).rawValue
         func termAt(_ index: UInt64) -> UInt64? { shard.inspector.term(of: group, at: LogIndex(index))?.rawValue }
-        let change = UInt64((0..<Int(last)).partitioningIndex { termAt(UInt64($0) + 1) == termAt(last) })
+        let termBoundary = UInt64((0..<Int(last)).partitioningIndex { termAt(UInt64($0) + 1) == termAt(last) })
         let tail = last - min(last, ReplicaView.entryLimit) + 1..<last + 1
-        let indices = [change, change + 1].filter { $0 > 0 && $0 < tail.lowerBound } + tail
+        let indices = [termBoundary, termBoundary + 1].filter { $0 > 0 && $0 < tail.lowerBound } + tail
         entries = indices.compactMap { index in termAt(index).map { Entry(index: index, term: $0) } }
     }
 }
@@ -84,7 +84,7 @@ struct RaftStateRequest: NodeRequest {
         var started: Instant
         var incarnation: Incarnation
         var peers: [NodeID]
-        var reached: [NodeID]
+        var reachablePeers: [NodeID]
         var records: [ElectionJournal.Record]
         var replica: ReplicaView?
         var confirmed: UInt64?
@@ -97,7 +97,7 @@ struct RaftStateRequest: NodeRequest {
         func name(_ node: NodeID) -> String { Nodes.name(of: node, in: reading.topology) }
         return Answer(
             microseconds: time(.now), incarnation: reading.incarnation.rawValue, confirmed: reading.confirmed,
-            peers: reading.peers.map { Peer(node: name($0), up: reading.reached.contains($0)) },
+            peers: reading.peers.map { Peer(node: name($0), up: reading.reachablePeers.contains($0)) },
             replica: reading.replica,
             history: ElectionHistory(
                 node: name(reading.node), since: reading.started, reading.records, time: time, name: name))
@@ -112,14 +112,14 @@ struct RaftStateRequest: NodeRequest {
                 of: group, within: seconds.map { .seconds(UInt64($0)) }, now: .now, limit: min(steps, Self.stepLimit))
         }
         return broker.withShard(of: group) { shard in
-            let own = records(of: group, in: shard)
-            let cutOff = own.count == Self.stepLimit ? own[0].at : shard.elections.completeSince
+            let groupRecords = records(of: group, in: shard)
+            let cutOff = groupRecords.count == Self.stepLimit ? groupRecords[0].at : shard.elections.completeSince
             return Reading(
                 topology: topology, node: broker.nodeID,
                 started: cutOff ?? broker.replication.startedAt,
                 incarnation: main.incarnation, peers: main.peerNodes,
-                reached: main.peerNodes.filter { main.isUp($0) && main.isLinked($0) },
-                records: records(of: nil, in: main) + own,
+                reachablePeers: main.peerNodes.filter { main.isUp($0) && main.isLinked($0) },
+                records: records(of: nil, in: main) + groupRecords,
                 replica: ReplicaView(of: group, in: shard) { Nodes.name(of: $0, in: topology) },
                 confirmed: shard.queues.confirmed(in: group))
         }

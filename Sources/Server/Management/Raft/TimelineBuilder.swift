@@ -5,7 +5,7 @@ package struct TimelineBuilder {
     private static let timelineLimit = 20
     private static let laneLimit = 40
     /// Two events this many microseconds apart or less count as cause and effect.
-    private static let causeLimit = 1_000_000
+    private static let causeWindow = 1_000_000
     /// A heartbeat may be read this many microseconds after it arrived, so a recent append dates a failure better.
     private static let heartbeatLag = 50_000
 
@@ -66,16 +66,16 @@ package struct TimelineBuilder {
         }
         var failure = Failure(loss: loss, began: loss.at, hasPreVote: hasPreVote)
         guard hasPreVote else { return failure }
-        var append = 0
+        var lastAppendTime = 0
         var heartbeat = 0
         for history in histories where history.node != loss.leader {
-            guard let own = lastLoss(history), own.leader == loss.leader else { continue }
-            append = max(append, own.lastAppend ?? 0)
+            guard let followerLoss = lastLoss(history), followerLoss.leader == loss.leader else { continue }
+            lastAppendTime = max(lastAppendTime, followerLoss.lastAppend ?? 0)
             // A follower that was cut off long before has not caused this election.
-            guard own.at >= loss.at - TimelineBuilder.causeLimit else { continue }
-            let causes = own.at - TimelineBuilder.causeLimit...own.at
+            guard followerLoss.at >= loss.at - TimelineBuilder.causeWindow else { continue }
+            let causes = followerLoss.at - TimelineBuilder.causeWindow...followerLoss.at
             let suspicion = history.events.last {
-                $0.peer == own.leader && $0.kind == .suspected && causes.contains($0.microseconds)
+                $0.peer == followerLoss.leader && $0.kind == .suspected && causes.contains($0.microseconds)
             }
             guard let suspicion, suspicion.microseconds > start else { continue }
             failure.reason = failure.reason ?? suspicion.reason
@@ -83,26 +83,26 @@ package struct TimelineBuilder {
             failure.began = min(failure.began, suspicion.microseconds)
             heartbeat = max(heartbeat, suspicion.microseconds - (suspicion.duration_microseconds ?? 0))
         }
-        let lastSign = heartbeat - append <= TimelineBuilder.heartbeatLag ? append : heartbeat
-        if failure.reason != nil { failure.began = min(lastSign, failure.began) }
+        let lastSeenAlive = heartbeat - lastAppendTime <= TimelineBuilder.heartbeatLag ? lastAppendTime : heartbeat
+        if failure.reason != nil { failure.began = min(lastSeenAlive, failure.began) }
         return failure
     }
 
     private func timeline(of leadership: Leadership, after failure: Failure) -> FailoverTimeline {
         let winner = leadership.history
         // Ignore a late first confirm, which means that no publisher was waiting. The limit grows on a slow network.
-        let latest =
-            leadership.committed + max(TimelineBuilder.causeLimit, (leadership.committed - leadership.elected) * 4)
+        let confirmDeadline =
+            leadership.committed + max(TimelineBuilder.causeWindow, (leadership.committed - leadership.elected) * 4)
         let confirmed = winner.event(.firstConfirm, in: leadership.term)?.microseconds
-        let ends: KeyValuePairs<String, Int?> = [
+        let stageEnds: KeyValuePairs<String, Int?> = [
             "detection": failure.reason == nil ? nil : failure.loss.at,
             "pre_vote": failure.hasPreVote ? winner.event(.voteRequested, in: leadership.term)?.microseconds : nil,
             "vote": leadership.elected, "commit": leadership.committed,
-            "confirm": confirmed.flatMap { $0 <= latest ? $0 : nil },
+            "confirm": confirmed.flatMap { $0 <= confirmDeadline ? $0 : nil },
         ]
         var stages: [FailoverTimeline.Stage] = []
         var end = failure.began
-        for case (let name, let time?) in ends {
+        for case (let name, let time?) in stageEnds {
             stages.append(FailoverTimeline.Stage(name, microseconds: max(time - end, 0)))
             end = max(time, end)
         }
@@ -121,14 +121,16 @@ package struct TimelineBuilder {
         let all = history?.events ?? []
         let isOldLeader = node == failure.loss.leader
         // The old leader may step down a moment before the others learn of it, or after its successor is elected.
-        let nearby = failure.began - TimelineBuilder.causeLimit...end + TimelineBuilder.causeLimit
-        let stepDown = all.last { $0.kind == .steppedDown && $0.term ?? 0 < term && nearby.contains($0.microseconds) }
+        let stepDownWindow = failure.began - TimelineBuilder.causeWindow...end + TimelineBuilder.causeWindow
+        let stepDown = all.last {
+            $0.kind == .steppedDown && $0.term ?? 0 < term && stepDownWindow.contains($0.microseconds)
+        }
         var events = all.filter { (failure.began...end).contains($0.microseconds) || isOldLeader && $0 == stepDown }
         // Omit the pre-votes that nodes repeat on a slow network during the deciding vote. They have no effect.
-        let decided = leadership.history.event(.voteRequested, in: term)?.microseconds ?? end
+        let decidingVoteAt = leadership.history.event(.voteRequested, in: term)?.microseconds ?? end
         let preVotes: [RaftEvent.Kind?] = [.preVoteRequested, .preVoteGranted, .preVoteRefused]
         let firstAnswer = events.first { $0.term == term && preVotes.dropFirst().contains($0.kind) }
-        events.removeAll { $0.microseconds > decided && preVotes.contains($0.kind) && $0 != firstAnswer }
+        events.removeAll { $0.microseconds > decidingVoteAt && preVotes.contains($0.kind) && $0 != firstAnswer }
         if events.count > TimelineBuilder.laneLimit {
             let half = TimelineBuilder.laneLimit / 2
             events.removeSubrange(half..<events.count - half)

@@ -12,27 +12,27 @@ struct BindingChanges {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         let pair = group.group("bindings/:vhost/e/:source/:kind/:destination")
         pair.get { _, context in
-            let ends = try Ends(context)
+            let path = try BindingPath(context)
             let topology = try await view.virtualHostFilter(context).topology
-            return ends.bindings(topology)
+            return path.bindings(topology)
         }
         pair.get(":key") { _, context in
-            let ends = try Ends(context)
+            let path = try BindingPath(context)
             let key = try context.part("key")
             let topology = try await view.virtualHost(context).topology
-            let bindings = ends.bindings(topology)
+            let bindings = path.bindings(topology)
             guard let index = bindings.index(ofKey: key) else { throw HTTPError(.notFound) }
             return bindings[index]
         }
         pair.post { request, context in
-            try await bind(try Ends(context), try await request.exactJSON(context), context)
+            try await bind(try BindingPath(context), try await request.exactJSON(context), context)
         }
         pair.delete(":key") { _, context in
-            try await unbind(try Ends(context), try context.part("key"), context.principal)
+            try await unbind(try BindingPath(context), try context.part("key"), context.principal)
         }
     }
 
-    private struct Ends: Sendable {
+    private struct BindingPath: Sendable {
         var vhost: String
         var source: String
         var destination: BindingDestination
@@ -48,7 +48,7 @@ struct BindingChanges {
             }
         }
 
-        func explicit(_ topology: Topology) -> [Binding] {
+        func explicitBindings(_ topology: Topology) -> [Binding] {
             topology.bindings(destination: destination, vhost: vhost).filter { $0.source.hasSameBytes(as: source) }
         }
 
@@ -56,31 +56,32 @@ struct BindingChanges {
             if source.isEmpty, case .queue(let name) = destination, let queue = topology.queue(name, vhost: vhost) {
                 return [BindingView(implicit: queue)]
             }
-            return explicit(topology).map { BindingView($0) }
+            return explicitBindings(topology).map { BindingView($0) }
         }
     }
 
-    private func bind(_ ends: Ends, _ body: JSON, _ context: ManagementContext) async throws -> Response {
-        let given = body["arguments"] ?? .null
-        guard let arguments = given.fieldTable, given.hasValidKeyLengths else {
+    private func bind(_ path: BindingPath, _ body: JSON, _ context: ManagementContext) async throws -> Response {
+        let argumentsJSON = body["arguments"] ?? .null
+        guard let arguments = argumentsJSON.fieldTable, argumentsJSON.hasValidKeyLengths else {
             throw HTTPError(.badRequest, message: "'arguments' must be an object with keys of at most 255 bytes")
         }
         let key = body["routing_key"] == nil ? "" : try body.name(of: "routing_key")
         let binding = Binding(
-            vhost: ends.vhost, source: ends.source, destination: ends.destination, routingKey: key,
+            vhost: path.vhost, source: path.source, destination: path.destination, routingKey: key,
             arguments: TopologyArguments(arguments))
-        try await view.withChannel(to: ends.vhost, context) { try await $0.ask { $0.bind(binding, $1) } }
-        let made = BindingView(binding)
+        try await view.withChannel(to: path.vhost, context) { try await $0.ask { $0.bind(binding, $1) } }
+        let createdView = BindingView(binding)
         var response = Response(status: .created)
-        response.headers[.location] = "\(made.destination.percentEncoded)/\(made.properties_key.percentEncoded)"
+        response.headers[.location] =
+            "\(createdView.destination.percentEncoded)/\(createdView.properties_key.percentEncoded)"
         return response
     }
 
     /// Unbinds with the stored binding, because some argument types do not survive a round trip through JSON.
-    private func unbind(_ ends: Ends, _ key: String, _ principal: Principal) async throws -> Response {
-        try await view.operate(in: ends.vhost, for: principal) {
+    private func unbind(_ path: BindingPath, _ key: String, _ principal: Principal) async throws -> Response {
+        try await view.runOperation(in: path.vhost, for: principal) {
             (operations, broker, answer: @escaping Operations.Answer<Void>) in
-            let bindings = ends.explicit(broker.topology)
+            let bindings = path.explicitBindings(broker.topology)
             guard let index = bindings.map({ BindingView($0) }).index(ofKey: key) else { throw HTTPError(.notFound) }
             operations.unbind(bindings[index]) { result in
                 // Another connection's exclusive queue is reported as a permission error.

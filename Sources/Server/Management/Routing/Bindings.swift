@@ -113,8 +113,8 @@ extension [BindingView] {
                 Bytes(String($0.replacing("+", with: " ")).unescaped)
             }
         }
-        let wanted = parts(key)
-        return firstIndex { parts($0.properties_key) == wanted }
+        let keyParts = parts(key)
+        return firstIndex { parts($0.properties_key) == keyParts }
             ?? firstIndex { $0.properties_key.unescaped.hasSameBytes(as: key) }
             ?? firstIndex { $0.arguments == [:] && $0.routing_key.hasSameBytes(as: key) }
     }

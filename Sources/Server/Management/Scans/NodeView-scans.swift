@@ -24,7 +24,7 @@ extension NodeView {
     }
 
     /// Maps items on the main loop, with the shards stopped. The first slice waits for no other scan.
-    func inSlices<Item: Sendable, Value: Sendable>(
+    func mapInTimeSlices<Item: Sendable, Value: Sendable>(
         _ items: [Item], _ transform: @escaping @Sendable (Item, NodeBroker) throws -> Value
     ) async throws -> [Value] {
         guard !items.isEmpty else { return [] }
@@ -72,7 +72,7 @@ extension NodeView {
         _ transform: @escaping @Sendable (QueueRecord, NodeBroker) throws -> Value?
     ) async throws -> [Value] {
         var values: [Value] = []
-        try await forEachQueueBatch { values += try await inSlices($0, transform).compactMap { $0 } }
+        try await forEachQueueBatch { values += try await mapInTimeSlices($0, transform).compactMap { $0 } }
         return values
     }
 
@@ -98,7 +98,7 @@ extension NodeView {
     func mapReplicas<Value: Sendable>(
         _ groups: [[GroupID]], _ transform: @escaping @Sendable (ArraySlice<GroupID>, Shard) -> Value
     ) async throws -> [Value] {
-        try await inSlices(groups.flatMap { $0.batches(of: NodeView.replicaBatch) }) { batch, broker in
+        try await mapInTimeSlices(groups.flatMap { $0.batches(of: NodeView.replicaBatch) }) { batch, broker in
             broker.withShard(of: batch[batch.startIndex]) { transform(batch, $0) }
         }
     }

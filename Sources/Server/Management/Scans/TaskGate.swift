@@ -1,7 +1,7 @@
 /// Lets one task pass at a time, in the order of arrival.
 package actor TaskGate {
-    private var isTaken = false
-    private var waiting: [CheckedContinuation<Void, Never>] = []
+    private var isLocked = false
+    private var waiters: [CheckedContinuation<Void, Never>] = []
 
     package init() {}
 
@@ -19,11 +19,11 @@ package actor TaskGate {
     }
 
     private func enter() async {
-        if isTaken { await withCheckedContinuation { waiting.append($0) } }
-        isTaken = true
+        if isLocked { await withCheckedContinuation { waiters.append($0) } }
+        isLocked = true
     }
 
     private func leave() {
-        if waiting.isEmpty { isTaken = false } else { waiting.removeFirst().resume() }
+        if waiters.isEmpty { isLocked = false } else { waiters.removeFirst().resume() }
     }
 }

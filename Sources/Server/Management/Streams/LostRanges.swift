@@ -27,7 +27,7 @@ struct LostRanges {
     }
 
     private func giveUp(_ offsets: Range<UInt64>, of stream: StreamPath) async throws {
-        let record: QueueRecord = try await stream.operate { operations, name, answer in
+        let record: QueueRecord = try await stream.runOperation { operations, name, answer in
             operations.withQueue(name, .configure, answer) { record, _ in answer(.success(record)) }
         }
         let topology = try await view.read { $0.topology }
@@ -38,24 +38,29 @@ struct LostRanges {
             throw HTTPError(.conflict, message: "messages can be given up only after all nodes have been upgraded")
         }
         let parts = try await view.streamHoldings(of: [record.group])[record.group] ?? []
-        if let silent = record.replicas.first(where: { copy in !parts.contains { $0.node == copy.node.rawValue } }) {
+        if let silentReplica = record.replicas.first(where: { replica in
+            !parts.contains { $0.node == replica.node.rawValue }
+        }) {
             throw HTTPError(
                 .conflict,
-                message: "\(Nodes.name(of: silent.node, in: topology)) did not answer and may have the messages; start "
+                message:
+                    "\(Nodes.name(of: silentReplica.node, in: topology)) did not answer and may have the messages; start "
                     + "it, or force the removal of its replica")
         }
         let lost = parts.lost
         guard lost.contains(offsets) else {
-            let known = lost.isEmpty ? "no messages are known to be lost" : "the lost offsets are \(lost)"
-            throw HTTPError(.conflict, message: "offsets \(OffsetRanges([offsets])) are not all lost; \(known)")
+            let lostDescription = lost.isEmpty ? "no messages are known to be lost" : "the lost offsets are \(lost)"
+            throw HTTPError(
+                .conflict, message: "offsets \(OffsetRanges([offsets])) are not all lost; \(lostDescription)")
         }
         // A replica that has just started may not have recovered the offsets from its files and its log yet.
-        if let behind = parts.first(where: { $0.offsets.upperBound < offsets.upperBound }) {
+        if let laggingReplica = parts.first(where: { $0.offsets.upperBound < offsets.upperBound }) {
             throw HTTPError(
                 .conflict,
-                message: "\(Nodes.name(of: NodeID(behind.node), in: topology)) has not caught up and may have the "
+                message:
+                    "\(Nodes.name(of: NodeID(laggingReplica.node), in: topology)) has not caught up and may have the "
                     + "messages; try again later")
         }
-        try await stream.operate { operations, _, answer in operations.giveUp(offsets, of: record, answer) }
+        try await stream.runOperation { operations, _, answer in operations.giveUp(offsets, of: record, answer) }
     }
 }

@@ -22,8 +22,8 @@ struct Replays {
     private static let batchSize = 1_000
     /// The wait before a destination that is full or blocked is tried again. Every attempt writes the batch to the
     /// destination's log, so the wait is long while the destination accepts nothing.
-    private static let drainingDelay = Duration.milliseconds(50)
-    private static let stuckDelay = Duration.seconds(1)
+    private static let retryDelayWithProgress = Duration.milliseconds(50)
+    private static let retryDelayWithoutProgress = Duration.seconds(1)
 
     private struct Progress: ResponseEncodable, Sendable {
         var id: UInt64
@@ -72,11 +72,11 @@ struct Replays {
 
     /// Finds the source and the destination, and checks the user's permissions for both.
     private func queues(_ path: StreamPath, _ target: String) async throws -> (QueueRecord, QueueRecord) {
-        try await path.operate { operations, name, answer in
+        try await path.runOperation { operations, name, answer in
             let source = try operations.access.queue(named: name, .read)
             try operations.access.check(.write, queue: target)
             func refusal(_ reason: String) -> HTTPError { HTTPError(.badRequest, message: reason) }
-            guard operations.hasLog(source) else {
+            guard operations.hasStreamLog(source) else {
                 throw refusal(
                     "queue '\(name)' keeps no history. A quorum queue keeps its acknowledged messages from the time "
                         + "at which it gets a policy with 'history-max-age' or 'history-max-bytes'")
@@ -136,15 +136,16 @@ struct Replays {
                     let id = PublishingID(publisher: id, number: record.offset + 1)
                     return record.envelope.flatMap { try? RestoredMessage($0, due: .zero, now: .zero, id: id) }
                 }
-                var waiting = Int.max
+                var previouslyRefused = Int.max
                 while let (refused, reason) = try await store(messages, in: queue) {
                     guard Instant.now < deadline else {
                         progress.blocked = reason
                         return
                     }
                     try await Task.sleep(
-                        for: refused < waiting ? Replays.drainingDelay : Replays.stuckDelay)
-                    waiting = refused
+                        for: refused < previouslyRefused
+                            ? Replays.retryDelayWithProgress : Replays.retryDelayWithoutProgress)
+                    previouslyRefused = refused
                 }
                 progress.messages += messages.count
                 progress.skipped += batch.count - messages.count
@@ -159,7 +160,7 @@ struct Replays {
     ///
     /// - Returns: how many messages the queue refused, and why; nil if it accepted all.
     private func store(_ messages: [RestoredMessage], in queue: QueueRecord) async throws -> (Int, String)? {
-        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
+        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
             loop.restore(messages, into: queue.group) { done(.success($0)) }
         }

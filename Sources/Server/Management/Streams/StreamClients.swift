@@ -23,12 +23,12 @@ struct StreamClients {
             return Response(status: .noContent)
         }
         group.get("stream/connections/:vhost/:name/consumers") { _, context in
-            let found = try await connection(context)
-            return try await consumers(context.principal, ClientFilter(connection: found.name, vhost: found.vhost))
+            let match = try await connection(context)
+            return try await consumers(context.principal, ClientFilter(connection: match.name, vhost: match.vhost))
         }
         group.get("stream/connections/:vhost/:name/publishers") { _, context in
-            let found = try await connection(context)
-            return try await publishers(context.principal, ClientFilter(connection: found.name, vhost: found.vhost))
+            let match = try await connection(context)
+            return try await publishers(context.principal, ClientFilter(connection: match.name, vhost: match.vhost))
         }
         group.get("stream/consumers") { _, context in try await consumers(context.principal, ClientFilter()) }
         group.get("stream/consumers/:vhost") { _, context in
@@ -58,8 +58,8 @@ struct StreamClients {
     private func connection(_ context: ManagementContext) async throws -> ConnectionView {
         var filter = try await filter(context)
         filter.connection = try context.part("name")
-        guard let found = try await connections(context.principal, filter).first else { throw HTTPError(.notFound) }
-        return found
+        guard let match = try await connections(context.principal, filter).first else { throw HTTPError(.notFound) }
+        return match
     }
 
     private func consumers(_ principal: Principal, _ filter: ClientFilter) async throws -> [StreamConsumerView] {
@@ -68,7 +68,7 @@ struct StreamClients {
 
     private func publishers(_ principal: Principal, _ filter: ClientFilter) async throws -> [StreamPublisherView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        return try await view.askAll(StreamPublishersRequest(filter: filter)).flatMap { $0 }
+        return try await view.askAllNodes(StreamPublishersRequest(filter: filter)).flatMap { $0 }
     }
 }
 

@@ -28,7 +28,7 @@ struct StreamHoldingsRequest: NodeRequest {
 
     /// Returns one part for each requested group that has a replica on this node.
     func answer(_ view: NodeView) async throws -> [Part] {
-        try await view.inSlices(groups) { number, broker -> Part? in
+        try await view.mapInTimeSlices(groups) { number, broker -> Part? in
             let group = GroupID(number)
             let (holdings, configuration) = broker.withShard(of: group) {
                 ($0.queues.streamHoldings(of: group), $0.inspector.configurations(of: group).last)
@@ -51,7 +51,7 @@ extension NodeView {
     /// Asks all nodes about streams or message histories, unless `groups` is empty.
     func streamHoldings(of groups: [GroupID]) async throws -> [GroupID: [StreamHoldingsRequest.Part]] {
         guard !groups.isEmpty else { return [:] }
-        let parts = try await askAll(StreamHoldingsRequest(groups: groups.map(\.rawValue))).joined()
+        let parts = try await askAllNodes(StreamHoldingsRequest(groups: groups.map(\.rawValue))).joined()
         return Dictionary(grouping: parts) { GroupID($0.group) }
     }
 }

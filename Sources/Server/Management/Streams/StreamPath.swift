@@ -31,21 +31,21 @@ struct StreamPath: Sendable {
     }
 
     /// Runs an operation on the node's main loop. `start` gets the stream's name.
-    func operate<Value: Sendable>(
+    func runOperation<Value: Sendable>(
         _ start: @escaping @Sendable (Operations, String, @escaping Operations.Answer<Value>) throws -> Void
     ) async throws -> Value {
-        try await view.operate(in: vhost, for: principal) { operations, _, answer in
+        try await view.runOperation(in: vhost, for: principal) { operations, _, answer in
             try start(operations, name, answer)
         }
     }
 
     func resolve(_ position: StreamPosition) async throws -> (offset: UInt64, status: StreamStatus) {
-        try await operate { $0.resolve(position, in: $1, $2) }
+        try await runOperation { $0.resolve(position, in: $1, $2) }
     }
 
     /// Reads at most `limit` records, and at most about 1 MiB.
     func read(from position: StreamPosition, limit: Int) async throws -> ReadBatch {
-        let (start, end, chunks) = try await operate {
+        let (start, end, chunks) = try await runOperation {
             $0.readOnce($1, from: position, timeout: StreamPath.readTimeout, $2)
         }
         // Converting messages takes time, so it is done here rather than on the broker's loop.

@@ -35,21 +35,21 @@ struct Streams {
         init(_ record: StreamRecord, _ options: MessageRequest) {
             offset = record.offset
             timestamp = record.time.milliseconds
-            guard let shown = record.envelope.flatMap({ ShownMessage(envelope: $0, options) }) else {
+            guard let messageView = record.envelope.flatMap({ MessageJSON(envelope: $0, options) }) else {
                 unreadable = record.isCompressed ? "part of a compressed sub-batch" : "not a valid message"
                 return
             }
-            exchange = shown.exchange
-            routing_key = shown.routing_key
-            properties = shown.properties
-            payload = shown.payload
-            payload_encoding = shown.payload_encoding
-            payload_bytes = shown.payload_bytes
+            exchange = messageView.exchange
+            routing_key = messageView.routing_key
+            properties = messageView.properties
+            payload = messageView.payload
+            payload_encoding = messageView.payload_encoding
+            payload_bytes = messageView.payload_bytes
         }
     }
 
     private struct Offsets: ResponseEncodable {
-        struct Stored: Encodable {
+        struct StoredOffset: Encodable {
             var name: String
             var offset: UInt64
             /// The messages after that offset that the stream still has.
@@ -58,7 +58,7 @@ struct Streams {
 
         var first_offset: UInt64
         var next_offset: UInt64
-        var offsets: [Stored]
+        var offsets: [StoredOffset]
     }
 
     private struct Tracking: ResponseEncodable {
@@ -90,13 +90,13 @@ struct Streams {
             guard let position = try await request.json(context).streamPosition() else {
                 throw HTTPError(.badRequest, message: "'offset' or 'timestamp' is required")
             }
-            let (removed, status) = try await StreamPath(view, context).operate {
+            let (removed, status) = try await StreamPath(view, context).runOperation {
                 $0.truncate($1, before: position, $2)
             }
             return Truncation(removed: removed, first_offset: status.firstOffset, next_offset: status.nextOffset)
         }
         group.get("stream/:vhost/:name/tracking") { request, context in
-            let (offsets, sequences) = try await StreamPath(view, context).operate { $0.streamTracking($1, $2) }
+            let (offsets, sequences) = try await StreamPath(view, context).runOperation { $0.streamTracking($1, $2) }
             func table(_ numbers: [NamedNumber]) -> [String: UInt64] {
                 Dictionary(numbers.map { ($0.name, $0.value) }) { $1 }
             }
@@ -116,22 +116,22 @@ struct Streams {
     }
 
     private func offsets(of stream: StreamPath) async throws -> Offsets {
-        let stored = try await stream.operate { $0.streamTracking($1, $2) }.offsets
+        let storedOffset = try await stream.runOperation { $0.streamTracking($1, $2) }.offsets
         let status = try await stream.resolve(.next).status
         return Offsets(
             first_offset: status.firstOffset, next_offset: status.nextOffset,
-            offsets: stored.map { stored in
+            offsets: storedOffset.map { storedOffset in
                 // A stored offset is that of the last message processed. A client can store any number.
-                let resumed = stored.value < status.nextOffset ? stored.value + 1 : status.nextOffset
-                return Offsets.Stored(
-                    name: stored.name, offset: stored.value,
-                    offset_lag: status.nextOffset - max(resumed, status.firstOffset))
+                let resumeOffset = storedOffset.value < status.nextOffset ? storedOffset.value + 1 : status.nextOffset
+                return Offsets.StoredOffset(
+                    name: storedOffset.name, offset: storedOffset.value,
+                    offset_lag: status.nextOffset - max(resumeOffset, status.firstOffset))
             })
     }
 
     private func store(_ offset: UInt64?, _ context: ManagementContext) async throws -> Response {
         let consumer = try context.part("consumer")
-        try await StreamPath(view, context).operate { $0.storeOffset(offset, of: consumer, in: $1, $2) }
+        try await StreamPath(view, context).runOperation { $0.storeOffset(offset, of: consumer, in: $1, $2) }
         return Response(status: .noContent)
     }
 }

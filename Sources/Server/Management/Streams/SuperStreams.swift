@@ -8,7 +8,7 @@ struct SuperStreams {
     let view: NodeView
 
     /// Bounds the partition names that this route allocates for a request. The gateway enforces the actual limit.
-    private static let partitionBound: UInt64 = 100_000
+    private static let maxPartitions: UInt64 = 100_000
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.put("stream/super-streams/:vhost/:name") { request, context in
@@ -18,7 +18,7 @@ struct SuperStreams {
             guard let arguments = (body["arguments"] ?? .null).fieldTable else {
                 throw HTTPError(.badRequest, message: "arguments must be an object")
             }
-            let isNew = try await view.operate(in: try context.part("vhost"), for: context.principal) {
+            let isNew = try await view.runOperation(in: try context.part("vhost"), for: context.principal) {
                 operations, _, answer in
                 operations.declareSuperStream(
                     name, partitions: keys.map { "\(name)-\($0)" }, bindingKeys: keys, arguments: arguments, answer)
@@ -30,12 +30,12 @@ struct SuperStreams {
     private static func bindingKeys(_ body: JSON) throws -> [String] {
         switch (try body.wholeNumber("partitions"), body["binding-keys"]) {
         case (let count?, nil):
-            guard (1...partitionBound).contains(count) else {
+            guard (1...maxPartitions).contains(count) else {
                 throw HTTPError(.badRequest, message: "the number of partitions is out of range")
             }
             return (0..<count).map { "\($0)" }
         case (nil, .string(let text)?):
-            let keys = text.split(separator: ",", maxSplits: Int(partitionBound), omittingEmptySubsequences: false)
+            let keys = text.split(separator: ",", maxSplits: Int(maxPartitions), omittingEmptySubsequences: false)
                 .map { $0.trimmingCharacters(in: .whitespaces) }
             guard !keys.contains("") else { throw HTTPError(.badRequest, message: "a binding key must not be empty") }
             return keys

@@ -12,7 +12,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     typealias OutboundOut = ByteBuffer
 
     /// The largest write buffer that is kept, in bytes.
-    private static let keptBuffer = 1 << 20
+    private static let maxRetainedBufferSize = 1 << 20
 
     private let gateway: GatewayLoop
     private let outgoing: WriteBuffer
@@ -23,7 +23,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     private var adapter: (any ProtocolAdapter)?
     private var context: ChannelHandlerContext?
     /// The input that the adapter has not consumed: less than one frame.
-    private var rest: ByteBuffer?
+    private var unconsumed: ByteBuffer?
     private var isReading = true
     /// NIO asked to read while reading was stopped.
     private var hasPendingRead = false
@@ -84,37 +84,37 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
         guard connection != nil, !isClosing else { return }
         if adapter == nil { selectAdapter(&buffer) }
         guard let adapter else { return }
-        while var whole = rest {
+        while var frameBuffer = unconsumed {
             // Copy only the incomplete frame, so that all other frames are parsed in place.
-            rest = nil
-            let count = min(whole.withUnsafeReadableBytes { adapter.wanted(after: $0) }, buffer.readableBytes)
+            unconsumed = nil
+            let count = min(frameBuffer.withUnsafeReadableBytes { adapter.wanted(after: $0) }, buffer.readableBytes)
             buffer.readWithUnsafeReadableBytes { bytes in
-                whole.writeBytes(UnsafeRawBufferPointer(rebasing: bytes[..<count]))
+                frameBuffer.writeBytes(UnsafeRawBufferPointer(rebasing: bytes[..<count]))
                 return count
             }
-            let consumed = whole.withUnsafeReadableBytes { adapter.receive($0) }
-            whole.moveReaderIndex(forwardBy: consumed)
-            if whole.readableBytes > 0 { rest = whole }
+            let consumed = frameBuffer.withUnsafeReadableBytes { adapter.receive($0) }
+            frameBuffer.moveReaderIndex(forwardBy: consumed)
+            if frameBuffer.readableBytes > 0 { unconsumed = frameBuffer }
             if buffer.readableBytes == 0 { return }
         }
         let consumed = buffer.withUnsafeReadableBytes { adapter.receive($0) }
         buffer.moveReaderIndex(forwardBy: consumed)
         guard buffer.readableBytes > 0 else { return }
         // The rest is copied, so that a few bytes do not retain a whole read buffer.
-        var left = context.channel.allocator.buffer(capacity: max(buffer.readableBytes * 2, 2_048))
-        left.writeBuffer(&buffer)
-        rest = left
+        var leftover = context.channel.allocator.buffer(capacity: max(buffer.readableBytes * 2, 2_048))
+        leftover.writeBuffer(&buffer)
+        unconsumed = leftover
     }
 
     /// Attaches an adapter once the first bytes suffice to choose one, and leaves all input so far in `buffer`.
     private func selectAdapter(_ buffer: inout ByteBuffer) {
-        if var earlier = rest.take() {
-            earlier.writeBuffer(&buffer)
-            buffer = earlier
+        if var earlierInput = unconsumed.take() {
+            earlierInput.writeBuffer(&buffer)
+            buffer = earlierInput
         }
-        let answers = buffer.withUnsafeReadableBytes { bytes in adapters.map { $0.recognizes(bytes) } }
-        if let index = answers.firstIndex(of: true) { return attach(adapters[index]) }
-        if answers.contains(nil) { rest = buffer } else { attach(adapters[0]) }
+        let recognitions = buffer.withUnsafeReadableBytes { bytes in adapters.map { $0.recognizes(bytes) } }
+        if let index = recognitions.firstIndex(of: true) { return attach(adapters[index]) }
+        if recognitions.contains(nil) { unconsumed = buffer } else { attach(adapters[0]) }
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
@@ -162,7 +162,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
         }
         if outgoing.bytes.readableBytes > 0 { context.write(wrapOutboundOut(outgoing.bytes), promise: nil) }
         context.flush()
-        if bytes.count > ClientHandler.keptBuffer { outgoing.bytes = ByteBuffer() }
+        if bytes.count > ClientHandler.maxRetainedBufferSize { outgoing.bytes = ByteBuffer() }
     }
 
     func write(_ head: UnsafeRawBufferPointer, followedBy body: UnsafeRawBufferPointer) {
@@ -171,7 +171,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
         outgoing.bytes.writeBytes(head)
         outgoing.bytes.writeBytes(body)
         context.writeAndFlush(wrapOutboundOut(outgoing.bytes), promise: nil)
-        if head.count + body.count > ClientHandler.keptBuffer { outgoing.bytes = ByteBuffer() }
+        if head.count + body.count > ClientHandler.maxRetainedBufferSize { outgoing.bytes = ByteBuffer() }
     }
 
     var isWritable: Bool { !isClosing && context?.channel.isWritable == true }
@@ -209,8 +209,8 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
         let channel = context.channel
         // A client that neither reads nor closes must not keep the socket.
         let timeout = TimeAmount.nanoseconds(Int64(clamping: gateway.configuration.closeTimeout.nanoseconds))
-        let limit = context.eventLoop.scheduleTask(in: timeout) { channel.close(promise: nil) }
-        channel.closeFuture.whenComplete { _ in limit.cancel() }
+        let closeTimer = context.eventLoop.scheduleTask(in: timeout) { channel.close(promise: nil) }
+        channel.closeFuture.whenComplete { _ in closeTimer.cancel() }
         // An empty write completes when everything before it has been written.
         context.writeAndFlush(wrapOutboundOut(channel.allocator.buffer(capacity: 0))).flatMap {
             channel.close(mode: mode)

@@ -17,24 +17,24 @@ package final class ConnectionBalancer: Sendable {
         self.group = group
         loops = Array(group.makeIterator())
         counts = Mutex(Array(repeating: 0, count: loops.count))
-        count(0, on: loops[0])
+        adjustCount(0, on: loops[0])
     }
 
     /// Counts a connection against `loop` until `end` completes.
     package func assigned(to loop: any EventLoop, until end: EventLoopFuture<Void>) {
         guard loops.count > 1 else { return }
-        count(1, on: loop)
-        end.whenComplete { _ in self.count(-1, on: loop) }
+        adjustCount(1, on: loop)
+        end.whenComplete { _ in self.adjustCount(-1, on: loop) }
     }
 
-    private func count(_ change: Int, on loop: any EventLoop) {
+    private func adjustCount(_ change: Int, on loop: any EventLoop) {
         counts.withLock { counts in
             guard let index = loops.firstIndex(where: { $0 === loop }) else { return }
             counts[index] += change
             let fewest = counts.min() ?? 0
             let next = counts.lastIndex(of: fewest) ?? 0
-            let before = loops[(next + loops.count - 1) % loops.count]
-            for _ in loops where group.next() === before { return }
+            let precedingLoop = loops[(next + loops.count - 1) % loops.count]
+            for _ in loops where group.next() === precedingLoop { return }
         }
     }
 }

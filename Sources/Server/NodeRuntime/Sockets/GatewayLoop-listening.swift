@@ -19,8 +19,8 @@ extension GatewayLoop {
         let highWater = configuration.outputHighWater
         let gateway = NIOLoopBound(self, eventLoop: eventLoop)
         // MQTT devices are numerous and mostly idle, and they reconnect all at once.
-        let isForDevices = listener.kind.clientProtocol == .mqtt
-        let backlog: Int32 = isForDevices ? 16_384 : 1_024
+        let isMQTT = listener.kind.clientProtocol == .mqtt
+        let backlog: Int32 = isMQTT ? 16_384 : 1_024
         var bootstrap = ServerBootstrap(group: eventLoop, childGroup: loops)
             .serverChannelOption(.backlog, value: backlog)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -29,12 +29,12 @@ extension GatewayLoop {
             bootstrap = bootstrap.serverChannelOption(
                 ChannelOptions.Types.SocketOption(level: .ipv6, name: .ipv6_v6only), value: 1)
         }
-        let sizes = AdaptiveRecvByteBufferAllocator(minimum: 2_048, initial: 8_192, maximum: 262_144)
-        if isForDevices {
+        let receiveAllocator = AdaptiveRecvByteBufferAllocator(minimum: 2_048, initial: 8_192, maximum: 262_144)
+        if isMQTT {
             bootstrap = bootstrap.childChannelOption(.maxMessagesPerRead, value: 1)
-                .childChannelOption(.recvAllocator, value: UnpooledReceiveBuffers(sizes))
+                .childChannelOption(.recvAllocator, value: UnpooledReceiveBuffers(receiveAllocator))
         } else {
-            bootstrap = bootstrap.childChannelOption(.recvAllocator, value: sizes)
+            bootstrap = bootstrap.childChannelOption(.recvAllocator, value: receiveAllocator)
         }
         return
             bootstrap

@@ -53,26 +53,26 @@ final class WebSocketHandler: ChannelDuplexHandler {
         guard isOpen else { return }
         var buffer = unwrapInboundIn(data)
         var ping: [UInt8]?
-        var end: WebSocketErrorCode?
+        var closeCode: WebSocketErrorCode?
         // Compact the payloads to the front of the buffer, so that the adapter receives them in a single read.
         let length = buffer.withUnsafeMutableReadableBytes { bytes in
             var (offset, length) = (0, 0)
             do throws(WebSocketReader.Violation) {
-                while end == nil, let event = try reader.next(bytes, at: &offset) {
+                while closeCode == nil, let event = try reader.next(bytes, at: &offset) {
                     switch event {
                     case .data(let range):
                         UnsafeMutableRawBufferPointer(rebasing: bytes[length...])
                             .copyMemory(from: UnsafeRawBufferPointer(rebasing: bytes[range]))
                         length += range.count
                     case .ping(let payload): ping = payload
-                    case .close: end = .normalClosure
+                    case .close: closeCode = .normalClosure
                     }
                 }
             } catch {
                 logger.warning(
                     "connection closed: WebSocket: \(error.reason)",
                     metadata: context.logFields)
-                end = .protocolError
+                closeCode = .protocolError
             }
             return length
         }
@@ -83,8 +83,8 @@ final class WebSocketHandler: ChannelDuplexHandler {
             context.writeAndFlush(
                 wrapOutboundOut(WebSocketFrame(fin: true, opcode: .pong, data: ByteBuffer(bytes: ping))), promise: nil)
         }
-        guard let end, isOpen else { return }
-        sendClose(end, context: context, promise: nil)
+        guard let closeCode, isOpen else { return }
+        sendClose(closeCode, context: context, promise: nil)
         context.fireUserInboundEventTriggered(Closed())
         context.flush()
         context.close(promise: nil)

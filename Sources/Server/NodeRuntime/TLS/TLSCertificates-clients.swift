@@ -23,9 +23,9 @@ private final class HandshakeErrorLogger: ChannelInboundHandler {
         if case .handshakeFailed(let failure)? = error as? NIOSSLError,
             let reason = HandshakeErrorLogger.reason(failure)
         {
-            let isPlain = ["HTTP_REQUEST", "HTTPS_PROXY_REQUEST", "WRONG_VERSION_NUMBER"].contains(reason)
+            let isPlaintextClient = ["HTTP_REQUEST", "HTTPS_PROXY_REQUEST", "WRONG_VERSION_NUMBER"].contains(reason)
             logger.warning(
-                "connection refused: TLS: \(reason)\(isPlain ? "; the client seems not to use TLS" : "")",
+                "connection refused: TLS: \(reason)\(isPlaintextClient ? "; the client seems not to use TLS" : "")",
                 metadata: context.logFields)
         }
         context.fireErrorCaught(error)
@@ -35,7 +35,7 @@ private final class HandshakeErrorLogger: ChannelInboundHandler {
     /// the client simply disconnected, as TCP health checks do.
     private static func reason(_ failure: BoringSSLError) -> String? {
         let text = "\(failure)"
-        guard let mark = text.firstRange(of: "OPENSSL_internal:") else { return nil }
-        return String(text[mark.upperBound...].prefix { $0.isLetter || $0.isNumber || $0 == "_" })
+        guard let prefixRange = text.firstRange(of: "OPENSSL_internal:") else { return nil }
+        return String(text[prefixRange.upperBound...].prefix { $0.isLetter || $0.isNumber || $0 == "_" })
     }
 }

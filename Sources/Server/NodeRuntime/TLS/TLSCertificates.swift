@@ -26,10 +26,10 @@ package final class TLSCertificates: Sendable {
         var lastError: ConfigurationError?
     }
 
-    private static let interval = TimeAmount.seconds(5)
+    private static let reloadInterval = TimeAmount.seconds(5)
     /// The default TLS 1.2 cipher suites, one for each key type. The library cannot enforce a server's order of
     /// preference, so with more suites the client would choose. All TLS 1.2 clients support these.
-    private static let suites: [NIOTLSCipher] = [
+    private static let defaultCipherSuites: [NIOTLSCipher] = [
         .TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, .TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
     ]
 
@@ -57,8 +57,8 @@ package final class TLSCertificates: Sendable {
         let (context, trustStore, verifier) = state.withLock { ($0.context, $0.trustStore, $0.verifier) }
         guard let verifier else { return NIOSSLServerHandler(context: context) }
         let verify: NIOSSLCustomVerificationCallback = { chain, promise in
-            let isListed = chain.first.flatMap { trustStore?.accepts($0) } ?? false
-            promise.succeed(isListed || verifier.accepts(chain) ? .certificateVerified : .failed)
+            let isInTrustStore = chain.first.flatMap { trustStore?.accepts($0) } ?? false
+            promise.succeed(isInTrustStore || verifier.accepts(chain) ? .certificateVerified : .failed)
         }
         return NIOSSLServerHandler(context: context, customVerificationCallback: verify)
     }
@@ -105,18 +105,18 @@ package final class TLSCertificates: Sendable {
             }
             logger.info("loaded a new certificate", metadata: ["section": "\(options.section)"])
         } catch {
-            let isKnown = state.withLock { state in
+            let wasLogged = state.withLock { state in
                 defer { state.lastError = error }
                 return state.lastError == error
             }
-            if !isKnown { logger.error("cannot reload the certificate; keeping the current one: \(error)") }
+            if !wasLogged { logger.error("cannot reload the certificate; keeping the current one: \(error)") }
         }
     }
 
     /// Reloads the files every few seconds until the event loop shuts down. The reads run on the thread pool.
     package func watch(on eventLoop: any EventLoop, logger: Logger) {
-        let interval = TLSCertificates.interval
-        eventLoop.scheduleRepeatedAsyncTask(initialDelay: interval, delay: interval) { [self] _ in
+        let reloadInterval = TLSCertificates.reloadInterval
+        eventLoop.scheduleRepeatedAsyncTask(initialDelay: reloadInterval, delay: reloadInterval) { [self] _ in
             NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { [self] in reloadFiles(logger: logger) }
         }
         guard let seconds = options.trustStore?.refreshInterval else { return }
@@ -181,7 +181,7 @@ package final class TLSCertificates: Sendable {
         if !options.ciphers.isEmpty {
             configuration.cipherSuites = options.ciphers.joined(separator: ":")
         } else if configuration.minimumTLSVersion == .tlsv12 {
-            configuration.cipherSuiteValues = suites
+            configuration.cipherSuiteValues = defaultCipherSuites
         }
         if options.verifiesPeer {
             configuration.trustRoots = .certificates(contents.authorities)

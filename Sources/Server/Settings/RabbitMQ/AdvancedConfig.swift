@@ -66,50 +66,52 @@ struct AdvancedConfig {
     func settings(application: String, name: String, _ term: ErlangTerm) -> [ImportedSetting] {
         if let prefix = AdvancedConfig.prefixes[application] { return settings(prefix: prefix, name: name, term) }
         if application == "rabbitmq_shovel" && name == "shovels" {
-            guard let shovels = term.properties else { return [unsupported("shovel.static")] }
-            return shovels.map { single(StaticShovelSettings.prefix + $0.name, $0.value.source) }
+            guard let shovels = term.properties else { return [unsupportedSetting("shovel.static")] }
+            return shovels.map { singleSetting(StaticShovelSettings.prefix + $0.name, $0.value.source) }
         }
         guard let nearest = application.nearest(of: AdvancedConfig.prefixes.keys.sorted()) else {
-            return [unusable(application, "Warren has no setting for its \(name)")]
+            return [failedSetting(application, "Warren has no setting for its \(name)")]
         }
-        return [unusable("\(application).\(name)", "the application is unknown; did you mean \(nearest)?")]
+        return [failedSetting("\(application).\(name)", "the application is unknown; did you mean \(nearest)?")]
     }
 
     private func settings(prefix: String, name: String, _ term: ErlangTerm) -> [ImportedSetting] {
         let path = prefix + (AdvancedConfig.renamedParts[name] ?? name)
         let key = AdvancedConfig.renamedKeys[path] ?? path
-        if term == .atom("undefined") { return key == "consumer_timeout" ? [single(key, "infinity")] : [] }
+        if term == .atom("undefined") { return key == "consumer_timeout" ? [singleSetting(key, "infinity")] : [] }
         if term == .atom("none") && key == "load_definitions" { return [] }
         if let settings = loginSettings(key, term) ?? nodeSettings(key, term) { return settings }
-        if let text = AdvancedConfig.value(term) { return [single(key, text)] }
-        guard let elements = term.elements else { return [unsupported(key)] }
-        if elements.isEmpty, let meant = name.nearest(of: ImportedSetting.accessNames), meant != name {
-            return [unusable(key, "the name is unknown; did you mean \(meant)?")]
+        if let text = AdvancedConfig.value(term) { return [singleSetting(key, text)] }
+        guard let elements = term.elements else { return [unsupportedSetting(key)] }
+        if elements.isEmpty, let intendedName = name.nearest(of: ImportedSetting.accessNames), intendedName != name {
+            return [failedSetting(key, "the name is unknown; did you mean \(intendedName)?")]
         }
         let texts = elements.compactMap(\.text)
         if !texts.isEmpty && texts.count == elements.count {
             return [ImportedSetting(key, numbering: texts, origin: origin)]
         }
         let nested = elements.compactMap(\.pair).flatMap { settings(prefix: key + ".", name: $0.name, $0.value) }
-        return term.properties == nil ? nested + [unsupported(key)] : nested
+        return term.properties == nil ? nested + [unsupportedSetting(key)] : nested
     }
 
     /// Translates the login settings whose Erlang terms have a special form. Returns nil for all other settings.
     private func loginSettings(_ key: String, _ term: ErlangTerm) -> [ImportedSetting]? {
-        let texts = AdvancedConfig.each(of: term) { $0.text }
+        let texts = AdvancedConfig.convertAll(of: term) { $0.text }
         switch key {
-        case _ where key.hasPrefix("auth_ldap.queries."): return [single(key, term.source)]
+        case _ where key.hasPrefix("auth_ldap.queries."): return [singleSetting(key, term.source)]
         case "loopback_users":
-            guard let users = term.text == "none" ? [] : texts else { return [unsupported(key)] }
-            return (users.contains("guest") ? [] : [single("\(key).guest", "false")])
-                + users.map { single("\(key).\($0)", "true") }
+            guard let users = term.text == "none" ? [] : texts else { return [unsupportedSetting(key)] }
+            return (users.contains("guest") ? [] : [singleSetting("\(key).guest", "false")])
+                + users.map { singleSetting("\(key).\($0)", "true") }
         case "default_user_tags":
             return [list(key, texts.map { $0.isEmpty ? [("administrator", "false")] : $0.map { ($0, "true") } })]
         case "default_permissions":
-            guard let texts, texts.count == 3 else { return [unsupported(key)] }
-            return zip(["configure", "write", "read"], texts).map { single("\(key).\($0)", $1) }
+            guard let texts, texts.count == 3 else { return [unsupportedSetting(key)] }
+            return zip(["configure", "write", "read"], texts).map { singleSetting("\(key).\($0)", $1) }
         case "auth_backends", "http_dispatch.auth_backends":
-            guard let chain = AdvancedConfig.each(of: term, AdvancedConfig.roles) else { return [unsupported(key)] }
+            guard let chain = AdvancedConfig.convertAll(of: term, AdvancedConfig.roles) else {
+                return [unsupportedSetting(key)]
+            }
             let members = chain.enumerated().flatMap { index, roles in
                 roles.map { ($0.isEmpty ? "\(index + 1)" : "\(index + 1).\($0)", $1) }
             }
@@ -120,11 +122,13 @@ struct AdvancedConfig {
                 return [list(key, AdvancedConfig.value(term).map { [("", $0)] })]
             }
             return [list(key, AdvancedConfig.value(pair.value).map { [("user_dn", pair.name), ("password", $0)] })]
-        case _ where key.hasSuffix(".server_name_indication") && term == .atom("disable"): return [single(key, "none")]
-        case _ where key.contains(".scope_aliases."): return texts.map { [single(key, $0.joined(separator: " "))] }
+        case _ where key.hasSuffix(".server_name_indication") && term == .atom("disable"):
+            return [singleSetting(key, "none")]
+        case _ where key.contains(".scope_aliases."):
+            return texts.map { [singleSetting(key, $0.joined(separator: " "))] }
         case _ where key.contains(".signing_keys."):
-            if term.pair?.name == "pem_file", let path = term.pair?.value.text { return [single(key, path)] }
-            return [unusable(key, "put the signing key into a file, and name that in rabbitmq.conf")]
+            if term.pair?.name == "pem_file", let path = term.pair?.value.text { return [singleSetting(key, path)] }
+            return [failedSetting(key, "put the signing key into a file, and name that in rabbitmq.conf")]
         default: return nil
         }
     }
@@ -133,27 +137,29 @@ struct AdvancedConfig {
     private func nodeSettings(_ key: String, _ term: ErlangTerm) -> [ImportedSetting]? {
         switch key {
         case _ where key.hasSuffix("listeners.tcp") || key.hasSuffix("listeners.ssl"):
-            guard let addresses = AdvancedConfig.each(of: term, AdvancedConfig.address) else {
-                return [unsupported(key)]
+            guard let addresses = AdvancedConfig.convertAll(of: term, AdvancedConfig.address) else {
+                return [unsupportedSetting(key)]
             }
             if addresses.isEmpty { return [list(key, [("", "none")])] }
             return [ImportedSetting(key, numbering: addresses, origin: origin)]
-        case _ where key.hasSuffix(".ip"): return AdvancedConfig.host(term).map { [single(key, $0)] }
+        case _ where key.hasSuffix(".ip"): return AdvancedConfig.host(term).map { [singleSetting(key, $0)] }
         case "cluster_nodes":
             var nodes = term
             if case .tuple(let parts) = term, let first = parts.first { nodes = first }
-            guard let names = AdvancedConfig.each(of: nodes, { $0.text }) else { return [unsupported(key)] }
+            guard let names = AdvancedConfig.convertAll(of: nodes, { $0.text }) else {
+                return [unsupportedSetting(key)]
+            }
             // Sort the names: each node's file may order them differently, but all must be advised the same lines.
             let list = ImportedSetting(
                 String(ServerConfiguration.nodePrefix.dropLast()), numbering: names.sorted(), origin: origin)
             return names.isEmpty ? [] : [list]
         case "management.listener":
-            guard let options = term.properties else { return [unsupported(key)] }
+            guard let options = term.properties else { return [unsupportedSetting(key)] }
             let isSecure = options.contains { $0.name == "ssl" && $0.value == .atom("true") }
             let prefix = isSecure ? "management.ssl." : "management.tcp."
-            let used = options.filter { $0.name != "ssl" && (isSecure || $0.name != "ssl_opts") }
-            return (isSecure ? [single(key + ".ssl", "true")] : [])
-                + used.flatMap { settings(prefix: prefix, name: $0.name, $0.value) }
+            let usedOptions = options.filter { $0.name != "ssl" && (isSecure || $0.name != "ssl_opts") }
+            return (isSecure ? [singleSetting(key + ".ssl", "true")] : [])
+                + usedOptions.flatMap { settings(prefix: prefix, name: $0.name, $0.value) }
         case "vm_memory_high_watermark", "disk_free_limit":
             let isAbsolute = term.pair.map { $0.name == "absolute" } ?? (key == "disk_free_limit")
             return [list(key, (term.pair?.value ?? term).text.map { [(isAbsolute ? "absolute" : "relative", $0)] })]
@@ -161,26 +167,26 @@ struct AdvancedConfig {
         }
     }
 
-    private func single(_ key: String, _ value: String) -> ImportedSetting {
+    private func singleSetting(_ key: String, _ value: String) -> ImportedSetting {
         ImportedSetting(key, value, origin: origin)
     }
 
     private func list(_ key: String, _ members: [(String, String)]?) -> ImportedSetting {
-        members.map { ImportedSetting(key, members: $0, origin: origin) } ?? unsupported(key)
+        members.map { ImportedSetting(key, members: $0, origin: origin) } ?? unsupportedSetting(key)
     }
 
-    private func unusable(_ key: String, _ reason: String) -> ImportedSetting {
+    private func failedSetting(_ key: String, _ reason: String) -> ImportedSetting {
         ImportedSetting(key, failure: reason, origin: origin)
     }
 
-    private func unsupported(_ key: String) -> ImportedSetting {
-        unusable(key, "Warren does not support a value of this form")
+    private func unsupportedSetting(_ key: String) -> ImportedSetting {
+        failedSetting(key, "Warren does not support a value of this form")
     }
 
     // MARK: Values
 
     /// Returns nil unless the term is a list, all of whose elements can be converted.
-    private static func each<Value>(of term: ErlangTerm, _ convert: (ErlangTerm) -> Value?) -> [Value]? {
+    private static func convertAll<Value>(of term: ErlangTerm, _ convert: (ErlangTerm) -> Value?) -> [Value]? {
         let values = term.elements?.compactMap(convert)
         return values?.count == term.elements?.count ? values : nil
     }
@@ -210,7 +216,7 @@ struct AdvancedConfig {
     /// Reads a string, or an IP address as a tuple of four or eight numbers.
     private static func host(_ term: ErlangTerm) -> String? {
         guard case .tuple(let parts) = term else { return term.text }
-        guard let numbers = each(of: .list(parts), { $0.text.flatMap { UInt16($0) } }) else { return nil }
+        guard let numbers = convertAll(of: .list(parts), { $0.text.flatMap { UInt16($0) } }) else { return nil }
         if numbers.count == 4 { return numbers.map { String($0) }.joined(separator: ".") }
         return numbers.count == 8 ? numbers.map { String($0, radix: 16) }.joined(separator: ":") : nil
     }

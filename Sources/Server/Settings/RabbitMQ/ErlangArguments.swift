@@ -35,8 +35,8 @@ struct ErlangArguments {
             while let name = words.popFirst() {
                 let value = words.popFirst() ?? ""
                 guard let term = ErlangArguments.term(value) else {
-                    let complaint = "\(origin): \(flag.name) \(name): expected an Erlang term"
-                    merged.reject("\(flag.name) \(name) \(value)", because: complaint, precedence: precedence)
+                    let errorText = "\(origin): \(flag.name) \(name): expected an Erlang term"
+                    merged.reject("\(flag.name) \(name) \(value)", because: errorText, precedence: precedence)
                     continue
                 }
                 imports += AdvancedConfig(origin: origin).settings(

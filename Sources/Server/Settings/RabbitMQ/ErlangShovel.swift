@@ -8,12 +8,12 @@ struct ErlangShovel {
     private typealias Options = [(name: String, value: ErlangTerm)]
 
     /// The options that the older form has outside its two ends.
-    private static let formerSourceOptions = ["queue", "prefetch_count", "delete_after", "delete_after_duration"]
-    private static let formerTargetOptions = [
+    private static let legacySourceOptions = ["queue", "prefetch_count", "delete_after", "delete_after_duration"]
+    private static let legacyTargetOptions = [
         "publish_fields", "publish_properties", "add_forward_headers", "add_timestamp_header",
     ]
     /// How long the queue that replaces a server-named one collects messages without the shovel, in milliseconds.
-    private static let bufferLifetime: Int64 = 24 * 3_600_000
+    private static let replacementQueueExpiry: Int64 = 24 * 3_600_000
 
     private let name: String
     private(set) var values: [String: TopologyValue] = [:]
@@ -28,8 +28,8 @@ struct ErlangShovel {
             switch option.name {
             case "source", "sources": source += try Self.options(option.value, of: option.name)
             case "destination", "destinations": target += try Self.options(option.value, of: option.name)
-            case _ where Self.formerSourceOptions.contains(option.name): source.append(option)
-            case _ where Self.formerTargetOptions.contains(option.name): target.append(option)
+            case _ where Self.legacySourceOptions.contains(option.name): source.append(option)
+            case _ where Self.legacyTargetOptions.contains(option.name): target.append(option)
             case "ack_mode": values["ack-mode"] = option.value.text.map { .string(Self.hyphenated($0)) }
             default: values[Self.hyphenated(option.name)] = try Self.value(option.value, of: option.name)
             }
@@ -88,9 +88,9 @@ struct ErlangShovel {
         lastQueue = queue.isEmpty ? "shovel: \(name)" : queue
         if queue.isEmpty {
             // A server-named queue would be abandoned, with its messages, whenever the connection is lost.
-            var arguments = ["x-expires": TopologyValue.int(Self.bufferLifetime)]
-            if case .table(let given)? = fields["arguments"] {
-                for field in given.fields { arguments[field.name] = field.value }
+            var arguments = ["x-expires": TopologyValue.int(Self.replacementQueueExpiry)]
+            if case .table(let declaredArguments)? = fields["arguments"] {
+                for field in declaredArguments.fields { arguments[field.name] = field.value }
             }
             fields["durable"] = .bool(true)
             fields["exclusive"] = nil

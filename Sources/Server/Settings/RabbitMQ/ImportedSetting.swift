@@ -95,12 +95,14 @@ struct ImportedSetting {
     }
 
     /// Why the setting cannot take effect; nil if it can.
-    var defect: String? { failure ?? settings.lazy.compactMap(ImportedSetting.defect).first }
+    var invalidReason: String? { failure ?? settings.lazy.compactMap(ImportedSetting.invalidReason).first }
 
-    private static func defect(of setting: Setting) -> String? {
-        let unknown = "Warren has no such setting"
-        guard ServerConfiguration.hasEffect(setting) else { return unknown }
-        if let outcome = LoginKey.outcome(of: setting.key, setting.value) { return outcome == .unknown ? unknown : nil }
+    private static func invalidReason(of setting: Setting) -> String? {
+        let unknownKeyReason = "Warren has no such setting"
+        guard ServerConfiguration.hasEffect(setting) else { return unknownKeyReason }
+        if let outcome = LoginKey.outcome(of: setting.key, setting.value) {
+            return outcome == .unknown ? unknownKeyReason : nil
+        }
         var trial = ServerConfiguration()
         return ServerConfiguration.parser(setting.key)?(&trial, setting.value).map { "expected \($0)" }
     }

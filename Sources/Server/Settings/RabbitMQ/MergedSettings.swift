@@ -57,35 +57,35 @@ package struct MergedSettings {
 
     /// Adds imported settings. An unusable one causes a warning, or an error if it restricts access.
     mutating func add(_ imports: [ImportedSetting], precedence: Precedence) {
-        let earlier = base
+        let existingSettings = base
         let plugins = value(of: EnabledPlugins.fileName) ?? ""
         for imported in imports {
             if imported.key == "loopback_users.guest" && imported.settings.first?.value == "false" {
                 importsRemoteGuest = true
             }
-            if precedence != .leftover && takeMembership(from: imported) { continue }
+            if precedence != .leftover && recordMembership(from: imported) { continue }
             let subject = "\(imported.origin): \(imported.key)"
-            let competing = earlier.filter(imported.competes)
-            let wins = precedence == .overriding || (precedence == .imported && !competing.contains(where: isOwn))
-            let yields = !wins && !imported.isStricter(than: competing)
+            let competing = existingSettings.filter(imported.competes)
+            let importWins = precedence == .overriding || (precedence == .imported && !competing.contains(where: isOwn))
+            let importYields = !importWins && !imported.isStricter(than: competing)
             let isSkipped =
-                precedence == .leftover && yields
+                precedence == .leftover && importYields
                 && LeftoverRules.skips(imported, plugins: plugins)
-            let winners = (yields ? competing : []) + (loginVariables + overrides).filter(imported.competes)
+            let winners = (importYields ? competing : []) + (loginVariables + overrides).filter(imported.competes)
             if let winner = winners.last {
                 guard winners.map(\.value) != imported.settings.map(\.value) else { continue }
                 warnings.append("\(subject) has no effect: \(winner.key) (\(winner.origin)) takes precedence")
             } else if isSkipped {
                 warnings.append("\(subject) has no effect here; if it is still wanted, set it in rabbitmq.conf")
-            } else if let defect = imported.defect, !imported.restrictsAccess {
-                warnings.append("\(subject) has no effect: \(defect)")
+            } else if let invalidReason = imported.invalidReason, !imported.restrictsAccess {
+                warnings.append("\(subject) has no effect: \(invalidReason)")
             } else if let failure = imported.failure {
                 let problem = ConfigurationError("\(subject): \(failure)")
                 problems.append(problem)
                 problemKeys[problem] = imported.key
             } else {
-                if let rival = competing.last, competing.map(\.value) != imported.settings.map(\.value) {
-                    warnings.append("\(subject) overrides \(rival.key) (\(rival.origin))")
+                if let overridden = competing.last, competing.map(\.value) != imported.settings.map(\.value) {
+                    warnings.append("\(subject) overrides \(overridden.key) (\(overridden.origin))")
                 }
                 base.removeAll(where: imported.competes)
                 base += imported.settings
@@ -94,18 +94,18 @@ package struct MergedSettings {
     }
 
     /// Records a setting that names cluster members. Returns true if the setting needs no further processing.
-    private mutating func takeMembership(from imported: ImportedSetting) -> Bool {
-        if imported.key + "." == ServerConfiguration.nodePrefix && imported.defect == nil {
+    private mutating func recordMembership(from imported: ImportedSetting) -> Bool {
+        if imported.key + "." == ServerConfiguration.nodePrefix && imported.invalidReason == nil {
             // The list has no numbers, and a guess would change a node's identity when the list changes.
             let origin = "\(imported.origin): cluster_nodes"
             namedPeers.append(NamedPeers(imported.settings.map(\.value).joined(separator: ","), origin: origin))
             warnings.append("\(origin) has no effect; use \(imported.key)")
             return true
         }
-        let isNamed =
+        let namesPeers =
             imported.key + "." == ServerConfiguration.nodePrefix
             || imported.key.split(separator: ".").contains(where: NamedPeers.erlangNames.contains)
-        if isNamed && imported.defect != nil {
+        if namesPeers && imported.invalidReason != nil {
             namedPeers.append(NamedPeers(origin: "\(imported.origin): \(imported.key)"))
         }
         return false
@@ -119,11 +119,11 @@ package struct MergedSettings {
         guard configuration.broker.logins.configuredUser != "guest",
             !configuration.broker.logins.loopbackUsers.contains("guest")
         else { return }
-        let isAsked = settings.contains {
+        let isGuestConfigured = settings.contains {
             ["loopback_users", "loopback_users.guest"].contains($0.key)
                 && !$0.origin.hasPrefix("/etc/warren/warren.conf:")
         }
-        if lacksImageDefaults && !isAsked && !importsRemoteGuest {
+        if lacksImageDefaults && !isGuestConfigured && !importsRemoteGuest {
             configuration.firstUser.guestLimit = .hiddenDefaults
             configuration.broker.logins.limitsNewGuest = true
         } else if importsDefinitions(of: configuration) && configuration.firstUser.password == FirstUser().password {
@@ -140,19 +140,19 @@ package struct MergedSettings {
     }
 
     /// Reports Erlang text that cannot be parsed. That stops the node only if the text may restrict access.
-    mutating func reject(_ text: String, because complaint: String, precedence: Precedence = .keys) {
+    mutating func reject(_ text: String, because errorText: String, precedence: Precedence = .keys) {
         let lines = text.lowercased().split(whereSeparator: \.isNewline).filter { !$0.trimmed.hasPrefix("%") }
         let words = lines.flatMap { $0.split { !$0.isLetter && $0 != "_" } }
         if precedence != .leftover, words.contains(where: NamedPeers.erlangNames.contains) {
-            namedPeers.append(NamedPeers(origin: "\(complaint); it"))
+            namedPeers.append(NamedPeers(origin: "\(errorText); it"))
         }
         if words.contains("shovels") {
-            base.append(Setting(key: StaticShovelSettings.keepKey, value: "true", origin: complaint))
+            base.append(Setting(key: StaticShovelSettings.keepKey, value: "true", origin: errorText))
         }
         if words.contains(where: { ImportedSetting.accessNames.contains(String($0)) || $0.contains("auth_backend") }) {
-            problems.append(ConfigurationError(complaint))
+            problems.append(ConfigurationError(errorText))
         } else {
-            warnings.append("\(complaint); its settings have no effect")
+            warnings.append("\(errorText); its settings have no effect")
         }
     }
 }

@@ -32,13 +32,13 @@ package struct MembershipCheck {
     private let merged: MergedSettings
     private let machine: Machine
     /// The node's name as its settings give it, in the parts before and after the `@`.
-    private let declared: [String]
+    private let ownNameParts: [String]
 
     package init(_ merged: MergedSettings, on machine: Machine) {
         self.merged = merged
         self.machine = machine
         let name = merged.value(of: "node.name") ?? merged.value(of: "nodename") ?? machine.nodeName ?? merged.nodeName
-        declared = name?.split(separator: "@", maxSplits: 1).map { String($0) } ?? []
+        ownNameParts = name?.split(separator: "@", maxSplits: 1).map { String($0) } ?? []
     }
 
     /// Returns the error that prevents a first start. A node that already has data starts, and reports a fault instead.
@@ -57,7 +57,7 @@ package struct MembershipCheck {
         var seen: Set<String> = []
         var nodes = sources.flatMap(\.nodes).filter { seen.insert($0).inserted }
         if !nodes.contains(where: isThisNode) {
-            nodes.append("\(declared.first ?? "rabbit")@\(declared.dropFirst().first ?? machine.hostName)")
+            nodes.append("\(ownNameParts.first ?? "rabbit")@\(ownNameParts.dropFirst().first ?? machine.hostName)")
         }
         let lines =
             nodes.enumerated().map { "\(ServerConfiguration.nodePrefix)\($0 + 1) = \($1)" } + [
@@ -80,7 +80,7 @@ package struct MembershipCheck {
             // In Warren's own files, a one-node list means this node, unless the node's name has another host.
             return setting.key.hasPrefix(ServerConfiguration.nodePrefix)
                 && (!merged.isOwn(setting)
-                    || isListed && declared.count == 2 && setting.value.hasPrefix(declared[0] + "@"))
+                    || isListed && ownNameParts.count == 2 && setting.value.hasPrefix(ownNameParts[0] + "@"))
         }.map {
             NamedPeers(
                 $0.value.filter { $0 != "[" }.split(separator: "]").first.map { String($0) } ?? "", origin: $0.origin)
@@ -89,12 +89,13 @@ package struct MembershipCheck {
 
     private func isThisNode(_ node: String) -> Bool {
         let parts = node.split(separator: "@", maxSplits: 1).map { String($0) }
-        guard parts.count == 2, declared.first ?? parts[0] == parts[0] else { return false }
+        guard parts.count == 2, ownNameParts.first ?? parts[0] == parts[0] else { return false }
         let address = ListenAddress(host: parts[1], port: 0)
-        if (declared.dropFirst() + [machine.hostName]).contains(where: address.hasHost) { return true }
+        if (ownNameParts.dropFirst() + [machine.hostName]).contains(where: address.hasHost) { return true }
         // Several nodes can share a machine under different addresses.
         let areNumeric =
-            declared.count == 2 && [declared[1], parts[1]].allSatisfy { PeerAddress(host: $0, port: 0).isNumeric }
+            ownNameParts.count == 2
+            && [ownNameParts[1], parts[1]].allSatisfy { PeerAddress(host: $0, port: 0).isNumeric }
         return !areNumeric && machine.isHere(parts[1])
     }
 }

@@ -5,14 +5,14 @@ struct RabbitMQEnvironment {
     static let prefix = "RABBITMQ_"
 
     private var values: [String: String] = [:]
-    private let inherited: Set<String>
+    private let processVariableNames: Set<String>
 
     init(_ variables: [String: String]) {
         for (name, value) in variables where name.hasPrefix(RabbitMQEnvironment.prefix) && !value.isEmpty {
             guard !RabbitMQEnvironment.describesService(name, value) else { continue }
             values[String(name.dropFirst(RabbitMQEnvironment.prefix.count))] = value
         }
-        inherited = Set(values.keys)
+        processVariableNames = Set(values.keys)
         // `ConfigurationFile.environment` and `Machine` read these.
         for name in ["DEFAULT_USER", "DEFAULT_PASS", "DEFAULT_VHOST", "NODENAME"] { values[name] = nil }
     }
@@ -41,13 +41,13 @@ struct RabbitMQEnvironment {
             let statement = line.trimmed.trimmingPrefix("export ").trimmingPrefix(RabbitMQEnvironment.prefix)
             if statement.isEmpty || statement.hasPrefix("#") { continue }
             let name = String(statement.prefix { $0.isLetter || $0.isNumber || $0 == "_" })
-            if inherited.contains(name) { continue }
+            if processVariableNames.contains(name) { continue }
             let rest = statement.dropFirst(name.count)
             if rest.first == "=", let value = RabbitMQEnvironment.literal(rest.dropFirst()) {
                 values[name] = value.isEmpty ? nil : value
                 continue
             }
-            let complaint = "\(path):\(index + 1): expected NAME=value, because Warren does not run a shell"
+            let errorText = "\(path):\(index + 1): expected NAME=value, because Warren does not run a shell"
             // The variables in a line decide whether it restricts access. Their values matter only for a few.
             let names = line.split { !$0.isLetter && !$0.isNumber && $0 != "_" }.map {
                 String($0.trimmingPrefix(RabbitMQEnvironment.prefix))
@@ -56,12 +56,12 @@ struct RabbitMQEnvironment {
                 merged.namedPeers.append(NamedPeers(origin: "\(path):\(index + 1)"))
             }
             if RabbitMQEnvironment.accessVariables.contains(where: { names.contains(where: $0.matches) }) {
-                merged.problems.append(ConfigurationError(complaint))
+                merged.problems.append(ConfigurationError(errorText))
             } else {
-                let valueCounts =
+                let valueMatters =
                     rest.first != "=" || line.contains("-rabbit")
                     || ["_ARGS", "_IP", "SSL", "LDAP"].contains { name.contains($0) }
-                merged.reject(valueCounts ? String(line) : name, because: complaint)
+                merged.reject(valueMatters ? String(line) : name, because: errorText)
             }
         }
     }
@@ -76,8 +76,8 @@ struct RabbitMQEnvironment {
         let value = quote == nil ? text.prefix { !$0.isWhitespace } : text.dropFirst().prefix { $0 != quote }
         let length = value.count + (quote == nil ? 0 : 2)
         guard length <= text.count, text.dropFirst(length).trimmed.first ?? "#" == "#" else { return nil }
-        let special = quote == nil ? "$`\\;'\"" : quote == "'" ? "" : "$`\\"
-        return value.contains { special.contains($0) } ? nil : String(value)
+        let shellCharacters = quote == nil ? "$`\\;'\"" : quote == "'" ? "" : "$`\\"
+        return value.contains { shellCharacters.contains($0) } ? nil : String(value)
     }
 
     private static let hints: [(names: KeyPattern, hint: String)] = [

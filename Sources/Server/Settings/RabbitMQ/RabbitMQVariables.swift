@@ -76,7 +76,7 @@ struct RabbitMQVariables {
     }
 
     /// Sets a default that a variable implies, unless the key is set.
-    private mutating func imply(_ key: String, _ value: String, by name: String) {
+    private mutating func setIfAbsent(_ key: String, _ value: String, by name: String) {
         if !merged.has(KeyPattern(key)) && !merged.has(KeyPattern(key + ".*")) { set(key, value, by: name) }
     }
 
@@ -91,7 +91,7 @@ struct RabbitMQVariables {
             read("USERNAME", as: "default_user")
             read("PASSWORD", as: "default_pass")
             read("VHOST", as: "default_vhost")
-            if merged.value(of: "default_pass") != "guest" { imply("default_user", "user", by: "PASSWORD") }
+            if merged.value(of: "default_pass") != "guest" { setIfAbsent("default_user", "user", by: "PASSWORD") }
             if environment.take("HASHED_PASSWORD") != nil {
                 let hashed = ImportedSetting(
                     "default_pass", failure: "a hash can be given only in definitions",
@@ -126,19 +126,19 @@ struct RabbitMQVariables {
             set("listeners.ssl.default", port, by: "SSL_CERTFILE")
             // With a certificate, the Docker image serves only TLS and demands client certificates. Bitnami's does not.
             if !usesBitnamiLogin {
-                imply("listeners.tcp", "none", by: "SSL_CERTFILE")
+                setIfAbsent("listeners.tcp", "none", by: "SSL_CERTFILE")
                 if merged.has("ssl_options.cacertfile") {
-                    imply("ssl_options.verify", "verify_peer", by: "SSL_CERTFILE")
+                    setIfAbsent("ssl_options.verify", "verify_peer", by: "SSL_CERTFILE")
                 }
                 if merged.value(of: "ssl_options.verify") == "verify_peer" {
-                    imply("ssl_options.fail_if_no_peer_cert", "true", by: "SSL_CERTFILE")
+                    setIfAbsent("ssl_options.fail_if_no_peer_cert", "true", by: "SSL_CERTFILE")
                 }
             }
         }
         if readTLSOptions("MANAGEMENT_SSL_", section: "management.ssl") {
             let port = environment.take("MANAGEMENT_SSL_PORT_NUMBER") ?? "15671"
-            imply("management.ssl.port", port, by: "MANAGEMENT_SSL_CERTFILE")
-            imply("management.ssl.verify", "verify_none", by: "MANAGEMENT_SSL_CERTFILE")
+            setIfAbsent("management.ssl.port", port, by: "MANAGEMENT_SSL_CERTFILE")
+            setIfAbsent("management.ssl.verify", "verify_none", by: "MANAGEMENT_SSL_CERTFILE")
         }
     }
 
@@ -211,14 +211,17 @@ struct RabbitMQVariables {
     private mutating func readCookie(home: String?) {
         let nodes = Set(merged.settings.map(\.key).filter { $0.hasPrefix(ServerConfiguration.nodePrefix) })
         let backend = merged.value(of: "cluster_formation.peer_discovery_backend") ?? ""
-        let hasPods = StatefulSet.backendNames.contains(backend) && merged.value(of: ServerConfiguration.sizeKey) != "1"
-        guard nodes.count > 1 || backend.hasSuffix("dns") || hasPods, !merged.has("cluster.secret*") else { return }
+        let usesKubernetes =
+            StatefulSet.backendNames.contains(backend) && merged.value(of: ServerConfiguration.sizeKey) != "1"
+        guard nodes.count > 1 || backend.hasSuffix("dns") || usesKubernetes, !merged.has("cluster.secret*") else {
+            return
+        }
         for name in ["ERLANG_COOKIE", "ERL_COOKIE"] { read(name, as: "cluster.secret") }
         guard !merged.has("cluster.secret"), defaultPrecedence != .leftover else { return }
         let directories = [home, "/var/lib/rabbitmq", "/opt/bitnami/rabbitmq/.rabbitmq"].compactMap(\.self)
-        let stored = directories.map { $0 + "/.erlang.cookie" }.compactMap { path in
+        let cookieFiles = directories.map { $0 + "/.erlang.cookie" }.compactMap { path in
             file(path).flatMap(PasswordText.value).map { ImportedSetting("cluster.secret", $0, origin: path) }
         }
-        if let cookie = merged.cookie ?? stored.first { merged.add([cookie], precedence: .keys) }
+        if let cookie = merged.cookie ?? cookieFiles.first { merged.add([cookie], precedence: .keys) }
     }
 }

@@ -35,20 +35,21 @@ package struct UpgradeFallback {
     package func resolve(
         check: ([Setting]) -> CheckedConfiguration
     ) -> (settings: [Setting], configuration: ServerConfiguration)? {
-        var omitted = Set(all.base.filter { !own.base.contains($0) }.compactMap { UpgradeFallback.group(of: $0.key) })
-        var accepted = check(settings(omitting: omitted))
-        guard own.problems.isEmpty, accepted.problems.isEmpty else { return nil }
+        var omittedGroups = Set(
+            all.base.filter { !own.base.contains($0) }.compactMap { UpgradeFallback.group(of: $0.key) })
+        var lastValid = check(settings(omitting: omittedGroups))
+        guard own.problems.isEmpty, lastValid.problems.isEmpty else { return nil }
         var failures: [String: ConfigurationError] = [:]
-        let names = omitted.sorted()
+        let names = omittedGroups.sorted()
         // The second round is for a group that depends on a later one.
-        for group in names + names where omitted.contains(group) {
-            let trial = check(settings(omitting: omitted.subtracting([group])))
+        for group in names + names where omittedGroups.contains(group) {
+            let trial = check(settings(omitting: omittedGroups.subtracting([group])))
             failures[group] = trial.problems.first
             guard trial.problems.isEmpty else { continue }
-            omitted.remove(group)
-            accepted = trial
+            omittedGroups.remove(group)
+            lastValid = trial
         }
-        var configuration = accepted.configuration
+        var configuration = lastValid.configuration
         // Lock the default user: the cluster may not have formed yet, and the unreadable source may set its password.
         if configuration.firstUser.password == FirstUser().password { configuration.firstUser.isLocked = true }
         for (group, problem) in failures.sorted(by: { $0.key < $1.key }) {
@@ -57,7 +58,7 @@ package struct UpgradeFallback {
         for problem in all.problems {
             report(problem, of: all.problemKeys[problem].flatMap(UpgradeFallback.group), in: &configuration)
         }
-        return (accepted.settings, configuration)
+        return (lastValid.settings, configuration)
     }
 
     /// The configuration without RabbitMQ's list of nodes, for data that a single node wrote as node 1. Nil if the list
@@ -87,7 +88,8 @@ package struct UpgradeFallback {
                 setting.word == host || ServerConfiguration.listenAddress(setting.word)?.host == host
             }
             guard let setting = source, !all.isOwn(setting), !machine.isHere(host) else { return nil }
-            return ConfigurationError("\(setting.origin): \(setting.shown): \(host) is not an address of this machine")
+            return ConfigurationError(
+                "\(setting.origin): \(setting.redactedText): \(host) is not an address of this machine")
         }
     }
 
@@ -109,8 +111,8 @@ package struct UpgradeFallback {
         let line = "\(problem); the node starts only because it has data"
         if group == nil || group == "cluster" { configuration.peers.unusableSettings = problem }
         // These groups protect no listener. The default user matters only to a new cluster.
-        let harmless = [UpgradeFallback.firstUserGroup, "cluster", "credential_validator", "definitions", "log"]
-        if let group, harmless.contains(group) {
+        let harmlessGroups = [UpgradeFallback.firstUserGroup, "cluster", "credential_validator", "definitions", "log"]
+        if let group, harmlessGroups.contains(group) {
             return configuration.report(ignored: line)
         }
         configuration.report(closure: line)

@@ -8,11 +8,11 @@ import Testing
 
     /// All values that are reachable by some sequence of evidence.
     private var reachable: Set<DirectoryTrust> {
-        var found: Set = [DirectoryTrust()]
+        var reachableStates: Set = [DirectoryTrust()]
         for _ in DirectoryTrust.State.allCases {
-            for trust in found { found.formUnion(successors(of: trust).map(\.next)) }
+            for trust in reachableStates { reachableStates.formUnion(successors(of: trust).map(\.next)) }
         }
-        return found
+        return reachableStates
     }
 
     private func successors(of trust: DirectoryTrust) -> [(evidence: DirectoryTrust.Evidence, next: DirectoryTrust)] {

@@ -20,7 +20,7 @@ import Topology
     /// The three cases are those in which the restored branch has a later, the same or an earlier term.
     @Test(arguments: [0, 1, 4], [false, true])
     func returningWitnessAbandonsDivergedDataInsteadOfMerging(elections: Int, restartsAgain: Bool) throws {
-        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: elections)
+        let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: elections)
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
         let leader = try #require(nodes.servingLeader(of: queue))
@@ -46,7 +46,7 @@ import Topology
     }
 
     @Test func divergedNodesWithoutMajorityDoNotServe() throws {
-        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 1)
+        let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: 1)
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
         nodes.cut(two)
@@ -54,27 +54,28 @@ import Topology
         nodes.advance(milliseconds: 2_500)
         #expect(nodes.servingLeader(of: queue) == nil)
         #expect(
-            nodes[1].trustKeeper.blockingReason == .diverged([three])
-                && nodes[3].trustKeeper.blockingReason == .diverged([one]))
+            nodes[1].trustEnforcer.blockingReason == .diverged([three])
+                && nodes[3].trustEnforcer.blockingReason == .diverged([one]))
         #expect(!has(.historyAbandoned(for: three), on: one, in: nodes))
     }
 
     @Test func aWitnessThatReturnsBeforeAnyElectionKeepsItsMessages() throws {
-        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
+        let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: 0)
         nodes.link(two, three)
         nodes.link(one, three)
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.servingLeader(of: queue) == 1 && nodes.messages(in: queue, on: 3) == 20)
-        #expect(has(.wentBack(node: two, store: ToyNodes.store(two)), on: three, in: nodes))
-        #expect(nodes[2].trustKeeper.blockingReason == .olderCopy)
+        #expect(has(.wentBack(node: two, directoryID: ToyNodes.directoryID(two)), on: three, in: nodes))
+        #expect(nodes[2].trustEnforcer.blockingReason == .olderCopy)
     }
 
     @Test func aCopiedDirectoryDoesNotVoteWhileANodeIsMissing() throws {
-        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
+        let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: 0)
         nodes[2].copyVerifier.begin()
         nodes.link(two, three)
         nodes.advance(milliseconds: 2_000)
-        #expect(nodes.servingLeader(of: queue) == nil && nodes[2].trustKeeper.blockingReason == .unverifiedCopy([one]))
+        #expect(
+            nodes.servingLeader(of: queue) == nil && nodes[2].trustEnforcer.blockingReason == .unverifiedCopy([one]))
         nodes.heal(one)
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.messages(in: queue, on: 3) == 20 && !has(.copyVerified, on: two, in: nodes))
@@ -98,7 +99,7 @@ import Topology
     @Test func copiedSingleNodeDirectoryWaitsForNewlyConfiguredPeers() {
         let nodes = ToyNodes()
         for node in ToyNodes.nodes { nodes.levels[node] = .newest }
-        for shard in nodes.shards { shard.found(members: [ToyNodes.members[0]], now: nodes.now) }
+        for shard in nodes.shards { shard.createMetadataGroup(members: [ToyNodes.members[0]], now: nodes.now) }
         nodes.cut(one)
         nodes.advance(milliseconds: 100)
         nodes.restart(one)
@@ -156,33 +157,37 @@ import Topology
         let process = try #require(nodes.identities[two])
         nodes[1].rollbacks.noteRollback(process)
         #expect(
-            nodes[1].rollbacks.verdict(on: process, found: StartupLogPosition(incarnation: Incarnation(0), frame: 0))
-                == .isOlder
+            nodes[1].rollbacks.verdict(
+                on: process, positionAtStartup: StartupLogPosition(incarnation: Incarnation(0), frame: 0))
+                == .isRolledBackButNeeded
         )
     }
 
     @Test func startHistoriesMergeOnlyIfConsistent() {
-        let store = ToyNodes.store(two)
-        func history(_ starts: [(incarnation: UInt32, previous: UInt32, found: UInt64, frame: UInt64)])
+        let directoryID = ToyNodes.directoryID(two)
+        func history(_ starts: [(incarnation: UInt32, previous: UInt32, positionAtStartup: UInt64, frame: UInt64)])
             -> StartHistories
         {
             var result = StartHistories()
-            for (incarnation, previous, found, frame) in starts {
+            for (incarnation, previous, positionAtStartup, frame) in starts {
                 var start = NodeStart(
                     incarnation: Incarnation(incarnation), nonce: previous,
-                    found: StartupLogPosition(incarnation: Incarnation(previous), frame: found))
+                    positionAtStartup: StartupLogPosition(incarnation: Incarnation(previous), frame: positionAtStartup))
                 start.frame = frame
-                result.add(start, on: store)
+                result.add(start, on: directoryID)
             }
             return result
         }
-        let witness = history([(10, 5, 40, 90)])
-        #expect(witness.merged(with: history([(10, 5, 40, 50), (20, 10, 90, 95)]))?[store].map(\.frame) == [90, 95])
-        #expect(witness.merged(with: history([(20, 10, 89, 200), (30, 20, 200, 210)])) == nil, "fewer frames")
-        #expect(witness.merged(with: history([(20, 5, 100, 100)])) == nil, "a start that it does not know of")
-        #expect(witness.merged(with: history([(10, 4, 40, 90)])) == nil, "the same incarnation twice")
+        let peerHistory = history([(10, 5, 40, 90)])
+        #expect(
+            peerHistory.merged(with: history([(10, 5, 40, 50), (20, 10, 90, 95)]))?[directoryID].map(\.frame) == [
+                90, 95,
+            ])
+        #expect(peerHistory.merged(with: history([(20, 10, 89, 200), (30, 20, 200, 210)])) == nil, "fewer frames")
+        #expect(peerHistory.merged(with: history([(20, 5, 100, 100)])) == nil, "a start that it does not know of")
+        #expect(peerHistory.merged(with: history([(10, 4, 40, 90)])) == nil, "the same incarnation twice")
         let many = history((1...100).map { ($0, $0 - 1, 1, 1) })
-        #expect(many[store].count == StartHistories.startLimit)
+        #expect(many[directoryID].count == StartHistories.startLimit)
         var metadata = ReplicaMetadata(.none)
         metadata.startHistories = many
         #expect((try? ReplicaMetadata(decoding: metadata.encoded())) == metadata)

@@ -19,17 +19,17 @@ import Topology
         return nodes
     }
 
-    private func store(_ number: UInt16) -> StoreID { ToyNodes.store(NodeID(number)) }
+    private func directoryID(_ number: UInt16) -> StoreID { ToyNodes.directoryID(NodeID(number)) }
 
     private func start(_ number: UInt32) -> NodeStart {
         NodeStart(
             incarnation: Incarnation(number), nonce: number,
-            found: StartupLogPosition(incarnation: Incarnation(number - 1), frame: 1))
+            positionAtStartup: StartupLogPosition(incarnation: Incarnation(number - 1), frame: 1))
     }
 
     private func startHistories(count: UInt16) -> StartHistories {
         var result = StartHistories()
-        for number in 1...count { result.add(start(UInt32(number)), on: store(number)) }
+        for number in 1...count { result.add(start(UInt32(number)), on: directoryID(number)) }
         return result
     }
 
@@ -125,7 +125,7 @@ import Topology
         // The fourth replica is now leaving, so the metadata names the members that the survivor knows.
         _ = nodes[1].propose(.setQueueMembers(queue.id, members, preferredLeader: leader), now: nodes.now)
         let group = try #require(nodes.recovered(of: survivor).first { $0.group == queue.group })
-        let losses = GroupLosses(group, store: ToyNodes.store(survivor), lost: Set(members.dropFirst()))
+        let losses = GroupLosses(group, directoryID: ToyNodes.directoryID(survivor), lost: Set(members.dropFirst()))
         nodes.records[survivor]?.append(.configuration(group: queue.group, try #require(losses?.metadata).encoded()))
         nodes.restart(survivor)
         for node in nodes.shards.map(\.node) where !others.contains(node) { nodes.link(survivor, node) }
@@ -135,28 +135,29 @@ import Topology
     }
 
     @Test func limitingStartHistoriesKeepsDirectoriesInUse() {
-        let kept = startHistories(count: 100).limited(to: StartHistories.directoryLimit, keeping: [store(1)])
-        #expect(kept.directoryCount == StartHistories.directoryLimit)
-        #expect(!kept[store(1)].isEmpty && kept[store(2)].isEmpty)
+        let limitedHistories = startHistories(count: 100).limited(
+            to: StartHistories.directoryLimit, keeping: [directoryID(1)])
+        #expect(limitedHistories.directoryCount == StartHistories.directoryLimit)
+        #expect(!limitedHistories[directoryID(1)].isEmpty && limitedHistories[directoryID(2)].isEmpty)
         var metadata = ReplicaMetadata(.none)
-        metadata.startHistories = kept
+        metadata.startHistories = limitedHistories
         #expect((try? ReplicaMetadata(decoding: metadata.encoded())) == metadata)
     }
 
     @Test func historyDeltaOmitsOnlyFramesThatPeerAlreadyKnows() {
-        let shared = startHistories(count: 31)
-        var known = shared
+        let sharedHistories = startHistories(count: 31)
+        var known = sharedHistories
         for number in UInt16(2)...4 {
             let process = PeerIdentity(
-                node: NodeID(number), store: store(number), incarnation: Incarnation(UInt32(number)))
+                node: NodeID(number), directoryID: directoryID(number), incarnation: Incarnation(UInt32(number)))
             _ = known.raise(frame: 9, of: process)
         }
-        known.add(start(6), on: store(5))
+        known.add(start(6), on: directoryID(5))
         // The peer hears node 2, not node 3, and a later process of node 4.
-        let heard = [store(2): Incarnation(2), store(4): Incarnation(5), store(5): Incarnation(6)]
-        let news = known.changes(since: shared, including: [store(1)], heard: heard)
-        let listed = (UInt16(1)...31).filter { !news[store($0)].isEmpty }
+        let heard = [directoryID(2): Incarnation(2), directoryID(4): Incarnation(5), directoryID(5): Incarnation(6)]
+        let news = known.changes(since: sharedHistories, including: [directoryID(1)], heard: heard)
+        let listed = (UInt16(1)...31).filter { !news[directoryID($0)].isEmpty }
         #expect(listed == [1, 3, 4, 5])
-        #expect(news[store(5)].count == 2)
+        #expect(news[directoryID(5)].count == 2)
     }
 }

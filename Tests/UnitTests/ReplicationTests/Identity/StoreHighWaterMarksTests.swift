@@ -5,68 +5,90 @@ import Testing
 
 /// A rolled-back data directory is detected by comparing its last frame with the highest frame that it reported.
 @Suite struct HighWaterMarksTests {
-    private static func process(_ incarnation: UInt32) -> PeerIdentity {
-        PeerIdentity(node: NodeID(2), store: StoreID(high: 1, low: 2), incarnation: Incarnation(incarnation))
+    private static func peerIdentity(_ incarnation: UInt32) -> PeerIdentity {
+        PeerIdentity(node: NodeID(2), directoryID: StoreID(high: 1, low: 2), incarnation: Incarnation(incarnation))
     }
 
-    private static func found(_ frame: UInt64) -> StartupLogPosition {
+    private static func startupPosition(_ frame: UInt64) -> StartupLogPosition {
         StartupLogPosition(incarnation: Incarnation(1), frame: frame)
     }
 
     @Test func missingFramesOfEarlierIncarnationIndicateRollback() {
         var marks = DirectoryHighWaterMarks()
-        marks.heard(HighWaterMarksTests.process(5), frame: 100)
-        marks.heard(HighWaterMarksTests.process(5), frame: 90)
-        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
-        #expect(marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(99)))
+        marks.heard(HighWaterMarksTests.peerIdentity(5), frame: 100)
+        marks.heard(HighWaterMarksTests.peerIdentity(5), frame: 90)
+        #expect(
+            !marks.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(6), positionAtStartup: HighWaterMarksTests.startupPosition(100)))
+        #expect(
+            marks.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(6), positionAtStartup: HighWaterMarksTests.startupPosition(99)))
         // No rollback is assumed for an older release, which reports no frame, or for an unknown directory.
-        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(6), found: nil))
-        let other = PeerIdentity(node: NodeID(2), store: StoreID(high: 3, low: 3), incarnation: Incarnation(6))
-        #expect(!marks.hasRolledBack(other, found: HighWaterMarksTests.found(0)))
+        #expect(!marks.hasRolledBack(HighWaterMarksTests.peerIdentity(6), positionAtStartup: nil))
+        let other = PeerIdentity(node: NodeID(2), directoryID: StoreID(high: 3, low: 3), incarnation: Incarnation(6))
+        #expect(!marks.hasRolledBack(other, positionAtStartup: HighWaterMarksTests.startupPosition(0)))
     }
 
     /// A running process that reconnects reports the frame that it found at its start, although its log has grown.
     @Test func framesOfSameIncarnationDoNotIndicateRollback() {
         var marks = DirectoryHighWaterMarks()
-        marks.heard(HighWaterMarksTests.process(5), frame: 100)
-        marks.heard(HighWaterMarksTests.process(6), frame: 140)
-        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
-        #expect(marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(50)))
-        #expect(marks.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(139)))
+        marks.heard(HighWaterMarksTests.peerIdentity(5), frame: 100)
+        marks.heard(HighWaterMarksTests.peerIdentity(6), frame: 140)
+        #expect(
+            !marks.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(6), positionAtStartup: HighWaterMarksTests.startupPosition(100)))
+        #expect(
+            marks.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(6), positionAtStartup: HighWaterMarksTests.startupPosition(50)))
+        #expect(
+            marks.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(7), positionAtStartup: HighWaterMarksTests.startupPosition(139)))
     }
 
     /// After a restart of all nodes, only the persisted marks show what the peers had written.
     @Test func highWaterMarksSurviveRestart() {
         var marks = DirectoryHighWaterMarks()
         #expect(!marks.isRestored)
-        marks.heard(HighWaterMarksTests.process(5), frame: 100)
+        marks.heard(HighWaterMarksTests.peerIdentity(5), frame: 100)
         // The next incarnation has not reported a frame yet.
-        marks.heard(HighWaterMarksTests.process(6), frame: 0)
+        marks.heard(HighWaterMarksTests.peerIdentity(6), frame: 0)
         var next = DirectoryHighWaterMarks()
         next.restore(marks.known)
         #expect(next.isRestored && next.known == marks.known)
-        #expect(next.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(99)))
-        #expect(!next.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(100)))
+        #expect(
+            next.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(7), positionAtStartup: HighWaterMarksTests.startupPosition(99)))
+        #expect(
+            !next.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(7), positionAtStartup: HighWaterMarksTests.startupPosition(100)))
     }
 
     /// Once an operator accepts a rolled-back directory, later starts are compared with that directory.
     @Test func acceptedRollbackResetsHighWaterMark() {
         var marks = DirectoryHighWaterMarks()
-        marks.heard(HighWaterMarksTests.process(5), frame: 100)
-        marks.accept(HighWaterMarksTests.process(6))
-        marks.heard(HighWaterMarksTests.process(6), frame: 60)
-        marks.accept(HighWaterMarksTests.process(6))
+        marks.heard(HighWaterMarksTests.peerIdentity(5), frame: 100)
+        marks.accept(HighWaterMarksTests.peerIdentity(6))
+        marks.heard(HighWaterMarksTests.peerIdentity(6), frame: 60)
+        marks.accept(HighWaterMarksTests.peerIdentity(6))
         // Every handshake reports the frames of earlier incarnations again.
-        marks.heard(HighWaterMarksTests.process(5), frame: 100)
-        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(60)))
-        #expect(marks.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(59)))
+        marks.heard(HighWaterMarksTests.peerIdentity(5), frame: 100)
+        #expect(
+            !marks.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(7), positionAtStartup: HighWaterMarksTests.startupPosition(60)))
+        #expect(
+            marks.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(7), positionAtStartup: HighWaterMarksTests.startupPosition(59)))
     }
 
     @Test func rollbackReportedByLeaderAppliesToOneIncarnation() {
         var marks = DirectoryHighWaterMarks()
-        marks.markRolledBack(HighWaterMarksTests.process(6))
-        #expect(marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
-        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(100)))
+        marks.markRolledBack(HighWaterMarksTests.peerIdentity(6))
+        #expect(
+            marks.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(6), positionAtStartup: HighWaterMarksTests.startupPosition(100)))
+        #expect(
+            !marks.hasRolledBack(
+                HighWaterMarksTests.peerIdentity(7), positionAtStartup: HighWaterMarksTests.startupPosition(100)))
     }
 
     /// Two directories of one node that learn of the same later incarnation must not choose the same next one.

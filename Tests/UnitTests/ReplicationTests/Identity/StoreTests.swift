@@ -42,65 +42,73 @@ import Topology
     @Test func metadataGroupReplacesLostDirectoryLast() throws {
         let nodes = StoreTests.makeCluster()
         let queue = try #require(nodes[1].topology.queue("q", vhost: "v")?.group)
-        let old = ToyNodes.store(NodeID(2))
+        let old = ToyNodes.directoryID(NodeID(2))
         nodes.loseDisk(of: NodeID(2), newStore: StoreTests.empty)
         nodes.heal(NodeID(2))
         nodes.advance(milliseconds: 500)
-        func store(_ group: GroupID) -> StoreID? {
-            nodes[1].inspector.configurations(of: group).last?.descriptor.member(NodeID(2))?.store
+        func directoryID(_ group: GroupID) -> StoreID? {
+            nodes[1].inspector.configurations(of: group).last?.descriptor.member(NodeID(2))?.directoryID
         }
-        #expect(store(queue) == StoreTests.empty && store(.topology) == old)
+        #expect(directoryID(queue) == StoreTests.empty && directoryID(.topology) == old)
         #expect(nodes[2].topology.lastApplied == nodes[1].topology.lastApplied, "the node gets the metadata meanwhile")
         nodes.advance(milliseconds: 2_500)
-        #expect(store(.topology) == StoreTests.empty)
+        #expect(directoryID(.topology) == StoreTests.empty)
         #expect(nodes[1].topology.isRetired(old, of: NodeID(2)))
         #expect(nodes.events[NodeID(2)]?.contains { if case .rejoined = $0 { true } else { false } } == true)
     }
 
     @Test func rolledBackNodeIsReplaceableOnlyWithMetadataLeader() {
         let nodes = StoreTests.makeCluster()
-        let old = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
-        let next = PeerIdentity(node: NodeID(2), store: old.store, incarnation: Incarnation(2))
+        let old = PeerIdentity(
+            node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)), incarnation: Incarnation(1))
+        let next = PeerIdentity(node: NodeID(2), directoryID: old.directoryID, incarnation: Incarnation(2))
         nodes[1].rollbacks.heard(old, frame: 50)
         #expect(
-            nodes[1].rollbacks.verdict(on: next, found: StartupLogPosition(incarnation: Incarnation(1), frame: 50))
+            nodes[1].rollbacks.verdict(
+                on: next, positionAtStartup: StartupLogPosition(incarnation: Incarnation(1), frame: 50))
                 == .welcome)
         #expect(
-            nodes[1].rollbacks.verdict(on: next, found: StartupLogPosition(incarnation: Incarnation(1), frame: 49))
+            nodes[1].rollbacks.verdict(
+                on: next, positionAtStartup: StartupLogPosition(incarnation: Incarnation(1), frame: 49))
                 == .isReplaceable)
         // Without a metadata leader, the rolled-back node's data may still be needed.
         nodes.cut(NodeID(2))
         nodes.cut(NodeID(3))
         #expect(
-            nodes[1].rollbacks.verdict(on: next, found: StartupLogPosition(incarnation: Incarnation(1), frame: 49))
-                == .isOlder)
+            nodes[1].rollbacks.verdict(
+                on: next, positionAtStartup: StartupLogPosition(incarnation: Incarnation(1), frame: 49))
+                == .isRolledBackButNeeded)
     }
 
     @Test func processRolledBackWhileRunningIsReplaceable() {
         let nodes = StoreTests.makeCluster()
-        let process = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
-        let found = StartupLogPosition(incarnation: Incarnation(0), frame: 0)
-        #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .welcome)
+        let process = PeerIdentity(
+            node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)), incarnation: Incarnation(1))
+        let positionAtStartup = StartupLogPosition(incarnation: Incarnation(0), frame: 0)
+        #expect(nodes[1].rollbacks.verdict(on: process, positionAtStartup: positionAtStartup) == .welcome)
         for _ in 1...2 { nodes[1].rollbacks.noteRollback(process) }
         nodes.runUntilIdle()
         #expect(nodes.events[NodeID(1)]?.count { if case .wentBack = $0 { true } else { false } } == 1)
-        #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isReplaceable)
+        #expect(nodes[1].rollbacks.verdict(on: process, positionAtStartup: positionAtStartup) == .isReplaceable)
     }
 
     /// A stale incarnation's frames cannot be compared, so the process must restart with a higher incarnation.
     @Test func processOlderThanKnownIncarnationIsStale() {
         let nodes = StoreTests.makeCluster()
-        let later = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(9))
-        let next = PeerIdentity(node: NodeID(2), store: later.store, incarnation: Incarnation(8))
+        let later = PeerIdentity(
+            node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)), incarnation: Incarnation(9))
+        let next = PeerIdentity(node: NodeID(2), directoryID: later.directoryID, incarnation: Incarnation(8))
         nodes[1].rollbacks.heard(later, frame: 50)
-        let found = StartupLogPosition(incarnation: Incarnation(1), frame: 40)
-        #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .staleIncarnation(by: Incarnation(9)))
+        let positionAtStartup = StartupLogPosition(incarnation: Incarnation(1), frame: 40)
+        #expect(
+            nodes[1].rollbacks.verdict(on: next, positionAtStartup: positionAtStartup)
+                == .staleIncarnation(by: Incarnation(9)))
     }
 
     /// A start without a majority has no metadata, but must still keep the known frames for the next start.
     @Test func restoredKnownStoresAreKeptWithoutMetadata() {
         let nodes = ToyNodes()
-        let known = [ToyNodes.store(NodeID(2)): ProcessFrame(incarnation: Incarnation(3), frame: 70)]
+        let known = [ToyNodes.directoryID(NodeID(2)): ProcessLogPosition(incarnation: Incarnation(3), frame: 70)]
         #expect(nodes[1].rollbacks.peerLogPositions.isEmpty)
         nodes[1].rollbacks.restore(known)
         #expect(nodes[1].rollbacks.peerLogPositions == known)
@@ -110,11 +118,12 @@ import Topology
     @Test func acknowledgementsOfRolledBackNodeDoNotCommit() {
         let nodes = StoreTests.makeCluster()
         nodes.cut(NodeID(3))
-        let old = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
-        let next = PeerIdentity(node: NodeID(2), store: old.store, incarnation: Incarnation(2))
+        let old = PeerIdentity(
+            node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)), incarnation: Incarnation(1))
+        let next = PeerIdentity(node: NodeID(2), directoryID: old.directoryID, incarnation: Incarnation(2))
         nodes[1].rollbacks.heard(old, frame: 50)
-        let found = StartupLogPosition(incarnation: Incarnation(1), frame: 49)
-        #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .isOlder)
+        let positionAtStartup = StartupLogPosition(incarnation: Incarnation(1), frame: 49)
+        #expect(nodes[1].rollbacks.verdict(on: next, positionAtStartup: positionAtStartup) == .isRolledBackButNeeded)
         let applied = nodes[1].topologyApplied
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "w")), now: nodes.now)
         nodes.advance(milliseconds: 100)
@@ -130,10 +139,11 @@ import Topology
         nodes.loseDisk(of: NodeID(2), newStore: StoreTests.empty)
         nodes.heal(NodeID(2))
         nodes.advance(milliseconds: 300)
-        #expect(nodes[1].topology.store(of: NodeID(2)) == StoreTests.empty)
-        let gone = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
-        nodes[1].peerLinkUp(gone, knowing: .newest, now: nodes.now)
+        #expect(nodes[1].topology.directoryID(of: NodeID(2)) == StoreTests.empty)
+        let formerIdentity = PeerIdentity(
+            node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)), incarnation: Incarnation(1))
+        nodes[1].peerLinkUp(formerIdentity, knowing: .newest, now: nodes.now)
         nodes.advance(milliseconds: 100)
-        #expect(nodes[1].topology.store(of: NodeID(2)) == StoreTests.empty)
+        #expect(nodes[1].topology.directoryID(of: NodeID(2)) == StoreTests.empty)
     }
 }

@@ -50,7 +50,7 @@ import Topology
         nodes.fill(queue, messages: 300)
         nodes.advance(milliseconds: 600)
         nodes.restart()
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 500)
         for node in 1...3 as ClosedRange<UInt16> {
             #expect(nodes.messages(in: queue, on: node) == 300)
@@ -71,7 +71,7 @@ import Topology
         nodes.advance(milliseconds: 11_000)
         #expect(nodes.servingLeader(of: queue) == successor)
         #expect(nodes[2].readiness.lateReplicas > 0)
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 1_200)
         #expect(nodes.servingLeader(of: queue) == 2 && nodes[2].readiness.lateReplicas == 0)
     }
@@ -88,7 +88,7 @@ import Topology
         nodes[1].balancer.handOver(now: nodes.now)
         nodes.advance(milliseconds: 300)
         #expect(nodes.servingLeader(of: queue) == 1)
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 100)
         #expect(nodes.servingLeader(of: queue) == 2)
     }

@@ -51,16 +51,16 @@ import Topology
         nodes.advance(milliseconds: 50)
         #expect(campaigningGroups.contains(queues[10].group))
 
-        let waiting = try #require(queues.first { !campaigningGroups.contains($0.group) })
-        nodes[2].campaigns.expedite(waiting.group)
+        let waitingQueue = try #require(queues.first { !campaigningGroups.contains($0.group) })
+        nodes[2].campaigns.expedite(waitingQueue.group)
         nodes.advance(milliseconds: 1)
-        #expect(campaigningGroups.contains(waiting.group) && campaigningGroups.count <= 4)
+        #expect(campaigningGroups.contains(waitingQueue.group) && campaigningGroups.count <= 4)
     }
 
     @Test func aStartElectsEachPreferredLeaderOnceDespiteASlowDisk() {
         let terms = queues.map { nodes[1].leader(of: $0.group).term }
         nodes.restart()
-        nodes.readAll()
+        nodes.completeDelayedReads()
         for _ in 0..<40 {
             nodes.stalled = [NodeID(1)]
             nodes.advance(milliseconds: 50)

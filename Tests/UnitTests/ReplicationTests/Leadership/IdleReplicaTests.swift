@@ -27,18 +27,18 @@ import Topology
         last = idle[35]
     }
 
-    private var served: Int { idle.count { nodes.servingLeader(of: $0) != nil } }
+    private var servedCount: Int { idle.count { nodes.servingLeader(of: $0) != nil } }
 
     @Test func activeQueueElectsAtOnceAndIdleQueuesInBatches() {
         nodes.cut(NodeID(2))
         nodes.advance(milliseconds: 50)
         #expect(nodes.servingLeader(of: busy) != nil)
-        #expect(served == 0)
+        #expect(servedCount == 0)
         #expect(nodes[1].progress(of: last.group)?.leader == nil)
         nodes.advance(milliseconds: 300)
-        #expect((1..<idle.count).contains(served))
+        #expect((1..<idle.count).contains(servedCount))
         nodes.advance(seconds: 2)
-        #expect(served == idle.count)
+        #expect(servedCount == idle.count)
         #expect(!nodes[1].campaigns.mayLackLeaders)
     }
 
@@ -47,7 +47,7 @@ import Topology
         #expect(nodes[1].idle.mayDelayElection(of: last.group))
         nodes[1].campaigns.expedite(last.group)
         nodes.advance(milliseconds: 50)
-        #expect(nodes.servingLeader(of: last) != nil && served == 1)
+        #expect(nodes.servingLeader(of: last) != nil && servedCount == 1)
     }
 
     @Test func aShortFailureCausesNoElectionOfIdleQueues() {
@@ -58,7 +58,7 @@ import Topology
         #expect(nodes[2].readiness.lateReplicas >= idle.count)
         nodes.advance(seconds: 2)
         #expect(idle.map { nodes[1].leader(of: $0.group).term } == terms)
-        #expect(served == idle.count && nodes[2].readiness.lateReplicas == 0)
+        #expect(servedCount == idle.count && nodes[2].readiness.lateReplicas == 0)
     }
 
     @Test func stalledLeaderStepsDownBeforeAcceptingCommand() {
@@ -95,10 +95,10 @@ import Topology
         nodes[2].balancer.handOver(now: nodes.now)
         nodes.advance(milliseconds: 10)
         #expect([1, 3].contains(nodes.servingLeader(of: busy)))
-        #expect(nodes.servingLeader(of: last) == 2 && nodes[2].balancer.hasUndrained)
+        #expect(nodes.servingLeader(of: last) == 2 && nodes[2].balancer.hasLeadershipsToHandOver)
         nodes.advance(milliseconds: 100)
-        #expect(nodes[2].balancer.ledGroups == 0 && !nodes[2].balancer.hasUndrained)
-        #expect(served == idle.count)
+        #expect(nodes[2].balancer.ledGroups == 0 && !nodes[2].balancer.hasLeadershipsToHandOver)
+        #expect(servedCount == idle.count)
     }
 
     @Test func aClientsMessageMakesARestartedLeaderCampaignAtOnce() {
@@ -125,8 +125,8 @@ import Topology
 
     @Test func allQueuesElectAfterAllNodesHaveRestarted() {
         nodes.restart()
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(seconds: 3)
-        #expect(served == idle.count)
+        #expect(servedCount == idle.count)
     }
 }

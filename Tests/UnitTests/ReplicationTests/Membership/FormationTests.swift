@@ -6,24 +6,24 @@ import Testing
 @Suite struct FormationTests {
     private typealias Member = GroupDescriptor.Member
 
-    private static func store(_ number: UInt64) -> StoreID { StoreID(high: number, low: number) }
-    private static func member(_ node: UInt16, _ store: UInt64? = nil) -> Member {
-        Member(node: NodeID(node), store: FormationTests.store(store ?? UInt64(node)))
+    private static func directoryID(_ number: UInt64) -> StoreID { StoreID(high: number, low: number) }
+    private static func member(_ node: UInt16, _ directoryID: UInt64? = nil) -> Member {
+        Member(node: NodeID(node), directoryID: FormationTests.directoryID(directoryID ?? UInt64(node)))
     }
 
     private static let all = [member(1), member(2), member(3)]
     private static let empty = DirectoryReport(members: [])
 
     private func formation(of nodes: [UInt16] = [3, 1, 2]) -> Formation {
-        Formation(node: NodeID(1), store: FormationTests.store(1), configured: nodes.map { NodeID($0) })
+        Formation(node: NodeID(1), directoryID: FormationTests.directoryID(1), configured: nodes.map { NodeID($0) })
     }
 
     /// Delivers a report from `peer`. `members` are the initial members that the peer's data directory records.
     private func report(
-        _ formation: inout Formation, _ peer: UInt16, members: [Member] = [], store: UInt64? = nil
+        _ formation: inout Formation, _ peer: UInt16, members: [Member] = [], directoryID: UInt64? = nil
     ) -> Formation.Decision {
         formation.reported(
-            by: NodeID(peer), store: FormationTests.store(store ?? UInt64(peer)),
+            by: NodeID(peer), directoryID: FormationTests.directoryID(directoryID ?? UInt64(peer)),
             report: DirectoryReport(members: members))
     }
 
@@ -33,7 +33,7 @@ import Testing
         #expect(formation.missing == [NodeID(2), NodeID(3)])
         #expect(report(&formation, 3) == .wait)
         #expect(formation.missing == [NodeID(2)])
-        #expect(report(&formation, 2) == .found(FormationTests.all))
+        #expect(report(&formation, 2) == .bootstrap(FormationTests.all))
         #expect(formation.missing == [])
     }
 
@@ -50,7 +50,7 @@ import Testing
         var formation = formation(of: Array(1...9))
         let initialMembers = (UInt16(1)...5).map { FormationTests.member($0) }
         for peer in UInt16(2)...7 { #expect(report(&formation, peer) == .wait) }
-        #expect(report(&formation, 8) == .found(initialMembers))
+        #expect(report(&formation, 8) == .bootstrap(initialMembers))
         formation.forget(NodeID(5))
         #expect(report(&formation, 9) == .wait)
     }
@@ -63,19 +63,20 @@ import Testing
     }
 
     @Test func singleNodeBootstrapsAlone() {
-        #expect(formation(of: [1]).decision == .found([FormationTests.member(1)]))
+        #expect(formation(of: [1]).decision == .bootstrap([FormationTests.member(1)]))
     }
 
     /// The node was killed during bootstrap, after the other nodes had recorded its data directory.
     @Test func nodeResumesBootstrapOfClusterThatListsItsDirectory() {
         var formation = formation()
-        #expect(report(&formation, 2, members: FormationTests.all) == .found(FormationTests.all))
-        #expect(report(&formation, 3) == .found(FormationTests.all))
+        #expect(report(&formation, 2, members: FormationTests.all) == .bootstrap(FormationTests.all))
+        #expect(report(&formation, 3) == .bootstrap(FormationTests.all))
     }
 
     private func formation(on own: UInt16) -> Formation {
         Formation(
-            node: NodeID(own), store: FormationTests.store(UInt64(own)), configured: [NodeID(2), NodeID(3), NodeID(1)])
+            node: NodeID(own), directoryID: FormationTests.directoryID(UInt64(own)),
+            configured: [NodeID(2), NodeID(3), NodeID(1)])
     }
 
     /// If every node bootstrapped from the reports that it has, two nodes could record different data directories.
@@ -87,7 +88,7 @@ import Testing
             #expect(formation.waitingFor.hasPrefix("node 1, which has the lowest number, bootstraps the cluster"))
             // Node 1 reports again after it has bootstrapped.
             formation.forget(NodeID(1))
-            #expect(report(&formation, 1, members: FormationTests.all) == .found(FormationTests.all))
+            #expect(report(&formation, 1, members: FormationTests.all) == .bootstrap(FormationTests.all))
         }
     }
 
@@ -95,7 +96,7 @@ import Testing
     @Test func staleReportDoesNotCreateSecondCluster() {
         var formation = formation(on: 3)
         #expect(report(&formation, 1) == .wait)
-        #expect(report(&formation, 2, store: 99) == .wait)
+        #expect(report(&formation, 2, directoryID: 99) == .wait)
     }
 
     @Test func peerReportIsForgottenWhenLinkCloses() {
@@ -105,8 +106,8 @@ import Testing
         #expect(report(&formation, 3) == .wait)
         #expect(formation.missing == [NodeID(2)] && formation.waitingFor.hasSuffix("not connected: 2"))
         #expect(
-            report(&formation, 2, store: 50)
-                == .found([
+            report(&formation, 2, directoryID: 50)
+                == .bootstrap([
                     FormationTests.member(1), FormationTests.member(2, 50), FormationTests.member(3),
                 ]))
     }
@@ -131,8 +132,8 @@ import Testing
     /// Node 3 lost its disk too, but only the recorded initial members matter.
     @Test func peerDirectoriesAreIgnoredOnceClusterExists() {
         var formation = formation()
-        #expect(report(&formation, 3, store: 99) == .wait)
-        #expect(report(&formation, 2, members: FormationTests.all) == .found(FormationTests.all))
+        #expect(report(&formation, 3, directoryID: 99) == .wait)
+        #expect(report(&formation, 2, members: FormationTests.all) == .bootstrap(FormationTests.all))
     }
 
     /// The configured nodes may have left the cluster since.
@@ -144,9 +145,9 @@ import Testing
 
     @Test func newerReportReplacesOlderOne() {
         var formation = formation()
-        #expect(report(&formation, 2, store: 50) == .wait)
+        #expect(report(&formation, 2, directoryID: 50) == .wait)
         #expect(report(&formation, 2) == .wait)
-        #expect(report(&formation, 3) == .found(FormationTests.all))
+        #expect(report(&formation, 3) == .bootstrap(FormationTests.all))
     }
 
     @Test func reportsRoundTrip() throws {

@@ -38,12 +38,12 @@ import Topology
             (nodes[node].inspector.configurations(of: group).last?.descriptor.members ?? []).filter {
                 $0.role == .voter
             }
-            .map(\.store)
+            .map(\.directoryID)
         }
     }
 
-    private static let before = ToyNodes.nodes.map { ToyNodes.store($0) }
-    private static let after = [ToyNodes.store(NodeID(1)), newStore, ToyNodes.store(NodeID(3))]
+    private static let before = ToyNodes.nodes.map { ToyNodes.directoryID($0) }
+    private static let after = [ToyNodes.directoryID(NodeID(1)), newStore, ToyNodes.directoryID(NodeID(3))]
 
     @Test func nodeThatLostItsDiskRegainsAllReplicas() throws {
         let nodes = makeCluster()
@@ -107,7 +107,7 @@ import Topology
             #expect(nodes[1].replicaState(of: group)?.role != .leader)
             #expect(nodes[2].replicaState(of: group)?.isVoter != true)
         }
-        #expect(nodes[1].topology.store(of: MemberTests.lost) == ToyNodes.store(MemberTests.lost))
+        #expect(nodes[1].topology.directoryID(of: MemberTests.lost) == ToyNodes.directoryID(MemberTests.lost))
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 1_000)
         #expect(voters(queue, nodes) == Array(repeating: MemberTests.after, count: 3))
@@ -122,10 +122,10 @@ import Topology
         nodes.advance(milliseconds: 500)
         nodes.cut(MemberTests.lost)
         nodes[1].peerLinkUp(old, now: nodes.now)
-        #expect(nodes[1].topology.isRetired(old.store, of: old.node))
+        #expect(nodes[1].topology.isRetired(old.directoryID, of: old.node))
         nodes.advance(milliseconds: 100)
-        #expect(nodes.events[NodeID(1)]?.contains(.foreignStore(node: old.node, store: old.store)) == true)
-        #expect(nodes[1].topology.store(of: old.node) == MemberTests.newStore)
+        #expect(nodes.events[NodeID(1)]?.contains(.foreignStore(node: old.node, directoryID: old.directoryID)) == true)
+        #expect(nodes[1].topology.directoryID(of: old.node) == MemberTests.newStore)
     }
 
     @Test func dismissedMemberIsAddedAgain() throws {
@@ -146,11 +146,11 @@ import Topology
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
         // An earlier leader's proposal is ordered before the one that this leader makes when the link comes up.
         _ = nodes[1].propose(
-            .replaceStore(MemberTests.lost, ToyNodes.store(MemberTests.lost), by: between), now: nodes.now)
+            .replaceStore(MemberTests.lost, ToyNodes.directoryID(MemberTests.lost), by: between), now: nodes.now)
         nodes.heal(MemberTests.lost)
         // The link is trusted again after the timeout that would have closed it if its process had ended.
         nodes.advance(milliseconds: 4_000)
-        #expect(nodes[1].topology.store(of: MemberTests.lost) == MemberTests.newStore)
+        #expect(nodes[1].topology.directoryID(of: MemberTests.lost) == MemberTests.newStore)
         #expect(voters(queue, nodes) == Array(repeating: MemberTests.after, count: 3))
     }
 
@@ -158,9 +158,10 @@ import Topology
     @Test func staleLinkDoesNotRevertDirectoryReplacement() throws {
         let nodes = makeCluster()
         _ = nodes[1].propose(
-            .replaceStore(MemberTests.lost, ToyNodes.store(MemberTests.lost), by: MemberTests.newStore), now: nodes.now)
+            .replaceStore(MemberTests.lost, ToyNodes.directoryID(MemberTests.lost), by: MemberTests.newStore),
+            now: nodes.now)
         nodes.advance(milliseconds: 1_000)
-        #expect(nodes[1].topology.store(of: MemberTests.lost) == MemberTests.newStore)
+        #expect(nodes[1].topology.directoryID(of: MemberTests.lost) == MemberTests.newStore)
     }
 
     /// Groups with stuck learners must not use up the limit on concurrent membership changes.
@@ -213,7 +214,7 @@ import Topology
     @Test func rejoinContinuesAfterRestart() throws {
         let descriptor = GroupDescriptor(
             members: ToyNodes.members.map {
-                $0.node == MemberTests.lost ? .init(node: $0.node, store: StoreID(high: 1, low: 1)) : $0
+                $0.node == MemberTests.lost ? .init(node: $0.node, directoryID: StoreID(high: 1, low: 1)) : $0
             }, preferredLeader: NodeID(1))
         let groups = [(GroupID.topology, ToyNodes.members), (GroupID(9), descriptor.members)].map { group, members in
             RecoveredGroup(
@@ -230,10 +231,10 @@ import Topology
 
     /// A learner of a busy group never reaches the current commit index.
     @Test func learnerIsCaughtUpWhenLessThanOneSecondBehind() {
-        var catchUp = CatchUp(counted: .zero, commit: LogIndex(1_000), now: .zero)
-        func isComplete(_ counted: UInt64, _ commit: UInt64, at milliseconds: UInt64) -> Bool {
+        var catchUp = CatchUp(commitMatch: .zero, commit: LogIndex(1_000), now: .zero)
+        func isComplete(_ commitMatch: UInt64, _ commit: UInt64, at milliseconds: UInt64) -> Bool {
             catchUp.isComplete(
-                counted: LogIndex(counted), commit: LogIndex(commit), now: .zero + .milliseconds(milliseconds))
+                commitMatch: LogIndex(commitMatch), commit: LogIndex(commit), now: .zero + .milliseconds(milliseconds))
         }
         #expect(!isComplete(999, 5_000, at: 4_000))
         // The first round took too long, the second one too, the third is quick.
@@ -251,18 +252,18 @@ import Topology
     // MARK: Replica metadata
 
     private static func descriptor(_ stores: UInt64...) -> GroupDescriptor {
-        let members = stores.enumerated().map { index, store in
-            GroupDescriptor.Member(node: NodeID(UInt16(index) + 1), store: StoreID(high: 0, low: store))
+        let members = stores.enumerated().map { index, directoryID in
+            GroupDescriptor.Member(node: NodeID(UInt16(index) + 1), directoryID: StoreID(high: 0, low: directoryID))
         }
         return GroupDescriptor(members: members, preferredLeader: NodeID(1))
     }
 
     private func metadata() -> ReplicaMetadata {
         var metadata = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(7)))
-        for (index, term, store) in [(5, 1, 50), (10, 3, 51), (20, 3, 52)] as [(UInt64, UInt64, UInt64)] {
+        for (index, term, directoryID) in [(5, 1, 50), (10, 3, 51), (20, 3, 52)] as [(UInt64, UInt64, UInt64)] {
             metadata.configurations.append(
                 ReplicaMetadata.Configuration(
-                    index: LogIndex(index), term: Term(term), descriptor: MemberTests.descriptor(store)))
+                    index: LogIndex(index), term: Term(term), descriptor: MemberTests.descriptor(directoryID)))
         }
         return metadata
     }
@@ -277,9 +278,10 @@ import Topology
         for count in 0..<bytes.count {
             #expect(throws: DecodingFailure.self) { try ReplicaMetadata(decoding: bytes[0..<count]) }
         }
-        let plain = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(3)))
-        #expect(plain.encoded().toArray() == [3, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0])
-        #expect(try ReplicaMetadata(decoding: plain.encoded()) == plain)
+        let plainMetadata = ReplicaMetadata(
+            UnverifiedLogRange(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(3)))
+        #expect(plainMetadata.encoded().toArray() == [3, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0])
+        #expect(try ReplicaMetadata(decoding: plainMetadata.encoded()) == plainMetadata)
         // Earlier format versions do not distinguish a transfer from a loss.
         let old = ReplicaMetadata(
             UnverifiedLogRange(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(0x0102)))
@@ -300,17 +302,17 @@ import Topology
         #expect(indices(metadata, base: 7, terms: [10: 3]) == all.dropLast())
         #expect(indices(metadata, base: 7, terms: [10: 3, 20: 4]) == all.dropLast())
         // The snapshot that covered this configuration is gone. With an older snapshot, the log must have the entry.
-        var covered = metadata
-        covered.configurations[1].term = .zero
-        #expect(indices(covered, base: 7, terms: [10: 3, 20: 3]) == all)
-        #expect(indices(covered, base: 7, terms: [:]) == [LogIndex(5)])
-        var installing = metadata
-        installing.installation = ReplicaMetadata.Installation(
+        var coveredMetadata = metadata
+        coveredMetadata.configurations[1].term = .zero
+        #expect(indices(coveredMetadata, base: 7, terms: [10: 3, 20: 3]) == all)
+        #expect(indices(coveredMetadata, base: 7, terms: [:]) == [LogIndex(5)])
+        var installingMetadata = metadata
+        installingMetadata.installation = ReplicaMetadata.Installation(
             snapshot: LogIndex(15), index: LogIndex(12), descriptor: MemberTests.descriptor(60))
         // Check before and after the installed snapshot becomes current.
-        #expect(indices(installing, base: 7, terms: [10: 3, 20: 3]) == all)
-        #expect(indices(installing, base: 15, terms: [20: 3]) == [LogIndex(12), LogIndex(20)])
-        installing.installation?.index = .zero
-        #expect(indices(installing, base: 15, terms: [:]) == [])
+        #expect(indices(installingMetadata, base: 7, terms: [10: 3, 20: 3]) == all)
+        #expect(indices(installingMetadata, base: 15, terms: [20: 3]) == [LogIndex(12), LogIndex(20)])
+        installingMetadata.installation?.index = .zero
+        #expect(indices(installingMetadata, base: 15, terms: [:]) == [])
     }
 }

@@ -5,12 +5,12 @@ import Testing
 @Suite struct MembershipPlannerTests {
     private typealias Member = GroupDescriptor.Member
 
-    private func voter(_ node: UInt16, store: UInt64 = 0, since: UInt64 = 0) -> Member {
-        Member(node: NodeID(node), store: StoreID(high: store, low: UInt64(node)), since: since)
+    private func voter(_ node: UInt16, directoryID: UInt64 = 0, since: UInt64 = 0) -> Member {
+        Member(node: NodeID(node), directoryID: StoreID(high: directoryID, low: UInt64(node)), since: since)
     }
 
-    private func learner(_ node: UInt16, store: UInt64 = 0, since: UInt64 = 0) -> Member {
-        var member = voter(node, store: store, since: since)
+    private func learner(_ node: UInt16, directoryID: UInt64 = 0, since: UInt64 = 0) -> Member {
+        var member = voter(node, directoryID: directoryID, since: since)
         member.role = .learner
         return member
     }
@@ -18,14 +18,15 @@ import Testing
     /// Returns the configurations that node 1 proposes until it has no further step.
     private func steps(
         from members: [Member], to target: [Member], revision: UInt64 = 0, replaced: Member? = nil,
-        canSpare: Bool = true, staysVoter: Bool = false, hasCaughtUp: Bool = true
+        hasQuorumWithout: Bool = true, staysVoter: Bool = false, hasCaughtUp: Bool = true
     ) -> [GroupDescriptor] {
         let target = GroupDescriptor(members: target, preferredLeader: NodeID(1), revision: revision)
         var steps = [GroupDescriptor(members: members, preferredLeader: NodeID(1))]
         while steps.count < 10 {
             let planner = MembershipPlanner(
                 leader: NodeID(1), current: steps[steps.count - 1], target: target, isReplaced: { $0 == replaced },
-                canSpare: { _ in canSpare }, staysVoter: { _ in staysVoter }, hasCaughtUp: { _ in hasCaughtUp })
+                hasQuorumWithout: { _ in hasQuorumWithout }, staysVoter: { _ in staysVoter },
+                hasCaughtUp: { _ in hasCaughtUp })
             guard let next = planner.next() else { break }
             steps.append(next)
         }
@@ -48,16 +49,17 @@ import Testing
         let expected: [[Member]] = [current + [learner(8)], six + [learner(8)], target]
         #expect(steps(from: current, to: target).map(\.members) == expected)
         #expect(steps(from: current, to: target, hasCaughtUp: false).count == 1)
-        #expect(steps(from: current, to: target, canSpare: false).count == 1)
+        #expect(steps(from: current, to: target, hasQuorumWithout: false).count == 1)
     }
 
     @Test(arguments: [3, 7] as [UInt16])
     func onlyTheLeaderOfAFullGroupHandsOverBeforeThePromotion(size: UInt16) {
-        let staying: [Member] = (2...size).map { voter($0) }
-        let current = GroupDescriptor(members: staying + [voter(1), learner(8)], preferredLeader: NodeID(2))
-        let target = GroupDescriptor(members: staying + [voter(8)], preferredLeader: NodeID(2))
+        let remainingMembers: [Member] = (2...size).map { voter($0) }
+        let current = GroupDescriptor(members: remainingMembers + [voter(1), learner(8)], preferredLeader: NodeID(2))
+        let target = GroupDescriptor(members: remainingMembers + [voter(8)], preferredLeader: NodeID(2))
         let planner = MembershipPlanner(
-            leader: NodeID(1), current: current, target: target, isReplaced: { _ in false }, canSpare: { _ in true },
+            leader: NodeID(1), current: current, target: target, isReplaced: { _ in false },
+            hasQuorumWithout: { _ in true },
             staysVoter: { _ in false }, hasCaughtUp: { _ in true })
         #expect(planner.mustRemoveLeader == (size == 7))
     }
@@ -68,11 +70,12 @@ import Testing
     }
 
     @Test func voterNeededForQuorumIsNotRemoved() {
-        #expect(steps(from: [voter(1), voter(2), voter(3)], to: [voter(1), voter(2)], canSpare: false).isEmpty)
+        #expect(
+            steps(from: [voter(1), voter(2), voter(3)], to: [voter(1), voter(2)], hasQuorumWithout: false).isEmpty)
     }
 
     @Test func anUnwantedLearnerLeavesAtOnce() {
-        let steps = steps(from: [voter(1), learner(2)], to: [voter(1)], canSpare: false)
+        let steps = steps(from: [voter(1), learner(2)], to: [voter(1)], hasQuorumWithout: false)
         #expect(steps.map(\.members) == [[voter(1)]])
     }
 
@@ -82,17 +85,17 @@ import Testing
 
     @Test func aReplacedDirectoryLeavesBeforeItsSuccessorJoins() {
         let current = [voter(1), voter(2), voter(3)]
-        let target = [voter(1), voter(2), voter(3, store: 9)]
+        let target = [voter(1), voter(2), voter(3, directoryID: 9)]
         #expect(
             steps(from: current, to: target, replaced: voter(3)).map(\.members) == [
-                [voter(1), voter(2)], [voter(1), voter(2), learner(3, store: 9)], target,
+                [voter(1), voter(2)], [voter(1), voter(2), learner(3, directoryID: 9)], target,
             ])
         #expect(steps(from: current, to: target, replaced: voter(3), staysVoter: true).isEmpty)
     }
 
     /// The local metadata may be older than the group's configuration.
     @Test func aDirectoryThatIsNotKnownAsReplacedStays() {
-        #expect(steps(from: [voter(1), voter(2, store: 9)], to: [voter(1), voter(2)]).isEmpty)
+        #expect(steps(from: [voter(1), voter(2, directoryID: 9)], to: [voter(1), voter(2)]).isEmpty)
     }
 
     @Test func aNewRevisionIsRecordedWithoutAnyOtherChange() {

@@ -19,7 +19,7 @@ import Topology
             propose(
                 .registerNode(
                     NodeRecord(
-                        id: node, name: "", store: ToyNodes.store(node), peerAddress: "", clientAddress: "",
+                        id: node, name: "", directoryID: ToyNodes.directoryID(node), peerAddress: "", clientAddress: "",
                         managementAddress: "")), nodes)
         }
         propose(.putVirtualHost(VirtualHostRecord(name: "/")), nodes)
@@ -116,17 +116,17 @@ import Topology
 
     @Test func nodeCanBeForgottenOnlyWithoutReplicas() throws {
         let (nodes, queue) = try cluster()
-        propose(.forgetNode(NodeID(1), ToyNodes.store(NodeID(1))), nodes)
+        propose(.forgetNode(NodeID(1), ToyNodes.directoryID(NodeID(1))), nodes)
         #expect(nodes.applied[NodeID(2)]?.last?.outcome == .invalid("node 1 still has replicas of 1 queues"))
         move(queue, to: MoveTests.move, leader: NodeID(2), nodes)
-        propose(.forgetNode(NodeID(1), ToyNodes.store(NodeID(1))), nodes)
+        propose(.forgetNode(NodeID(1), ToyNodes.directoryID(NodeID(1))), nodes)
         nodes.advance(milliseconds: 500)
         for node in UInt16(2)...4 {
             #expect(nodes[node].clusterMembers == MoveTests.move && nodes[node].peerNodes.count == 2)
             let members = nodes[node].inspector.configurations(of: .topology).last?.descriptor.members.map(\.node)
             #expect(members == MoveTests.move)
         }
-        #expect(nodes[2].topology.isRetired(ToyNodes.store(NodeID(1)), of: NodeID(1)))
+        #expect(nodes[2].topology.isRetired(ToyNodes.directoryID(NodeID(1)), of: NodeID(1)))
         expect(queue, on: MoveTests.move, nodes)
     }
 
@@ -135,10 +135,10 @@ import Topology
         move(queue, to: MoveTests.move, leader: NodeID(2), nodes)
         let admission = PeerAdmission(nodes[3])
         #expect(admission.takeKeptPeers() == [NodeID(1), NodeID(2), NodeID(4)])
-        propose(.forgetNode(NodeID(1), ToyNodes.store(NodeID(1))), nodes)
+        propose(.forgetNode(NodeID(1), ToyNodes.directoryID(NodeID(1))), nodes)
         nodes.advance(milliseconds: 500)
         let record = NodeRecord(
-            id: NodeID(1), name: "", store: StoreID(high: 8, low: 1), peerAddress: "", clientAddress: "",
+            id: NodeID(1), name: "", directoryID: StoreID(high: 8, low: 1), peerAddress: "", clientAddress: "",
             managementAddress: "")
         propose(.admitNode(record), nodes)
         nodes.advance(milliseconds: 50)

@@ -42,7 +42,8 @@ import Topology
     private func announce(_ node: NodeID, _ nodes: ToyNodes) {
         let shard = nodes[node.rawValue]
         let record = NodeRecord(
-            id: node, name: "", store: shard.store, peerAddress: "", clientAddress: "", managementAddress: "")
+            id: node, name: "", directoryID: shard.directoryID, peerAddress: "", clientAddress: "",
+            managementAddress: "")
         _ = shard.propose(.registerNode(record), now: nodes.now)
         _ = shard.propose(.nodeIncarnation(node, shard.incarnation), now: nodes.now)
         nodes.runUntilIdle()
@@ -68,17 +69,17 @@ import Topology
         nodes.stalled.insert(ServiceTests.lost)
         nodes.heal(ServiceTests.lost)
         var isAnnounced = false
-        var passed = 0
-        while nodes[2].readiness.serviceBlockingReason != nil, passed < 5_000 {
+        var elapsed = 0
+        while nodes[2].readiness.serviceBlockingReason != nil, elapsed < 5_000 {
             if !isAnnounced && nodes[2].topologyLeader != nil {
                 isAnnounced = true
                 announce(ServiceTests.lost, nodes)
             }
-            if passed == diskDelay { nodes.release(ServiceTests.lost) }
+            if elapsed == diskDelay { nodes.release(ServiceTests.lost) }
             nodes.advance(milliseconds: 1)
-            passed += 1
+            elapsed += 1
         }
-        #expect(nodes[2].readiness.serviceBlockingReason == nil && passed >= diskDelay)
+        #expect(nodes[2].readiness.serviceBlockingReason == nil && elapsed >= diskDelay)
         #expect(groups.allSatisfy { nodes[2].replicaState(of: $0)?.isVoter == true })
     }
 
@@ -121,7 +122,7 @@ import Topology
         nodes.restart()
         nodes.advance(milliseconds: 5_000)
         #expect(ToyNodes.nodes.contains { nodes[$0.rawValue].readiness.lateReplicas > 0 })
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 50)
         #expect(ToyNodes.nodes.allSatisfy { nodes[$0.rawValue].readiness.lateReplicas == 0 })
     }

@@ -13,7 +13,7 @@ private struct PlannedGroup {
     /// - Parameter zones: one letter for each node.
     init(zones: String, voters: Int) {
         let ids = (1...zones.count).map { NodeID(UInt16($0)) }
-        nodes = ids.map { GroupDescriptor.Member(node: $0, store: ToyNodes.store($0)) }
+        nodes = ids.map { GroupDescriptor.Member(node: $0, directoryID: ToyNodes.directoryID($0)) }
         current = GroupDescriptor(members: Array(nodes.prefix(voters)), preferredLeader: NodeID(1))
         for (node, zone) in zip(ids, zones) {
             self.zones[node] = String(zone)
@@ -109,15 +109,15 @@ private struct PlannedGroup {
                 let node = group.nodes[position].node
                 guard node != group.leader else { continue }
                 group.health[node] = VoterPlanner.Health.allCases[Int(random.next(below: 4))]
-                if random.next(below: 4) == 0 { group.nodes[position].store = StoreID(high: 9, low: round) }
+                if random.next(below: 4) == 0 { group.nodes[position].directoryID = StoreID(high: 9, low: round) }
                 group.converge()
             }
             group.health = group.health.mapValues { _ in .steady }
             group.converge()
-            let voting: [String?] = group.voters.map { group.zones[NodeID($0)] }
-            let counts = Dictionary(grouping: voting) { $0 }.mapValues(\.count)
-            #expect(voting.count == VoterPlanner.voterCount(ofNodes: size), "seed \(seed)")
-            #expect(group.current.members.map(\.store) == group.nodes.map(\.store), "seed \(seed)")
+            let voterZones: [String?] = group.voters.map { group.zones[NodeID($0)] }
+            let counts = Dictionary(grouping: voterZones) { $0 }.mapValues(\.count)
+            #expect(voterZones.count == VoterPlanner.voterCount(ofNodes: size), "seed \(seed)")
+            #expect(group.current.members.map(\.directoryID) == group.nodes.map(\.directoryID), "seed \(seed)")
             for learner in group.current.members where learner.role == .learner {
                 let gap = (counts.values.max() ?? 0) - counts[group.zones[learner.node], default: 0]
                 #expect(gap <= 1, "seed \(seed)")

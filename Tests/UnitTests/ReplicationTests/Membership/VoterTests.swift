@@ -58,16 +58,19 @@ import Topology
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
         nodes.declareQueue(placement: .quorum(members: members, preferredLeader: NodeID(3)))
         nodes.advance(milliseconds: 100)
-        var process = PeerIdentity(node: NodeID(4), store: ToyNodes.store(NodeID(4)), incarnation: Incarnation(1))
+        var process = PeerIdentity(
+            node: NodeID(4), directoryID: ToyNodes.directoryID(NodeID(4)), incarnation: Incarnation(1))
         nodes[1].rollbacks.heard(process, frame: 500)
         process.incarnation = Incarnation(2)
-        let found = StartupLogPosition(incarnation: Incarnation(1), frame: 1)
+        let positionAtStartup = StartupLogPosition(incarnation: Incarnation(1), frame: 1)
         _ = nodes[1].propose(.nodeIncarnation(NodeID(1), nodes[1].incarnation), now: nodes.now)
-        #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isOlder, "the metadata is not current")
+        #expect(
+            nodes[1].rollbacks.verdict(on: process, positionAtStartup: positionAtStartup) == .isRolledBackButNeeded,
+            "the metadata is not current")
         nodes.advance(milliseconds: 20)
-        #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isReplaceable)
+        #expect(nodes[1].rollbacks.verdict(on: process, positionAtStartup: positionAtStartup) == .isReplaceable)
         nodes.cut(NodeID(5))
-        #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isOlder)
+        #expect(nodes[1].rollbacks.verdict(on: process, positionAtStartup: positionAtStartup) == .isRolledBackButNeeded)
         // Added replicas have no data yet.
         nodes.cut(NodeID(4))
         nodes.levels[NodeID(6)] = .newest
@@ -76,7 +79,7 @@ import Topology
         _ = nodes[1].propose(.setQueueMembers(queue.id, grown, preferredLeader: NodeID(3)), now: nodes.now)
         nodes.advance(milliseconds: 100)
         try #require(nodes[1].topology.queue(group: queue.group)?.members == grown)
-        #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isOlder)
+        #expect(nodes[1].rollbacks.verdict(on: process, positionAtStartup: positionAtStartup) == .isRolledBackButNeeded)
     }
 
     @Test func twoCorrectPeersOverrideWrongClockWithoutMajority() {
@@ -98,7 +101,7 @@ import Topology
         nodes.advance(milliseconds: 800)
         nodes.cut = Set(nodes.shards.map(\.node))
         let group = try #require(nodes.recovered(of: learner).first)
-        let losses = GroupLosses(group, store: ToyNodes.store(learner), lost: [NodeID(1), NodeID(4)])
+        let losses = GroupLosses(group, directoryID: ToyNodes.directoryID(learner), lost: [NodeID(1), NodeID(4)])
         let record = LogRecord.configuration(group: group.group, try #require(losses?.metadata).encoded())
         nodes.records[learner]?.append(record)
         for node in [NodeID(2), NodeID(3), learner] { nodes.restart(node) }
@@ -119,7 +122,7 @@ import Topology
         nodes.cut = Set(nodes.shards.map(\.node))
         for node in [NodeID(3), NodeID(4)] {
             let group = try #require(nodes.recovered(of: node).first)
-            let losses = GroupLosses(group, store: ToyNodes.store(node), lost: [NodeID(1), NodeID(2)])
+            let losses = GroupLosses(group, directoryID: ToyNodes.directoryID(node), lost: [NodeID(1), NodeID(2)])
             let record = LogRecord.configuration(group: group.group, try #require(losses?.metadata).encoded())
             nodes.records[node]?.append(record)
             nodes.restart(node)

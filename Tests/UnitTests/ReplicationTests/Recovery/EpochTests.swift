@@ -15,13 +15,13 @@ import Topology
 
     private func epochs(_ nodes: ToyNodes) -> [UInt16] { nodes.shards.map(\.epoch.range.number) }
 
-    private func counts(_ queue: QueueRecord, _ nodes: ToyNodes) -> [Int?] {
+    private func messageCounts(_ queue: QueueRecord, _ nodes: ToyNodes) -> [Int?] {
         ToyNodes.nodes.map { nodes.messages(in: queue, on: $0.rawValue) }
     }
 
     /// Stores ten messages on all nodes and restarts the nodes without links. The `restored` nodes run `warren recover`
     /// on a copy that predates the messages.
-    private func recovering(_ restored: [NodeID]) throws -> (ToyNodes, QueueRecord) {
+    private func recoveringCluster(_ restored: [NodeID]) throws -> (ToyNodes, QueueRecord) {
         let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue()
         let copies = nodes.records
@@ -36,7 +36,7 @@ import Topology
 
     @Test(arguments: [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]], [0, 1_000])
     func twoRecoveredCopiesKeepWitnessMessagesInAnyLinkOrder(linksWithout: [Int], pause: Int) throws {
-        let (nodes, queue) = try recovering([one, two])
+        let (nodes, queue) = try recoveringCluster([one, two])
         for third in linksWithout {
             let pair = ToyNodes.nodes.filter { $0.rawValue != third }
             nodes.link(pair[0], pair[1])
@@ -44,11 +44,11 @@ import Topology
         }
         nodes.announceStarts()
         nodes.advance(milliseconds: 500)
-        #expect(!nodes.hasDiverged && epochs(nodes) == [1, 1, 1] && counts(queue, nodes) == [10, 10, 10])
+        #expect(!nodes.hasDiverged && epochs(nodes) == [1, 1, 1] && messageCounts(queue, nodes) == [10, 10, 10])
     }
 
     @Test func recoveredCopiesWithoutIntactVoterWaitForAllNodes() throws {
-        let (nodes, queue) = try recovering([one, two])
+        let (nodes, queue) = try recoveringCluster([one, two])
         nodes.link(one, two)
         nodes.advance(milliseconds: 5_000)
         #expect(epochs(nodes) == [0, 0, 0] && nodes.servingLeader(of: queue) == nil)
@@ -56,7 +56,7 @@ import Topology
     }
 
     @Test(arguments: [1, 3] as [UInt16]) func recoveredCopyDoesNotMakeRunningNodesDiverge(first: UInt16) throws {
-        let (nodes, queue) = try recovering([two])
+        let (nodes, queue) = try recoveringCluster([two])
         nodes.link(one, three)
         nodes.advance(milliseconds: 1_500)
         nodes.link(two, NodeID(first))
@@ -64,12 +64,12 @@ import Topology
         nodes.advance(milliseconds: 4_000)
         nodes.link(two, NodeID(4 - first))
         nodes.advance(milliseconds: 1_500)
-        #expect(!nodes.hasDiverged && epochs(nodes) == [1, 1, 1] && counts(queue, nodes) == [10, 10, 10])
+        #expect(!nodes.hasDiverged && epochs(nodes) == [1, 1, 1] && messageCounts(queue, nodes) == [10, 10, 10])
     }
 
     /// The witness's disk stalls, so that only node 3, which lacks the messages, can complete a campaign.
     @Test(arguments: [false, true]) func recoveredCopyElectsNoNodeThatLagsRunningWitness(isDirect: Bool) throws {
-        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
+        let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: 0)
         nodes.recover(two)
         nodes.stalled = [one]
         nodes.link(one, isDirect ? two : three)
@@ -79,11 +79,11 @@ import Topology
         nodes.release(one)
         nodes.link(one, isDirect ? three : two)
         nodes.advance(milliseconds: 2_000)
-        #expect(counts(queue, nodes) == [20, 20, 20])
+        #expect(messageCounts(queue, nodes) == [20, 20, 20])
     }
 
     @Test func intactVoterContinuesInNewEpochWithoutAbsentWitness() throws {
-        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 1)
+        let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: 1)
         nodes.recover(two)
         nodes.link(two, three)
         nodes.advance(milliseconds: 4_000)
@@ -94,18 +94,18 @@ import Topology
     }
 
     @Test func absentNodeThatSawNoLostWritesKeepsItsData() throws {
-        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
+        let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: 0)
         nodes.recover(two)
         nodes.link(one, two)
         nodes.advance(milliseconds: 5_000)
         try #require(epochs(nodes) == [1, 1, 0])
         nodes.heal(three)
         nodes.advance(milliseconds: 2_000)
-        #expect(!nodes.hasDiverged && epochs(nodes) == [1, 1, 1] && counts(queue, nodes) == [20, 20, 20])
+        #expect(!nodes.hasDiverged && epochs(nodes) == [1, 1, 1] && messageCounts(queue, nodes) == [20, 20, 20])
     }
 
     @Test func unverifiedCopyDoesNotCountAsIntactVoter() throws {
-        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
+        let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: 0)
         nodes.recover(two)
         nodes[3].copyVerifier.begin()
         nodes.link(two, three)
@@ -113,11 +113,11 @@ import Topology
         #expect(epochs(nodes) == [0, 0, 0])
         nodes.heal(one)
         nodes.advance(milliseconds: 2_000)
-        #expect(counts(queue, nodes) == [20, 20, 20])
+        #expect(messageCounts(queue, nodes) == [20, 20, 20])
     }
 
     @Test func aSecondRecoveryKeepsTheLongestLogOfTheFirst() throws {
-        let (nodes, queue) = try recovering([one, two])
+        let (nodes, queue) = try recoveringCluster([one, two])
         nodes.recover(three)
         for node in ToyNodes.nodes { nodes.heal(node) }
         for _ in 0..<100 where epochs(nodes) != [1, 1, 1] { nodes.advance(milliseconds: 1) }
@@ -127,7 +127,7 @@ import Topology
         nodes.heal(three)
         nodes.announceStarts()
         nodes.advance(milliseconds: 2_000)
-        #expect(epochs(nodes) == [2, 2, 2] && counts(queue, nodes) == [10, 10, 10])
+        #expect(epochs(nodes) == [2, 2, 2] && messageCounts(queue, nodes) == [10, 10, 10])
     }
 
     @Test func recoveredCopyDoesNotRecreateExistingQueue() throws {
@@ -143,11 +143,11 @@ import Topology
         nodes.link(two, three)
         nodes.heal(one)
         nodes.advance(milliseconds: 3_000)
-        #expect(counts(queue, nodes) == [5, 5, 5])
+        #expect(messageCounts(queue, nodes) == [5, 5, 5])
     }
 
     @Test func newQueuesGetIDsThatNoEarlierEpochHad() throws {
-        let (nodes, _) = try recovering(ToyNodes.nodes)
+        let (nodes, _) = try recoveringCluster(ToyNodes.nodes)
         for node in ToyNodes.nodes { nodes.heal(node) }
         nodes.announceStarts()
         let queue = try #require(nodes.declareQueue("new"))
@@ -156,7 +156,7 @@ import Topology
     }
 
     @Test func aNodeThatCrashesBeforeItStoresTheEpochEntersItLater() throws {
-        let (nodes, queue) = try recovering([one, two])
+        let (nodes, queue) = try recoveringCluster([one, two])
         let before = nodes.records[two]
         for node in ToyNodes.nodes { nodes.heal(node) }
         nodes.stalled = [two]
@@ -171,7 +171,7 @@ import Topology
     }
 
     @Test func twoRecoveriesFromOneCopyNeverMerge() throws {
-        let (nodes, _) = try recovering([])
+        let (nodes, _) = try recoveringCluster([])
         let copies = nodes.records
         for node in ToyNodes.nodes { nodes.recover(node) }
         for node in ToyNodes.nodes { nodes.heal(node) }
@@ -191,12 +191,12 @@ import Topology
     }
 
     @Test func aReleaseWithoutEpochsIsRefusedAfterARecovery() throws {
-        let (nodes, _) = try recovering([one])
+        let (nodes, _) = try recoveringCluster([one])
         for node in ToyNodes.nodes { nodes.heal(node) }
         nodes.advance(milliseconds: 100)
         let peer = try #require(nodes.identities[two])
         let refusal = PeerAdmission(nodes[1]).refusal(
-            of: peer, found: nil, level: ClusterFeature.zones.level, heard: [], isRolledBack: false)
+            of: peer, positionAtStartup: nil, level: ClusterFeature.zones.level, heard: [], isRolledBack: false)
         #expect(refusal?.code == .retired)
     }
 }

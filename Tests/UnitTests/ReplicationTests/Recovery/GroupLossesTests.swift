@@ -10,7 +10,7 @@ import Topology
     private static let queue = GroupID(1_000)
 
     private static func members(_ count: Int) -> [GroupDescriptor.Member] {
-        (1...count).map { .init(node: NodeID(UInt16($0)), store: ToyNodes.store(NodeID(UInt16($0)))) }
+        (1...count).map { .init(node: NodeID(UInt16($0)), directoryID: ToyNodes.directoryID(NodeID(UInt16($0)))) }
     }
 
     private static func group(_ group: GroupID, of count: Int) -> RecoveredGroup {
@@ -21,7 +21,7 @@ import Topology
     }
 
     private static func losses(_ group: RecoveredGroup, on node: UInt16, _ lost: Set<NodeID>) -> GroupLosses? {
-        GroupLosses(group, store: ToyNodes.store(NodeID(node)), lost: lost)
+        GroupLosses(group, directoryID: ToyNodes.directoryID(NodeID(node)), lost: lost)
     }
 
     /// Returns the groups in a node's data directory after the `lost` nodes have been declared lost.
@@ -55,7 +55,7 @@ import Topology
     @Test func groupWithSurvivingMajorityIsUnchanged() throws {
         let group = GroupLossesTests.group(.topology, of: 5)
         let losses = try #require(GroupLossesTests.losses(group, on: 1, GroupLossesTests.nodes(4...5)))
-        #expect(losses.quorumState == .goesOn && losses.metadata == nil)
+        #expect(losses.quorumState == .keepsQuorum && losses.metadata == nil)
         #expect(losses.members.count == 5 && losses.survivors.count == 3)
         // The result is nil on a lost node itself, and for lost nodes that are not members.
         #expect(GroupLossesTests.losses(group, on: 4, GroupLossesTests.nodes(4...5)) == nil)
@@ -76,7 +76,7 @@ import Topology
     /// The record is stored on disk, so these bytes must never change.
     @Test func lossRecordFormatIsFrozen() throws {
         var metadata = ReplicaMetadata(.none)
-        metadata.losses = [.init(node: NodeID(3), store: StoreID(high: 1, low: 2), role: .learner)]
+        metadata.losses = [.init(node: NodeID(3), directoryID: StoreID(high: 1, low: 2), role: .learner)]
         let bytes = metadata.encoded()
         let tail: [UInt8] = [1, 3, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2]
         #expect(bytes.toArray() == [4] + [UInt8](repeating: 0, count: 18) + tail)
@@ -127,9 +127,11 @@ import Topology
         let nodes = start(try GroupLossesTests.withLosses(1, of: 3, lost))
         #expect(ids.allSatisfy { nodes[1].replicaState(of: $0)?.isServing == true })
         for node in lost {
-            let store = ToyNodes.store(node)
-            #expect(nodes[1].topology.store(of: node) == store.awaited && nodes[1].topology.isRetired(store, of: node))
-            #expect(nodes.events[NodeID(1)]?.contains(.storeReplaced(node: node, by: store.awaited)) == true)
+            let directoryID = ToyNodes.directoryID(node)
+            #expect(
+                nodes[1].topology.directoryID(of: node) == directoryID.awaited
+                    && nodes[1].topology.isRetired(directoryID, of: node))
+            #expect(nodes.events[NodeID(1)]?.contains(.storeReplaced(node: node, by: directoryID.awaited)) == true)
         }
         func members(_ node: UInt16) -> [GroupDescriptor.Member]? {
             nodes[node].inspector.configurations(of: .topology).last?.descriptor.members
@@ -140,7 +142,7 @@ import Topology
         let term = nodes.topology(of: 1)?.term
         nodes.heal(NodeID(2))
         nodes.advance(milliseconds: 500)
-        let foreign = ShardEvent.foreignStore(node: NodeID(2), store: ToyNodes.store(NodeID(2)))
+        let foreign = ShardEvent.foreignStore(node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)))
         #expect(nodes.events[NodeID(1)]?.contains(foreign) == true)
         #expect(nodes.topology(of: 1)?.term == term && nodes.topology(of: 1)?.isServing == true)
 
@@ -149,8 +151,8 @@ import Topology
         for node in lost.sorted() { nodes.heal(node) }
         nodes.advance(milliseconds: 2_000)
         let expected = [
-            ToyNodes.members[0], .init(node: NodeID(2), store: StoreID(high: 8, low: 2)),
-            .init(node: NodeID(3), store: StoreID(high: 8, low: 3)),
+            ToyNodes.members[0], .init(node: NodeID(2), directoryID: StoreID(high: 8, low: 2)),
+            .init(node: NodeID(3), directoryID: StoreID(high: 8, low: 3)),
         ]
         #expect([1, 2, 3].allSatisfy { members($0) == expected })
         nodes.cut(NodeID(1))

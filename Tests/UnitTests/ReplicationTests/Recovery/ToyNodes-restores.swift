@@ -9,7 +9,7 @@ extension ToyNodes {
     /// before these messages.
     ///
     /// - Parameter elections: how many elections nodes 1 and 2 hold after the copy is taken.
-    static func restoredWithoutWitness(elections: Int) throws -> (ToyNodes, QueueRecord) {
+    static func restoredWhileThirdNodeWasDown(elections: Int) throws -> (ToyNodes, QueueRecord) {
         let (one, two, three) = (NodeID(1), NodeID(2), NodeID(3))
         let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue()
@@ -31,11 +31,11 @@ extension ToyNodes {
     }
 
     /// Runs `warren recover` on a node that is cut off, and starts it.
-    func recover(_ node: NodeID, by order: RecoveryOrder = .olderCopy) {
-        let store = RecoveredStore(
-            storeID: ToyNodes.store(node), incarnation: Incarnation(1), isFresh: false, mayVote: true,
+    func recover(_ node: NodeID, by order: ForcedRecovery = .olderCopy) {
+        let recoveredDirectory = RecoveredDirectory(
+            directoryID: ToyNodes.directoryID(node), incarnation: Incarnation(1), isFresh: false, mayVote: true,
             groups: recovered(of: node), removedGroups: [])
-        records[node]? += order.records(for: store)
+        records[node]? += order.records(for: recoveredDirectory)
         restart(node)
     }
 

@@ -12,9 +12,9 @@ import Testing
     @Test func fetchedEntryIsAcceptedOnceAndOnlyWithMatchingTerm() {
         var damaged = DamagedEntries()
         damaged.insert(LogIndex(3), Term(2))
-        let fetched = [entry(4, term: 2), entry(3, term: 1), entry(3, term: 2), entry(3, term: 2)]
-        let taken = fetched.map { damaged.accept($0) }
-        #expect(taken == [false, false, true, false])
+        let fetchedEntries = [entry(4, term: 2), entry(3, term: 1), entry(3, term: 2), entry(3, term: 2)]
+        let acceptResults = fetchedEntries.map { damaged.accept($0) }
+        #expect(acceptResults == [false, false, true, false])
     }
 
     @Test func anEntryStaysDamagedUntilItsReplacementIsDurable() {

@@ -35,7 +35,7 @@ import Topology
         nodes.damaged[NodeID(3)] = (queue.group, index)
         for segment: UInt32 in [1, 2] {
             var report = ScrubReport(segment: segment, bytes: 1)
-            report.problems = [StoreProblem("the footer is damaged", segment: segment)]
+            report.problems = [DirectoryProblem("the footer is damaged", segment: segment)]
             nodes[3].repair.scrubbed(report, now: nodes.now)
         }
         nodes.advance(milliseconds: 300)

@@ -91,7 +91,7 @@ import Topology
     /// A rolled-back directory has lost more than its replica metadata says, and may have held any group before.
     @Test func rolledBackNodeCannotVoteAfterCommitOrInNewGroup() throws {
         let nodes = nodes()
-        nodes[3].trustKeeper.report(.refusedByPeer)
+        nodes[3].trustEnforcer.report(.refusedByPeer)
         propose(16, nodes)
         let name = try declareQueue(ledBy: NodeID(1), nodes)
         nodes.advance(milliseconds: 1_000)
@@ -107,7 +107,7 @@ import Topology
         nodes.found()
         for _ in 0..<1_000 where nodes.topology(of: 2)?.vote == nil { nodes.advance(milliseconds: 1) }
         try #require(nodes.topology(of: 2)?.vote == NodeID(1) && nodes.topology(of: 1)?.role == .candidate)
-        nodes[1].trustKeeper.report(.refusedByPeer)
+        nodes[1].trustEnforcer.report(.refusedByPeer)
         nodes.release(NodeID(2))
         #expect(nodes.topology(of: 1)?.role != .leader && nodes.topology(of: 1)?.commit == .zero)
     }
@@ -118,7 +118,7 @@ import Topology
         while try #require(nodes.topology(of: 1)?.commit) < LostLogTests.lost { propose(1, nodes) }
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.topology(of: 3)?.mayVote == true)
-        #expect(nodes[1].inspector.counted(of: NodeID(3), in: .topology) == nodes.topology(of: 1)?.commit)
+        #expect(nodes[1].inspector.commitMatch(of: NodeID(3), in: .topology) == nodes.topology(of: 1)?.commit)
     }
 
     /// A committed entry of a later term also verifies the log, and the replica forces one in an idle group.
@@ -146,7 +146,7 @@ import Topology
 
     /// The snapshot that verifies the log also creates a queue that this node should lead, which starts a campaign.
     @Test func snapshotThatCreatesQueueToLeadStillRestoresVote() throws {
-        let configuration = ToyNodes.snapshotsOften
+        let configuration = ToyNodes.frequentSnapshots
         let nodes = nodes(configuration)
         nodes.cut(NodeID(3))
         propose(1, nodes)
@@ -189,7 +189,7 @@ import Topology
     @Test(arguments: [UnverifiedLogRange.none, UnverifiedLogRange(transferredThrough: LogIndex(9))])
     func strayEntriesDisableVotingUnlessLeftByTransfer(unverified: UnverifiedLogRange) {
         var found = group(metadata: ReplicaMetadata(unverified).encoded(), mayVote: true)
-        found.strayThrough = LogIndex(6)
+        found.orphanedEntriesThrough = LogIndex(6)
         #expect(ToyNodes(groups: [NodeID(3): [found]]).topology(of: 3)?.mayVote == (unverified != .none))
     }
 
@@ -220,7 +220,7 @@ import Topology
 
     /// A crash can follow the snapshot that verifies the log before that is recorded, and no commit may come later.
     @Test func unverifiedRangeCoveredBySnapshotIsCleared() throws {
-        let configuration = ToyNodes.snapshotsOften
+        let configuration = ToyNodes.frequentSnapshots
         let nodes = ToyNodes(configuration)
         nodes.found()
         forceSnapshot(nodes)
@@ -228,11 +228,13 @@ import Topology
         func restart(_ unverified: UnverifiedLogRange) throws -> (state: ReplicaState, ranges: [UnverifiedLogRange]) {
             var group = group(metadata: ReplicaMetadata(unverified).encoded(), mayVote: true)
             group.snapshot = snapshot
-            let store = RecoveredStore(
-                storeID: ToyNodes.store(NodeID(3)), incarnation: Incarnation(2), isFresh: false, mayVote: true,
+            let recoveredDirectory = RecoveredDirectory(
+                directoryID: ToyNodes.directoryID(NodeID(3)), incarnation: Incarnation(2), isFresh: false,
+                mayVote: true,
                 groups: [group], removedGroups: [])
             let shard = Shard(
-                node: NodeID(3), peers: [NodeID(1), NodeID(2)], recovered: store, configuration: configuration,
+                node: NodeID(3), peers: [NodeID(1), NodeID(2)], recovered: recoveredDirectory,
+                configuration: configuration,
                 services: [QueueService.self],
                 seed: 1, now: nodes.now)
             let records = shard.flush(now: nodes.now, wall: .zero).records
@@ -255,7 +257,7 @@ import Topology
     /// The creation records of the metadata group and its queues are damaged. The metadata snapshot restores the
     /// queues.
     @Test func queuesAreRestoredAfterMetadataLosesCreationRecord() throws {
-        let configuration = ToyNodes.snapshotsOften
+        let configuration = ToyNodes.frequentSnapshots
         let nodes = ToyNodes(configuration)
         nodes.found()
         nodes.advance(milliseconds: 200)
@@ -266,15 +268,15 @@ import Topology
         var topology = group(metadata: nil, mayVote: false)
         topology.created = nil
         topology.snapshot = nodes.topologySnapshot(of: NodeID(3))
-        let store = RecoveredStore(
-            storeID: ToyNodes.store(NodeID(3)), incarnation: Incarnation(2), isFresh: false, mayVote: true,
+        let recoveredDirectory = RecoveredDirectory(
+            directoryID: ToyNodes.directoryID(NodeID(3)), incarnation: Incarnation(2), isFresh: false, mayVote: true,
             groups: [topology], removedGroups: [])
         let shard = Shard(
-            node: NodeID(3), peers: [NodeID(1), NodeID(2)], recovered: store, configuration: configuration,
+            node: NodeID(3), peers: [NodeID(1), NodeID(2)], recovered: recoveredDirectory, configuration: configuration,
             services: [QueueService.self], seed: 1,
             now: nodes.now)
         #expect(shard.replicaGroups.isEmpty)
-        shard.found(members: ToyNodes.members, now: nodes.now)
+        shard.createMetadataGroup(members: ToyNodes.members, now: nodes.now)
         #expect(shard.replicaGroups == [.topology, queue])
     }
 
@@ -296,8 +298,8 @@ import Topology
 
     /// The disk holds a replica of a queue whose creation and deletion the node's metadata both missed.
     @Test func snapshotRemovesReplicaOfQueueThatNodeNeverSawCreated() throws {
-        let configuration = ToyNodes.snapshotsOften
-        func declared(_ groups: [NodeID: [RecoveredGroup]]) throws -> (ToyNodes, GroupID) {
+        let configuration = ToyNodes.frequentSnapshots
+        func clusterWithQueue(_ groups: [NodeID: [RecoveredGroup]]) throws -> (ToyNodes, GroupID) {
             let nodes = ToyNodes(configuration, groups: groups)
             nodes.found()
             nodes.advance(milliseconds: 200)
@@ -309,13 +311,13 @@ import Topology
             forceSnapshot(nodes)
             return (nodes, queue)
         }
-        let (_, queue) = try declared([:])
+        let (_, queue) = try clusterWithQueue([:])
         let found = [GroupID.topology, queue].map { id in
             var group = group(metadata: nil, mayVote: true)
             group.group = id
             return group
         }
-        let (nodes, same) = try declared([NodeID(3): found])
+        let (nodes, same) = try clusterWithQueue([NodeID(3): found])
         try #require(same == queue && nodes[3].replicaGroups == [.topology, queue])
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 1_000)
@@ -395,8 +397,8 @@ import Topology
     /// If the transfer's entries have plausible terms, the log looks intact and has the snapshot's last entry. The
     /// earlier entries may still be from a divergent log.
     @Test func snapshotOverUnverifiedLogIsMarkedAsReplacingLog() throws {
-        func installed(over found: RecoveredGroup) throws -> SnapshotMark {
-            let nodes = ToyNodes(ToyNodes.snapshotsOften, groups: [NodeID(3): [found]])
+        func installedSnapshotMark(over found: RecoveredGroup) throws -> SnapshotCommit {
+            let nodes = ToyNodes(ToyNodes.frequentSnapshots, groups: [NodeID(3): [found]])
             nodes.cut(NodeID(3))
             nodes.found()
             nodes.advance(milliseconds: 200)
@@ -404,13 +406,13 @@ import Topology
             forceSnapshot(nodes)
             nodes.heal(NodeID(3))
             nodes.advance(milliseconds: 1_000)
-            let marks = (nodes.records[NodeID(3)] ?? []).compactMap { record -> SnapshotMark? in
+            let marks = (nodes.records[NodeID(3)] ?? []).compactMap { record -> SnapshotCommit? in
                 guard case .snapshotCurrent(let mark) = record, mark.group == .topology else { return nil }
                 return mark
             }
             return try #require(marks.first)
         }
-        let first = try installed(over: group(metadata: nil, mayVote: true))
+        let first = try installedSnapshotMark(over: group(metadata: nil, mayVote: true))
         #expect(first.replacesLog)
         var found = group(
             metadata: ReplicaMetadata(UnverifiedLogRange(transferredThrough: first.index)).encoded(), mayVote: true)
@@ -420,14 +422,14 @@ import Topology
                 group: .topology, index: LogIndex(index), term: first.term, segment: 1, offset: 0, length: 100,
                 checksum: 0)
         }
-        let second = try installed(over: found)
+        let second = try installedSnapshotMark(over: found)
         #expect(second.index == first.index && second.term == first.term && second.replacesLog)
     }
 
     /// The entries that a leader's snapshot replaced may stay on disk longer than the snapshot's mark. They must not be
     /// recovered if a later snapshot is damaged.
     @Test func laterSnapshotsInheritReplacesLogFlag() {
-        let nodes = ToyNodes(ToyNodes.snapshotsOften)
+        let nodes = ToyNodes(ToyNodes.frequentSnapshots)
         func marks(_ node: UInt16) -> [Bool] {
             (nodes.records[NodeID(node)] ?? []).compactMap { record in
                 if case .snapshotCurrent(let mark) = record { mark.replacesLog } else { nil }
@@ -441,7 +443,7 @@ import Topology
         forceSnapshot(nodes)
         let before = marks(3).count
         nodes.restart()
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 1_000)
         forceSnapshot(nodes)
         #expect(before > 1 && marks(3).count > before && !marks(3).contains(false))

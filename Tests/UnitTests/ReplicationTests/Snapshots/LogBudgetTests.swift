@@ -61,7 +61,7 @@ import Topology
         nodes.advance(milliseconds: 1_000)
         nodes[2].logBudget.setDiskAlarm(true, now: nodes.now)
         // After a restart, the entries are replayed only now, long after the last commit.
-        nodes.readAll()
+        nodes.completeDelayedReads()
         nodes.advance(milliseconds: 500)
         #expect(logBytes(of: queues, on: nodes[2]) < 10_000 + Self.remainder)
         #expect(logBytes(of: queues, on: nodes[1]) > 120_000)

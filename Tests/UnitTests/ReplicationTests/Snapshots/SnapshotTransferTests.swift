@@ -8,8 +8,8 @@ import Topology
     private let follower = NodeID(3)
 
     /// Returns a cluster whose leader has compacted entries that the cut-off node 3 lacks.
-    private func compacted(inlineStateLimit: Int = 1 << 20) throws -> ToyNodes {
-        var configuration = ToyNodes.snapshotsOften
+    private func compactedCluster(inlineStateLimit: Int = 1 << 20) throws -> ToyNodes {
+        var configuration = ToyNodes.frequentSnapshots
         configuration.inlineStateLimit = inlineStateLimit
         let nodes = ToyNodes.withVirtualHost(configuration)
         nodes.cut(follower)
@@ -27,7 +27,7 @@ import Topology
 
     @Test(arguments: [0, 1 << 20])
     func followerBehindCompactedLogInstallsOneSnapshot(inlineStateLimit: Int) throws {
-        let nodes = try compacted(inlineStateLimit: inlineStateLimit)
+        let nodes = try compactedCluster(inlineStateLimit: inlineStateLimit)
         nodes.heal(follower)
         nodes.advance(milliseconds: 500)
         #expect(installations(nodes) == 1)
@@ -35,7 +35,7 @@ import Topology
     }
 
     @Test func aSnapshotTakesEffectOnlyWhenItIsDurable() throws {
-        let nodes = try compacted()
+        let nodes = try compactedCluster()
         nodes.stalled = [follower]
         nodes.heal(follower)
         nodes.advance(milliseconds: 500)

@@ -10,7 +10,7 @@ import Topology
     /// Returns a cluster in which node 3 has reconnected after the leader compacted its log. With an `inlineStateLimit`
     /// of 0, all snapshots are encoded and decoded in the background.
     private func clusterAfterRejoin(inlineStateLimit: Int) -> ToyNodes {
-        var configuration = ToyNodes.snapshotsOften
+        var configuration = ToyNodes.frequentSnapshots
         configuration.inlineStateLimit = inlineStateLimit
         let nodes = ToyNodes(configuration)
         nodes.found()
@@ -67,7 +67,7 @@ import Topology
 
     /// A crash may occur after the snapshot mark is written and before the resulting removals are.
     @Test func restartRemovesQueuesThatSnapshotShowsAsDeleted() throws {
-        let configuration = ToyNodes.snapshotsOften
+        let configuration = ToyNodes.frequentSnapshots
         let nodes = ToyNodes(configuration)
         nodes.found()
         nodes.advance(milliseconds: 50)
@@ -87,14 +87,15 @@ import Topology
                 group: group, term: Term(1), vote: nil, created: created, configuration: nil, snapshot: snapshot,
                 entries: [])
         }
-        let again = Shard(
+        let restartedShard = Shard(
             node: NodeID(2), peers: [NodeID(1), NodeID(3)],
-            recovered: RecoveredStore(
-                storeID: ToyNodes.store(NodeID(2)), incarnation: Incarnation(2), isFresh: false, mayVote: true,
+            recovered: RecoveredDirectory(
+                directoryID: ToyNodes.directoryID(NodeID(2)), incarnation: Incarnation(2), isFresh: false,
+                mayVote: true,
                 groups: groups, removedGroups: []),
             configuration: configuration, services: [QueueService.self], seed: 1, now: nodes.now)
-        #expect(again.replicaGroups == [.topology])
-        let records = again.flush(now: nodes.now, wall: .zero).records
+        #expect(restartedShard.replicaGroups == [.topology])
+        let records = restartedShard.flush(now: nodes.now, wall: .zero).records
         #expect(
             records.contains {
                 if case .groupRemoved(group, snapshot.index) = $0 { true } else { false }

@@ -12,37 +12,37 @@ actor MetadataWorker {
     private static let setupSeconds: UInt64 = 15
 
     private let nodes: StormNodes
-    private let subjects: @Sendable (String) -> any StormSubject
+    private let makeSubject: @Sendable (String) -> any StormMetadataObject
     private let id: String
     private var random: SeededRandom
     /// The node that received the last request.
     private var node: Int
 
-    private var subject: any StormSubject
-    private var predecessors: [any StormSubject] = []
-    private var register: StormRegister
-    private var creations: UInt64 = 0
+    private var subject: any StormMetadataObject
+    private var abandonedSubjects: [any StormMetadataObject] = []
+    private var register: MetadataStateModel
+    private var creationCount: UInt64 = 0
     /// Failed requests are not retried after this time.
     private var deadline = Instant.distantFuture
     private var isOver = false
-    private var rounds: Task<Void, Never>?
+    private var roundsTask: Task<Void, Never>?
 
     /// - Parameters:
     ///   - subjects: returns the object to test for a given name.
     ///   - id: a unique prefix for object names.
     ///   - node: the first node to use, from 1.
     init(
-        nodes: StormNodes, subjects: @escaping @Sendable (String) -> any StormSubject, id: String, node: Int,
+        nodes: StormNodes, makeSubject: @escaping @Sendable (String) -> any StormMetadataObject, id: String, node: Int,
         seed: UInt64, start: Instant
     ) {
         self.nodes = nodes
-        self.subjects = subjects
+        self.makeSubject = makeSubject
         self.id = id
         self.node = node
         random = SeededRandom(seed: seed)
-        let first = subjects("\(id)-0")
+        let first = makeSubject("\(id)-0")
         subject = first
-        register = StormRegister(name: first.name, start: start)
+        register = MetadataStateModel(name: first.name, start: start)
     }
 
     /// Creates the first object, and continues in the background until `finish`.
@@ -50,38 +50,38 @@ actor MetadataWorker {
     /// - Throws: `setupFailed`, `CancellationError`.
     func start() async throws {
         deadline = .now() + .seconds(Self.setupSeconds)
-        let isKnown: Bool
+        let isStateKnown: Bool
         do {
-            isKnown = try await begin()
+            isStateKnown = try await begin()
         } catch let error as CancellationError {
             throw error
         } catch {
             throw BenchError.setupFailed("cannot create \(subject.name): \(error)")
         }
         deadline = .distantFuture
-        rounds = Task { await self.runRounds(isKnown) }
+        roundsTask = Task { await self.runRounds(isStateKnown) }
     }
 
     /// Stops after a final check, and removes all objects.
     ///
     /// - Parameter seconds: how long to retry unresponsive nodes.
-    func finish(within seconds: Double) async -> StormRegister {
+    func finish(within seconds: Double) async -> MetadataStateModel {
         isOver = true
         deadline = .now() + Interval(inSeconds: seconds)
-        await rounds?.value
+        await roundsTask?.value
         // A delayed step may have recreated an earlier object.
-        for subject in predecessors + [subject] { try? await retry { try await subject.remove($0) } }
-        predecessors = []
+        for subject in abandonedSubjects + [subject] { try? await retry { try await subject.remove($0) } }
+        abandonedSubjects = []
         return register
     }
 
     // MARK: Rounds
 
-    private func runRounds(_ isKnown: Bool) async {
-        var isKnown = isKnown
+    private func runRounds(_ isStateKnown: Bool) async {
+        var isStateKnown = isStateKnown
         do {
-            while !isOver { isKnown = try await isKnown ? runRound() : switchObject() }
-            if isKnown { _ = try await readState() }
+            while !isOver { isStateKnown = try await isStateKnown ? runRound() : switchObject() }
+            if isStateKnown { _ = try await readState() }
         } catch {
             register.problem = "\(subject.name): \(error)"
         }
@@ -108,24 +108,24 @@ actor MetadataWorker {
 
     private func switchObject() async throws -> Bool {
         let old = subject
-        predecessors.append(old)
-        subject = subjects("\(id)-\(predecessors.count)")
+        abandonedSubjects.append(old)
+        subject = makeSubject("\(id)-\(abandonedSubjects.count)")
         register.switchObject(name: subject.name)
         try await retry { try await old.remove($0) }
         return try await begin()
     }
 
     private func make() async throws -> Bool {
-        creations += 1
-        let step = StormStep.make(creations)
+        creationCount += 1
+        let step = StormStep.make(creationCount)
         guard try await perform(step) else { return false }
         let subject = subject
         let state = subject.state(after: step)
-        let (seen, count) = try await retry { client in
-            let seen = try await subject.readState(client)
-            return (seen, try await seen == state ? subject.fill(client, after: step) : 0)
+        let (observedState, count) = try await retry { client in
+            let observedState = try await subject.readState(client)
+            return (observedState, try await observedState == state ? subject.fill(client, after: step) : 0)
         }
-        guard register.see(seen, at: .now()) == .expected else { return false }
+        guard register.see(observedState, at: .now()) == .expected else { return false }
         register.fill(count)
         return true
     }
@@ -149,10 +149,10 @@ actor MetadataWorker {
     private func readState() async throws -> Bool {
         let subject = subject
         let messages = register.messages
-        let (seen, count) = try await retry { client in
+        let (observedState, count) = try await retry { client in
             (try await subject.readState(client), try await messages > 0 ? subject.count(client) : 0)
         }
-        return register.see(seen, messages: count, at: .now()) == .expected
+        return register.see(observedState, messages: count, at: .now()) == .expected
     }
 
     /// Sleeps for a random time of at least 100 ms. Each doubling of that time is equally likely.

@@ -7,7 +7,7 @@ struct MetadataWorkers: Sendable {
     private let workers: [MetadataWorker]
 
     init(options: StormOptions, run: UInt32, eventLoop: any EventLoop) {
-        var kinds: [@Sendable (String) -> any StormSubject] = []
+        var kinds: [@Sendable (String) -> any StormMetadataObject] = []
         if let management = options.management {
             kinds.append { StormVirtualHost(host: $0, management: management) }
             kinds.append { StormPolicy(queue: $0, management: management) }
@@ -17,7 +17,7 @@ struct MetadataWorkers: Sendable {
         let start = Instant.now()
         workers = (0..<options.metadata).map { number in
             MetadataWorker(
-                nodes: nodes, subjects: kinds[number % kinds.count],
+                nodes: nodes, makeSubject: kinds[number % kinds.count],
                 id: "storm-\(String(run, radix: 16))-metadata-\(number)", node: number % options.addresses.count + 1,
                 seed: options.seed &+ UInt64(number), start: start)
         }
@@ -36,8 +36,8 @@ struct MetadataWorkers: Sendable {
     /// Stops the workers after a final check, and removes their objects.
     ///
     /// - Parameter seconds: how long to retry unresponsive nodes.
-    func close(within seconds: Double) async -> [StormRegister] {
-        await withTaskGroup(of: StormRegister.self) { group in
+    func close(within seconds: Double) async -> [MetadataStateModel] {
+        await withTaskGroup(of: MetadataStateModel.self) { group in
             for worker in workers { group.addTask { await worker.finish(within: seconds) } }
             return await group.reduce(into: []) { $0.append($1) }
         }

@@ -2,7 +2,7 @@ import AMQPClient
 
 /// A queue that is repeatedly bound and unbound with one key. An unbind that is applied twice makes messages
 /// unroutable.
-struct StormBinding: StormSubject {
+struct StormBinding: StormMetadataObject {
     private static let key = "key"
     private static let messages = 5
 

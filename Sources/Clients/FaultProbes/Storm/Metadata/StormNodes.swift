@@ -8,7 +8,7 @@ import Primitives
 struct StormNodes: Sendable {
     private static let connectTimeout: Int64 = 1_000
     /// Bounds a connection's lifetime, because a partitioned node answers late or never.
-    private static let connectionLimit = TimeAmount.seconds(5)
+    private static let connectionLifetime = TimeAmount.seconds(5)
 
     /// The nodes' addresses, starting with node 1.
     let addresses: [ClientSettings]
@@ -25,9 +25,9 @@ struct StormNodes: Sendable {
         if let virtualHost { address.virtualHost = virtualHost }
         let connection = try await AMQPConnection.connect(
             address.named("storm metadata", connectTimeoutMilliseconds: Self.connectTimeout), on: eventLoop)
-        let end = eventLoop.scheduleTask(in: Self.connectionLimit) { connection.abort() }
+        let abortTimer = eventLoop.scheduleTask(in: Self.connectionLifetime) { connection.abort() }
         // Do not wait for the close handshake.
-        defer { eventLoop.execute { connection.close { end.cancel() } } }
+        defer { eventLoop.execute { connection.close { abortTimer.cancel() } } }
         return try await work(
             StormConnection(node: node, address: address, nodes: self, channel: connection.openChannel()))
     }
@@ -53,7 +53,7 @@ struct StormConnection: Sendable {
     ///
     /// - Returns: the number of messages that were routed.
     func publish(_ count: Int, to exchange: String = "", key: String) async throws -> Int {
-        let returned = Tally()
+        let returned = Counter()
         await channel.connection.onLoop { _ in
             self.channel.onReturn = { _, _ in returned.count += 1 }
         }
@@ -79,7 +79,7 @@ struct StormConnection: Sendable {
     }
 
     /// A counter that is used only on the event loop.
-    private final class Tally: @unchecked Sendable { var count = 0 }
+    private final class Counter: @unchecked Sendable { var count = 0 }
 }
 
 /// Causes the request to be retried.

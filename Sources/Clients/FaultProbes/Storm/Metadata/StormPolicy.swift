@@ -2,7 +2,7 @@ import AMQPClient
 
 /// A policy whose queue length limit alternates between a high and a low value. If the low limit is applied twice, the
 /// queue drops messages.
-struct StormPolicy: StormSubject {
+struct StormPolicy: StormMetadataObject {
     /// The name of both the policy and the queue.
     let queue: String
     let management: StormManagement

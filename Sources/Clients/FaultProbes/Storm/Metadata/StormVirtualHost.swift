@@ -2,7 +2,7 @@ import AMQP
 import AMQPClient
 
 /// A virtual host with a durable queue. A deletion that is applied twice destroys the recreated host and its messages.
-struct StormVirtualHost: StormSubject {
+struct StormVirtualHost: StormMetadataObject {
     private static let queue = "kept"
     private static let messages = 10
 

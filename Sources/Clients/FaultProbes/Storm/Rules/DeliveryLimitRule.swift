@@ -15,12 +15,12 @@ package struct DeliveryLimitRule: StormRule {
     package mutating func deliver(_ delivery: StormDelivery) -> String? {
         guard DeliveryLimitRule.isPoison(delivery.send) else { return nil }
         deliveries[delivery.send, default: (0, losses)].count += 1
-        guard let (count, before) = deliveries[delivery.send] else { return nil }
-        let most = limit + 1 + losses - before
-        return count > most ? "delivered \(count) times, but at most \(most) are allowed" : nil
+        guard let (count, lossesAtFirstDelivery) = deliveries[delivery.send] else { return nil }
+        let maxDeliveries = limit + 1 + losses - lossesAtFirstDelivery
+        return count > maxDeliveries ? "delivered \(count) times, but at most \(maxDeliveries) are allowed" : nil
     }
 
-    package mutating func noteDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
+    package mutating func recordDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
         guard deadLetter.reason == "delivery_limit" else {
             return "dead-lettered as \(deadLetter.reason) instead of delivery_limit"
         }

@@ -21,8 +21,8 @@ package struct DeliveryRateRule: StormRule {
         guard let drainStart else { return nil }
         count += 1
         let elapsed = delivery.time - drainStart
-        let most = Self.burst + (elapsed + Self.tolerance).nanoseconds * Self.rate / 1_000_000_000
-        guard count > most else { return nil }
-        return "\(count) deliveries in \(elapsed.inSeconds.fixed(3)) s, but at most \(most) are allowed"
+        let maxDeliveries = Self.burst + (elapsed + Self.tolerance).nanoseconds * Self.rate / 1_000_000_000
+        guard count > maxDeliveries else { return nil }
+        return "\(count) deliveries in \(elapsed.inSeconds.fixed(3)) s, but at most \(maxDeliveries) are allowed"
     }
 }

@@ -8,7 +8,7 @@ package struct GroupRule: StormRule {
     /// For each key, the message that was delivered and is not acknowledged.
     private var inProgress = [StormLedger.Send?](repeating: nil, count: GroupRule.keys)
     /// For each key, the last delivered sequence of each publisher connection.
-    private var latest = [[UInt32: UInt64]](repeating: [:], count: GroupRule.keys)
+    private var lastSequences = [[UInt32: UInt64]](repeating: [:], count: GroupRule.keys)
     /// The acknowledged sequence numbers of each publisher connection.
     private var acknowledged: [UInt32: BitSet] = [:]
 
@@ -22,7 +22,7 @@ package struct GroupRule: StormRule {
         guard acknowledged[send.connection]?.contains(send.sequence) != true else { return nil }
         let key = GroupRule.key(of: send)
         defer { inProgress[key] = send }
-        if let last = latest[key].updateValue(send.sequence, forKey: send.connection), last > send.sequence {
+        if let last = lastSequences[key].updateValue(send.sequence, forKey: send.connection), last > send.sequence {
             return "delivered after send \(last), which has the same key"
         }
         guard let other = inProgress[key], other != send else { return nil }

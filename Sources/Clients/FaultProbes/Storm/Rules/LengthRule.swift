@@ -10,13 +10,13 @@ package struct LengthRule: StormRule {
         self.returnable = returnable
     }
 
-    package mutating func noteDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
+    package mutating func recordDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
         if returnable != nil { return "dead-lettered as \(deadLetter.reason) by a reject-publish queue" }
         return deadLetter.reason == "maxlen" ? nil : "dead-lettered as \(deadLetter.reason) instead of maxlen"
     }
 
     package mutating func measure(_ length: UInt64) -> String? {
-        let most = limit + (returnable ?? 0)
-        return length > most ? "\(length) messages are ready, but at most \(most) are allowed" : nil
+        let maxLength = limit + (returnable ?? 0)
+        return length > maxLength ? "\(length) messages are ready, but at most \(maxLength) are allowed" : nil
     }
 }

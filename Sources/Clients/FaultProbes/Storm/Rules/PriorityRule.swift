@@ -7,7 +7,7 @@ package struct PriorityRule: StormRule {
     package static let priorities: [UInt8?] = [1, nil, 9]
 
     private var isDraining = false
-    private var lowest = Int.max
+    private var lowestLevelSeen = Int.max
 
     package init() {}
 
@@ -19,7 +19,7 @@ package struct PriorityRule: StormRule {
     package mutating func deliver(_ delivery: StormDelivery) -> String? {
         guard isDraining, !delivery.redelivered else { return nil }
         let level = PriorityRule.level(of: delivery.send)
-        defer { lowest = min(lowest, level) }
-        return level > lowest ? "delivered after a message of lower priority" : nil
+        defer { lowestLevelSeen = min(lowestLevelSeen, level) }
+        return level > lowestLevelSeen ? "delivered after a message of lower priority" : nil
     }
 }

@@ -36,7 +36,7 @@ package protocol StormRule: Sendable {
     mutating func deliver(_ delivery: StormDelivery) -> String?
     /// Called when a message is acknowledged for the first time.
     mutating func acknowledge(_ send: StormLedger.Send)
-    mutating func noteDeadLetter(_ deadLetter: StormDeadLetter) -> String?
+    mutating func recordDeadLetter(_ deadLetter: StormDeadLetter) -> String?
     /// Checks a sampled count of ready messages.
     mutating func measure(_ length: UInt64) -> String?
     mutating func lost(consumer: Int)
@@ -50,7 +50,7 @@ extension StormRule {
     package func repeatsAfterAck(redelivered: Bool) -> Bool { false }
     package mutating func deliver(_ delivery: StormDelivery) -> String? { nil }
     package mutating func acknowledge(_ send: StormLedger.Send) {}
-    package mutating func noteDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
+    package mutating func recordDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
         "dead-lettered as \(deadLetter.reason) by a queue that should not dead-letter"
     }
     package mutating func measure(_ length: UInt64) -> String? { nil }

@@ -10,7 +10,7 @@ package struct TimeToLiveRule: StormRule {
 
     package init(milliseconds: UInt64) { ttl = .milliseconds(milliseconds) }
 
-    package mutating func noteDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
+    package mutating func recordDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
         guard deadLetter.reason == "expired" else { return "dead-lettered as \(deadLetter.reason) instead of expired" }
         return deadLetter.age + TimeToLiveRule.tolerance < ttl
             ? "expired after \(deadLetter.age.inSeconds.fixed(3)) s, but the TTL is \(ttl.inSeconds.fixed(3)) s" : nil

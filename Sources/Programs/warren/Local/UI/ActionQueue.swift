@@ -14,26 +14,26 @@ actor ActionQueue {
         }
     }
 
-    private static let limit = 16
+    private static let pendingLimit = 16
 
     private let executor = BlockingExecutor()
-    private var last: Task<Void, any Error>?
+    private var lastTask: Task<Void, any Error>?
     /// The number of running and waiting actions.
-    private var count = 0
+    private var pendingCount = 0
     private var isClosed = false
 
     func run(_ action: @escaping @Sendable () async throws -> Void) async throws(HTTPError) {
-        guard count < ActionQueue.limit else {
+        guard pendingCount < ActionQueue.pendingLimit else {
             throw HTTPError(.tooManyRequests, message: "too many actions are waiting")
         }
-        count += 1
-        defer { count -= 1 }
-        let task = Task.detached(executorPreference: executor) { [last] in
-            _ = await last?.result
+        pendingCount += 1
+        defer { pendingCount -= 1 }
+        let task = Task.detached(executorPreference: executor) { [lastTask] in
+            _ = await lastTask?.result
             guard await !self.isClosed else { throw LocalFailure.failed("the UI is stopping") }
             try await action()
         }
-        last = task
+        lastTask = task
         do { try await task.value } catch {
             // The action has consumed a signal that is meant for the whole process.
             if case LocalFailure.interrupted(let signal) = error { kill(getpid(), signal) }
@@ -43,12 +43,12 @@ actor ActionQueue {
 
     /// Reaps exited child processes, unless an action is running, which may need their exit status.
     func reapChildren() {
-        while count == 0 && waitpid(-1, nil, WNOHANG) > 0 {}
+        while pendingCount == 0 && waitpid(-1, nil, WNOHANG) > 0 {}
     }
 
     /// Waits for the running action, and refuses all others.
     func close() async {
         isClosed = true
-        _ = await last?.result
+        _ = await lastTask?.result
     }
 }

@@ -5,39 +5,42 @@ import Primitives
 struct FailoverArchive {
     private static let limit = 20
     /// The pauses between the requests after a change. A timeline grows until the first confirm.
-    private static let pauses: [Interval] = [.milliseconds(300), .seconds(1), .seconds(3)]
+    private static let requestDelays: [Interval] = [.milliseconds(300), .seconds(1), .seconds(3)]
 
     /// Oldest first.
     private(set) var timelines: [JSON] = []
     /// The term and the leader that each node has reported last.
-    private var views: [[JSON?]] = []
-    private var remainingPauses: ArraySlice<Interval> = []
+    private var reportedLeaders: [[JSON?]] = []
+    private var remainingDelays: ArraySlice<Interval> = []
     private var nextRequest = Instant.zero
 
     /// Returns true once for each request that should be made.
     mutating func isDue(after readings: [JSON], at now: Instant) -> Bool {
         let current = readings.map { [$0["node"], $0["replica"]?["term"], $0["replica"]?["leader"]] }
-        if current != views { (views, remainingPauses, nextRequest) = (current, FailoverArchive.pauses[...], now) }
+        if current != reportedLeaders {
+            (reportedLeaders, remainingDelays, nextRequest) = (current, FailoverArchive.requestDelays[...], now)
+        }
         guard now >= nextRequest else { return false }
-        nextRequest = remainingPauses.popFirst().map { now + $0 } ?? .distantFuture
+        nextRequest = remainingDelays.popFirst().map { now + $0 } ?? .distantFuture
         return true
     }
 
     /// Of two versions of a timeline, the one with more events is kept.
     mutating func add(_ timeline: JSON) {
-        func began(_ timeline: JSON) -> Double { timeline["began_microseconds"]?.double ?? 0 }
-        func ended(_ timeline: JSON) -> Double { began(timeline) + (timeline["total_microseconds"]?.double ?? 0) }
-        func events(_ timeline: JSON) -> Int {
+        func startTime(_ timeline: JSON) -> Double { timeline["began_microseconds"]?.double ?? 0 }
+        func endTime(_ timeline: JSON) -> Double { startTime(timeline) + (timeline["total_microseconds"]?.double ?? 0) }
+        func eventCount(_ timeline: JSON) -> Int {
             (timeline["lanes"]?.array ?? []).flatMap { $0["events"]?.array ?? [] }.count
         }
         // Terms repeat if the queue is deleted and declared again, so the times have to agree within a second too.
-        let known = timelines.firstIndex {
-            $0["term"] == timeline["term"] && max(began($0), began(timeline)) < min(ended($0), ended(timeline)) + 1e6
+        let existingIndex = timelines.firstIndex {
+            $0["term"] == timeline["term"]
+                && max(startTime($0), startTime(timeline)) < min(endTime($0), endTime(timeline)) + 1e6
         }
-        if let known {
-            if events(timeline) > events(timelines[known]) { timelines[known] = timeline }
+        if let existingIndex {
+            if eventCount(timeline) > eventCount(timelines[existingIndex]) { timelines[existingIndex] = timeline }
         } else {
-            timelines = (timelines + [timeline]).sorted { ended($0) < ended($1) }.suffix(FailoverArchive.limit)
+            timelines = (timelines + [timeline]).sorted { endTime($0) < endTime($1) }.suffix(FailoverArchive.limit)
         }
     }
 }

@@ -12,7 +12,7 @@ final class FaultWatch: Sendable {
         var condition: ClusterCondition
         var observedAt = Instant.now()
         /// Set during an action, whose effects must not be logged a second time.
-        var isActing = false
+        var isActionRunning = false
 
         mutating func add(_ text: String, isRepair: Bool, at time: Instant) {
             log.add(text, isRepair: isRepair, at: time.nanoseconds / 1_000, date: WallClock().microseconds(at: time))
@@ -33,7 +33,7 @@ final class FaultWatch: Sendable {
             let now = Instant.now()
             let condition = ClusterCondition(cluster)
             // A change is logged at the previous observation's time, so that its whole outage comes after it.
-            for change in condition.changes(since: state.condition) where !state.isActing {
+            for change in condition.changes(since: state.condition) where !state.isActionRunning {
                 state.add(change.text, isRepair: change.isRepair, at: state.observedAt)
             }
             state.condition = condition
@@ -50,13 +50,13 @@ final class FaultWatch: Sendable {
         observe()
         cluster.announce(isRepair ? .repair : .fault, text)
         state.withLock { state in
-            state.isActing = true
+            state.isActionRunning = true
             state.add(text, isRepair: isRepair, at: .now())
         }
     }
 
     func endAction() {
         observe()
-        state.withLock { $0.isActing = false }
+        state.withLock { $0.isActionRunning = false }
     }
 }

@@ -21,10 +21,10 @@ struct LocalUI {
         // Without a majority this fails, and the process declares the queue later.
         try? await LocalLoad(cluster).declareQueue()
         try cluster.ui.start(["local", "ui", "--serve"], in: cluster)
-        let isSettled = Interruption.poll(for: .seconds(20)) {
+        let hasStartedOrExited = Interruption.poll(for: .seconds(20)) {
             !cluster.ui.isRunning || LoopbackSocket.accepts(host: 1, port: port)
         }
-        if isSettled && cluster.ui.isRunning { return }
+        if hasStartedOrExited && cluster.ui.isRunning { return }
         try cluster.ui.stop()
         throw LocalFailure.failed("the UI did not start; see \(cluster.ui.log)")
     }

@@ -8,21 +8,21 @@ import Primitives
 actor RaftReadings {
     private static let path = ["warren", "raft", "/", LocalLoad.queue]
     /// Browser tabs share a reading that is younger than this.
-    private static let freshness = Interval.milliseconds(40)
+    private static let cacheDuration = Interval.milliseconds(40)
     /// How long a browser's request waits for a node. A later answer is used for the next request.
     private static let waitLimit = Interval.milliseconds(100)
-    private static let lifetime = Interval.seconds(2)
+    private static let maxAnswerAge = Interval.seconds(2)
 
     private let cluster: Cluster
     /// The latest answers, by node number.
     private var answers: [Int: (body: JSON, time: Instant)] = [:]
     /// When each unanswered request began. A node has at most one.
-    private var requests: [Int: Instant] = [:]
+    private var requestStartTimes: [Int: Instant] = [:]
     /// The queue's members as last reported, for when no node answers.
     private var lastMembers: JSON?
     private var archive = FailoverArchive()
     private var isReadingFailovers = false
-    private var nextDeclaration = Instant.zero
+    private var nextQueueDeclaration = Instant.zero
 
     init(_ cluster: Cluster) { self.cluster = cluster }
 
@@ -32,28 +32,28 @@ actor RaftReadings {
 
     func refresh() async {
         let now = Instant.now()
-        for node in cluster.members where requests[node.number] == nil && node.state == .running {
-            if let answer = answers[node.number], now - answer.time < RaftReadings.freshness { continue }
-            requests[node.number] = now
-            Task { await ask(node) }
+        for node in cluster.members where requestStartTimes[node.number] == nil && node.state == .running {
+            if let answer = answers[node.number], now - answer.time < RaftReadings.cacheDuration { continue }
+            requestStartTimes[node.number] = now
+            Task { await fetchReading(node) }
         }
-        while requests.values.contains(where: { $0 <= now && Instant.now() - $0 < RaftReadings.waitLimit }) {
+        while requestStartTimes.values.contains(where: { $0 <= now && Instant.now() - $0 < RaftReadings.waitLimit }) {
             guard (try? await Task.sleep(for: .milliseconds(4))) != nil else { return }
         }
     }
 
-    private func ask(_ node: ClusterNode) async {
-        defer { requests[node.number] = nil }
+    private func fetchReading(_ node: ClusterNode) async {
+        defer { requestStartTimes[node.number] = nil }
         do {
             let body = try await RaftReadings.read(node)
             answers[node.number] = (body, Instant.now())
         } catch {
             answers[node.number] = nil
-            guard case .refused(404, _) = error, Instant.now() >= nextDeclaration else { return }
-            nextDeclaration = .distantFuture
+            guard case .refused(404, _) = error, Instant.now() >= nextQueueDeclaration else { return }
+            nextQueueDeclaration = .distantFuture
             Task {
                 try? await LocalLoad(cluster).declareQueue()
-                nextDeclaration = Instant.now() + .seconds(2)
+                nextQueueDeclaration = Instant.now() + .seconds(2)
             }
         }
     }
@@ -68,16 +68,16 @@ actor RaftReadings {
         var leader: (node: ClusterNode, term: Int64)?
         for (node, state) in condition.nodes {
             guard state == .running, let answer = answers[node.number],
-                Instant.now() - answer.time < RaftReadings.lifetime, case .object(let members) = answer.body,
+                Instant.now() - answer.time < RaftReadings.maxAnswerAge, case .object(let members) = answer.body,
                 let reading = members["nodes"]?.array?.first
             else {
                 answers[node.number] = nil
                 continue
             }
             let term = reading["replica"]?["term"]?.integer ?? 0
-            let leads = reading["replica"]?["role"]?.string == "leader" && term > leader?.term ?? 0
-            if leads { leader = (node, term) }
-            if leads || readings.isEmpty { raft.merge(members) { $1 } }
+            let isNewestLeader = reading["replica"]?["role"]?.string == "leader" && term > leader?.term ?? 0
+            if isNewestLeader { leader = (node, term) }
+            if isNewestLeader || readings.isEmpty { raft.merge(members) { $1 } }
             readings.append(reading)
         }
         if !readings.isEmpty { lastMembers = raft["members"] }
@@ -105,8 +105,8 @@ extension JSON {
         case .object(let members): return .object(members.mapValues(\.withoutHosts))
         case .string(let text) where text.utf8.contains(UInt8(ascii: "@")):
             let parts = text.split(separator: "@", omittingEmptySubsequences: false)
-            let rests = parts.dropFirst().map { $0.drop { $0.isLetter || $0.isNumber || ".-_".contains($0) } }
-            return .string(String(parts[0]) + rests.joined())
+            let textAfterHosts = parts.dropFirst().map { $0.drop { $0.isLetter || $0.isNumber || ".-_".contains($0) } }
+            return .string(String(parts[0]) + textAfterHosts.joined())
         default: return self
         }
     }

@@ -16,16 +16,16 @@ struct UIControls {
         defer { faults.endAction() }
         switch action {
         case .kill(let node):
-            try begin("Killed", node)
+            try beginNodeAction("Killed", node)
             try node.kill(isFault: true)
         case .stop(let node):
-            try begin("Stopped", node)
+            try beginNodeAction("Stopped", node)
             try node.stop(isFault: true)
         case .pause(let node):
-            try begin("Paused", node)
+            try beginNodeAction("Paused", node)
             try node.pause()
         case .resume(let node):
-            try begin("Resumed", node, isRepair: true)
+            try beginNodeAction("Resumed", node, isRepair: true)
             try node.send(SIGCONT)
         case .restart(let node):
             let isRunning = node.isRunning
@@ -33,7 +33,7 @@ struct UIControls {
             faults.beginAction("\(isRunning ? "Restarted" : "Started") \(node.name)", isRepair: !isRunning)
             if isRunning { try node.stop(isFault: true) }
             try node.launch()
-        case .cut(let a, let b): try await armCut(of: a, from: b)()
+        case .cut(let a, let b): try await prepareCut(of: a, from: b)()
         case .reconnect(let a, let b): try relay.reconnect(NetworkScope(a, peer: b, direction: nil))
         case .isolate(let node, let count): try await isolate(node, publishing: count)
         case .delay(let milliseconds): try await delay(by: milliseconds)
@@ -43,17 +43,17 @@ struct UIControls {
             for node in cluster.members { try node.launch() }
         case .load(let isOn):
             if isOn { try LocalLoad(cluster).launch(needsViewer: true) } else { try cluster.load.stop() }
-        case .pauseLoad: try LoadSwitches(cluster).pause()
+        case .pauseLoad: try LoadControlFiles(cluster).pause()
         }
     }
 
-    private func begin(_ verb: String, _ node: ClusterNode, isRepair: Bool = false) throws {
+    private func beginNodeAction(_ verb: String, _ node: ClusterNode, isRepair: Bool = false) throws {
         guard node.isRunning else { throw LocalFailure.failed("\(node.name) is not running") }
         faults.beginAction("\(verb) \(node.name)", isRepair: isRepair)
     }
 
     /// Returns the step that makes the cut.
-    private func armCut(of node: ClusterNode, from peer: ClusterNode?) async throws -> () throws -> Void {
+    private func prepareCut(of node: ClusterNode, from peer: ClusterNode?) async throws -> () throws -> Void {
         let scope = try NetworkScope(node, peer: peer, direction: nil)
         // The relay is there already, unless a command has removed it since the UI started.
         try await relay.insert()
@@ -64,7 +64,7 @@ struct UIControls {
     }
 
     private func isolate(_ node: ClusterNode, publishing count: Int) async throws {
-        let cut = try await armCut(of: node, from: nil)
+        let cut = try await prepareCut(of: node, from: nil)
         guard count > 0 else { return try cut() }
         let reading = try? await RaftReadings.read(node)
         guard reading?["nodes"]?.array?.first?["replica"]?["role"]?.string == "leader" else {

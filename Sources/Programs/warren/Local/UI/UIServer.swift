@@ -79,10 +79,10 @@ struct UIServer: Sendable {
             ["a": .string(link.a), "b": .string(link.b), "cut": .bool(link.isCut), "delay_ms": .count(link.delay)]
         }
         let totals = LocalLoad(cluster).totals ?? LoadTotals()
-        LoadSwitches(cluster).noteViewer()
+        LoadControlFiles(cluster).recordViewerRequest()
         func node(at port: Int?) -> JSON {
-            let found = condition.nodes.first { cluster.ports[.amqp, $0.node.number] == port }
-            return found.flatMap { cluster.load.isRunning ? .string($0.node.name) : nil } ?? .null
+            let matchingNode = condition.nodes.first { cluster.ports[.amqp, $0.node.number] == port }
+            return matchingNode.flatMap { cluster.load.isRunning ? .string($0.node.name) : nil } ?? .null
         }
         return [
             "microseconds": .count(WallClock().microseconds(at: .now())), "raft": readings,
@@ -94,7 +94,7 @@ struct UIServer: Sendable {
     }
 
     private func load(_ totals: LoadTotals) -> JSON {
-        let isRunning = cluster.load.isRunning && !LoadSwitches(cluster).isPaused
+        let isRunning = cluster.load.isRunning && !LoadControlFiles(cluster).isPaused
         return [
             "running": .bool(isRunning), "confirmed": .count(totals.confirmed), "delivered": .count(totals.delivered),
             "pending": .count(totals.pending), "lost": .count(totals.lost), "redelivered": .count(totals.repeated),
