@@ -66,7 +66,7 @@ import Testing
 
     /// Whether a property holds a value, as opposed to recording that a key was set.
     private func holdsValue(_ name: String) -> Bool {
-        !name.hasPrefix("has") && name != "isConfigured" && name != "warnings"
+        !name.hasPrefix("has") && !["isConfigured", "keyOrigins", "warnings"].contains(name)
     }
 
     /// A recursive description of a value. Sets are sorted, and repeated list elements appear once.
