@@ -1,7 +1,7 @@
 #if TEST_HOOKS
     /// Selects a deliberate bug, so that the simulator can prove that its checks detect it.
     ///
-    /// A type that can host such a bug stores one of these as `planted`, and guards the faulty code with `planted(.someBug)`. The
+    /// A type with such a bug stores one of these as `planted` and guards the faulty code with `planted(.someBug)`. The
     /// packaged server is compiled without `TEST_HOOKS`. There the call is the constant `false` and nothing can set a
     /// bug, so a reader of a safety rule can ignore every `planted` term.
     @usableFromInline

@@ -102,7 +102,6 @@ extension String {
 }
 
 extension Bytes {
-    /// Lexicographic order.
     package func precedes(_ other: Bytes) -> Bool {
         withUnsafeBytes { ownBytes in other.withUnsafeBytes { ownBytes.lexicographicallyPrecedes($0) } }
     }

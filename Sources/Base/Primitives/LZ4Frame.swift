@@ -2,7 +2,6 @@ import CLZ4
 
 /// Why bytes were not decompressed.
 public enum LZ4Failure: Error, Hashable, Sendable {
-    /// The frame ends early.
     case truncated
     /// Not a frame as `LZ4Frame.compress(_:)` writes it, or a damaged one; the text says what is wrong.
     case invalid(String)

@@ -13,7 +13,6 @@ public struct Ring<Element> {
 
     /// Number of elements.
     @inlinable public var count: Int { length }
-    /// The number of elements that it has memory for.
     package var capacity: Int { slots.count }
     /// Whether the ring has no elements.
     @inlinable public var isEmpty: Bool { length == 0 }

@@ -4,7 +4,6 @@ package import Primitives
 package enum TraceStep: String, CaseIterable, Sendable {
     /// The publisher's node has read the message and is passing it to a queue.
     case received
-    /// The message was not routed to any queue.
     case unrouted
     /// The queue's leader appended the message to its Raft log.
     case appended
@@ -16,13 +15,9 @@ package enum TraceStep: String, CaseIterable, Sendable {
     case confirmed
     /// The publisher is notified that a queue refused the message.
     case refused
-    /// The message is being sent to a consumer.
     case delivered
-    /// The consumer acknowledged the message.
     case acknowledged
-    /// The consumer returned the message to the queue.
     case returned
-    /// The consumer rejected the message.
     case rejected
     /// The message leaves the queue for the dead letter exchange.
     case deadLettered = "dead_lettered"

@@ -83,9 +83,7 @@ extension ClientMessage {
 }
 
 extension CommandMessage {
-    fileprivate init(
-        _ gateway: GatewayID, decoding reader: inout ByteReader, of bytes: Bytes
-    ) throws(DecodingFailure) {
+    fileprivate init(_ gateway: GatewayID, decoding reader: inout ByteReader, of bytes: Bytes) throws(DecodingFailure) {
         self.gateway = gateway
         epoch = try reader.readVarint()
         number = try reader.readVarint()
@@ -104,9 +102,7 @@ extension ResumeRequest {
         incarnation = Incarnation(try reader.read())
         epoch = try reader.readVarint()
         let count = try reader.readVarint()
-        guard count <= UInt64(reader.remaining) else {
-            throw .invalid("number of sessions")
-        }
+        guard count <= UInt64(reader.remaining) else { throw .invalid("number of sessions") }
         sessions = []
         sessions.reserveCapacity(Int(count))
         for _ in 0..<count {
@@ -137,9 +133,7 @@ extension ResumedSession {
             throw .invalid("session progress")
         }
         let count = try reader.readVarint()
-        guard count <= UInt64(reader.remaining) else {
-            throw .invalid("number of consumers")
-        }
+        guard count <= UInt64(reader.remaining) else { throw .invalid("number of consumers") }
         consumers = []
         consumers.reserveCapacity(Int(count))
         for _ in 0..<count {

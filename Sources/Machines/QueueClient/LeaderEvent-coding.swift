@@ -108,9 +108,7 @@ extension LeaderEvent {
         }
     }
 
-    private init(
-        session: UInt64, decoding reader: inout ByteReader, of bytes: Bytes
-    ) throws(DecodingFailure) {
+    private init(session: UInt64, decoding reader: inout ByteReader, of bytes: Bytes) throws(DecodingFailure) {
         guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
         let first = try reader.readVarint()
         guard first >= 1, first <= CommandLimits.number else { throw .invalid("delivery") }

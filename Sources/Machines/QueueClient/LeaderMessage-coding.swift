@@ -101,9 +101,7 @@ extension ResumeReply {
 
     private static func list(decoding reader: inout ByteReader) throws(DecodingFailure) -> [SessionProgress] {
         let count = try reader.readVarint()
-        guard count <= UInt64(reader.remaining) else {
-            throw .invalid("number of sessions")
-        }
+        guard count <= UInt64(reader.remaining) else { throw .invalid("number of sessions") }
         var list: [SessionProgress] = []
         list.reserveCapacity(Int(count))
         for _ in 0..<count {
@@ -117,7 +115,6 @@ extension ResumeReply {
 }
 
 extension LeaderEvents {
-    /// The maximum number of events in one message.
     static let limit = 1 << 16
 
     fileprivate func encode(into writer: inout ByteWriter) {

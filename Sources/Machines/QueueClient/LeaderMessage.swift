@@ -67,9 +67,7 @@ public struct LeaderEvents: Sendable {
     /// The events, in order. A command's result precedes its `applied` event and, for `basic.get`, the delivery.
     public var events: [LeaderEvent]
 
-    public init(
-        epoch: UInt64, number: UInt64, gateway: GatewayID, incarnation: Incarnation, events: [LeaderEvent]
-    ) {
+    public init(epoch: UInt64, number: UInt64, gateway: GatewayID, incarnation: Incarnation, events: [LeaderEvent]) {
         self.epoch = epoch
         self.number = number
         self.gateway = gateway
@@ -91,8 +89,7 @@ public enum LeaderEvent: Sendable {
     /// The leader closed the session because the client's node was unreachable for too long.
     case sessionClosed(session: UInt64)
     /// Messages for a consumer, numbered from `firstNumber`.
-    case deliver(
-        session: UInt64, consumer: UInt32, firstNumber: UInt64, DeliveryRecord, bodies: MessageBodies)
+    case deliver(session: UInt64, consumer: UInt32, firstNumber: UInt64, DeliveryRecord, bodies: MessageBodies)
     /// The queue removed the consumer and requeued its messages, for example because another consumer replaced it.
     case consumerGone(session: UInt64, consumer: UInt32)
     /// The queue has taken these dead letters back from the forwarding consumer, which may not have received them yet.

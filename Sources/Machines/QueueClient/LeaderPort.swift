@@ -180,9 +180,7 @@ extension LeaderPort {
         return index
     }
 
-    private mutating func handle(
-        _ commands: CommandMessage, into out: inout [(GatewayID, LeaderMessage)]
-    ) -> Action {
+    private mutating func handle(_ commands: CommandMessage, into out: inout [(GatewayID, LeaderMessage)]) -> Action {
         guard
             let index = checkMessageNumber(commands.gateway, epoch: commands.epoch, number: commands.number, into: &out)
         else {
@@ -224,7 +222,6 @@ extension LeaderPort {
 }
 
 extension LeaderMessage {
-    /// The answer to a request for a queue's message and consumer counts.
     package static func status(requestID: UInt64, of machine: borrowing QueueMachine) -> LeaderMessage {
         .status(
             requestID: requestID, ready: UInt64(machine.reportedReadyCount),

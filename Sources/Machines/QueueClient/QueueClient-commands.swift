@@ -88,8 +88,8 @@ extension QueueClient {
 
     /// Cancels a consumer. Deliveries may arrive until the command with the returned sequence number is confirmed. The
     /// consumer's messages can still be acknowledged or requeued after that.
-    /// - Parameter isInTurn: whether the queue first delivers the messages that the session has published, so that the
-    ///   consumer can still receive them. Requires the feature `orderedQueueCommands`.
+    /// - Parameter deliversPublishesFirst: whether the queue first delivers the session's published messages, so that
+    ///   the consumer can still receive them. Requires the feature `orderedQueueCommands`.
     @discardableResult
     public mutating func detach(_ session: SessionID, consumer: UInt32, deliversPublishesFirst: Bool = false) -> UInt64
     {
@@ -183,9 +183,7 @@ extension QueueClient {
 
     /// Rejects the messages with these delivery numbers without requeueing them.
     @discardableResult
-    public mutating func discard(
-        _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>
-    ) -> UInt64 {
+    public mutating func discard(_ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>) -> UInt64 {
         guard let index = open(session) else { return 0 }
         encodeSettlements(index)
         let sequence = begin(index, size: 0)
@@ -332,10 +330,8 @@ extension QueueClient {
     /// Finishes the open batch, and returns the unanswered batches from the ID `first` on.
     public mutating func unansweredBatches(from first: UInt64) -> [CommandBatch] {
         seal()
-        guard let oldestBatchID = retainedBatches.first?.id else { return [] }
-        return (Int(max(first, oldestBatchID) - oldestBatchID)..<retainedBatches.count).map {
-            retainedBatches[$0].batch
-        }
+        guard let oldestID = retainedBatches.first?.id else { return [] }
+        return (Int(max(first, oldestID) - oldestID)..<retainedBatches.count).map { retainedBatches[$0].batch }
     }
 
     /// Requests the queue's message and consumer counts. A `status` event answers once there is a leader.
@@ -385,7 +381,6 @@ extension QueueClient {
         return sequence
     }
 
-    /// Encodes a session's pending settlements as commands.
     mutating func encodeSettlements(_ index: Int) {
         guard !sessions[index].bufferedSettlements.isEmpty else { return }
         var bufferedSettlements: [SettlementRange] = []

@@ -241,7 +241,6 @@ extension QueueClient {
         guard !sessions[index].isClosing else { return }
         let newBodies = bodies.removingFirst(Int(next - first))
         events.append(
-            .delivered(
-                id(number), consumer: consumer, firstNumber: next, deliveryRecord, bodies: newBodies))
+            .delivered(id(number), consumer: consumer, firstNumber: next, deliveryRecord, bodies: newBodies))
     }
 }

@@ -202,8 +202,7 @@ extension QueueClient {
         invariant(
             id == 0 ? phase == .attached : phase != .detached,
             "commands follow the handshake, and repairs follow its answer")
-        let message = CommandMessage(
-            gateway: gateway, epoch: epoch, number: nextNumber, batchID: id, batch: batch)
+        let message = CommandMessage(gateway: gateway, epoch: epoch, number: nextNumber, batchID: id, batch: batch)
         nextNumber += 1
         out.append((leader, .commands(message)))
     }

@@ -34,7 +34,6 @@ public struct QueueClient: ~Copyable, Sendable {
 
     /// The open and closing sessions, by ascending number.
     var sessions: [ClientSession] = []
-    /// The index in `sessions` of the last session that was looked up.
     var cachedSessionIndex = 0
     var highestSession: UInt64 = 0
 
@@ -67,7 +66,6 @@ public struct QueueClient: ~Copyable, Sendable {
     var nextNumber: UInt64 = 1
     /// The sequence number that the leader's next `LeaderEvents` message must have.
     var expectedNumber: UInt64 = 1
-    /// The bytes of command batches sent before the leader answered the handshake.
     var preHandshakeBytes = 0
     /// The id of the last batch that the leader reported as appended to its log.
     var acceptedThrough: UInt64 = 0
@@ -75,7 +73,7 @@ public struct QueueClient: ~Copyable, Sendable {
     var controlMessages = ControlMessages()
 
     var statusRequests: [PendingStatusRequest] = []
-    /// The node that answered `notLeader` without a usable hint. The client asks the next member after `leaderRetryDelay`.
+    /// The node that answered `notLeader` without a usable hint. The next member is asked after `leaderRetryDelay`.
     var notLeaderNode: NodeID?
     /// Whether a leader hint was followed in this term. Prevents a redirect loop between two nodes.
     var hintFollowed = false

@@ -9,8 +9,7 @@ public enum QueueClientEvent: Sendable {
     case outcome(SessionID, sequence: UInt64, Outcome)
     /// Messages for a consumer (0 for `basic.get`), numbered from `firstNumber`, without duplicates. They arrive after
     /// the consumer's `attach` is confirmed and before its `detach` is. For `basic.get`, they follow the result.
-    case delivered(
-        SessionID, consumer: UInt32, firstNumber: UInt64, DeliveryRecord, bodies: MessageBodies)
+    case delivered(SessionID, consumer: UInt32, firstNumber: UInt64, DeliveryRecord, bodies: MessageBodies)
     /// For a shovel or federation link: each following message's log position is its number plus `offset`, modulo 2⁶⁴.
     case positions(SessionID, consumer: UInt32, offset: UInt64)
     /// Tells an AMQP 1.0 consumer whether it is the single active consumer, and which deliveries will never arrive.

@@ -72,7 +72,6 @@ extension ConsumerID {
 }
 
 extension ByteReader {
-    /// Reads a varint that must fit into 32 bits.
     mutating func readVarint32(_ field: String) throws(DecodingFailure) -> UInt32 {
         guard let value = UInt32(exactly: try readVarint()) else { throw .invalid(field) }
         return value

@@ -4,7 +4,6 @@ package enum QueueBug: Hashable, Sendable {
     case servesByHash(seed: UInt64)
     /// The newest commands of a session are applied again when they are resent.
     case repeatsNewest
-    /// A command for a session that is not open opens the session.
     case opensUnknownSessions
     /// The queue stores a duplicate when a shovel or federation link resends a message.
     case storesRepeatsOfLinks

@@ -4,7 +4,6 @@ public enum OverflowRule: UInt8, Hashable, Sendable {
     case dropHead = 0
     /// The queue rejects the message. A publisher in confirm mode gets a `basic.nack`.
     case rejectPublish = 1
-    /// The queue rejects and dead-letters the message.
     case rejectPublishDeadLetter = 2
 }
 

@@ -29,7 +29,6 @@ struct Ballot: Sendable {
     }
 }
 
-/// A refused pre-vote request and its sender.
 struct RefusedPreVote: Sendable {
     var node: NodeID
     var message: PreVote

@@ -23,7 +23,6 @@ public struct FollowerProgress: Hashable, Sendable {
     public var mayLead: Bool
 }
 
-/// How a leader sends to a follower.
 enum ProgressState: Hashable, Sendable {
     /// The leader sends one append at a time, to find the last index at which the logs match.
     case probe

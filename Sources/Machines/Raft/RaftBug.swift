@@ -6,7 +6,6 @@ package enum RaftBug: Sendable {
     case changesBeforeBarrier
     /// A leader proposes a configuration while the previous one is uncommitted.
     case changesTwice
-    /// Learners count towards the commit quorum.
     case countsLearners
     /// After a node is removed and added again, votes and acknowledgements from its old replica count for the new one.
     case countsDismissed
@@ -20,11 +19,9 @@ package enum RaftBug: Sendable {
     case countsUnwritten
     /// A voter that still hears its leader helps to elect another one.
     case ignoresLeader
-    /// A candidate increments its term without a pre-vote.
     case skipsPreVote
     /// A restarted replica campaigns in a term in which it may have asked for votes before.
     case reusesTerm
-    /// A candidate counts its own vote before that is durable.
     case countsUnsyncedVote
     /// An append truncates everything after its previous index, including matching and newer entries.
     case truncatesMatching
@@ -38,10 +35,7 @@ package enum RaftBug: Sendable {
     case transfersBlindly
     /// A leader answers a read before a quorum has confirmed its leadership.
     case readsWithoutEcho
-    /// A learner is promoted before it has caught up.
     case promotesAtOnce
-    /// A leader applies uncommitted entries.
     case appliesUncommitted
-    /// A follower reports a snapshot as installed before it is durable.
     case installsBeforeDurable
 }

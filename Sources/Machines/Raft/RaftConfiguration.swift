@@ -36,7 +36,6 @@ public struct RaftConfiguration: Hashable, Sendable {
             && addedVoters.allSatisfy { learners.contains($0) }
     }
 
-    /// The position of `node` in `voters`; nil if it is not a voter.
     package func position(of node: NodeID) -> Int? {
         for position in voters.indices where voters[position] == node { return position }
         return nil

@@ -53,8 +53,7 @@ extension RaftCore {
 
 extension RaftCore {
     var preVoteRequest: RaftMessage {
-        .preVote(
-            PreVote(term: term.next, lastIndex: log.lastIndex, lastTerm: log.lastTerm, rank: successorRank))
+        .preVote(PreVote(term: term.next, lastIndex: log.lastIndex, lastTerm: log.lastTerm, rank: successorRank))
     }
 
     mutating func onPreVote(_ message: PreVote, from node: NodeID, into ready: inout RaftReady) {
@@ -138,8 +137,7 @@ extension RaftCore {
 extension RaftCore {
     private var voteRequest: RaftMessage {
         .vote(
-            Vote(
-                term: term, lastIndex: log.lastIndex, lastTerm: log.lastTerm, isTransfer: isTransferCandidacy))
+            Vote(term: term, lastIndex: log.lastIndex, lastTerm: log.lastTerm, isTransfer: isTransferCandidacy))
     }
 
     /// Starts an election in a new term. The voters sync their votes while the candidate syncs its own.

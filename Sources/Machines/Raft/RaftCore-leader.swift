@@ -33,9 +33,7 @@ extension RaftCore {
         guard commit >= termStart || planted(.changesBeforeBarrier) else { throw .notCommittedInTerm }
         guard configurationIndex <= commit || planted(.changesTwice) else { throw .changeUnderWay }
         guard configuration.isOneStep(to: next) else { throw .notOneStep }
-        guard next.voters.allSatisfy({ configuration.voters.contains($0) || isCounted($0) }) else {
-            throw .notCaughtUp
-        }
+        guard next.voters.allSatisfy({ configuration.voters.contains($0) || isCounted($0) }) else { throw .notCaughtUp }
         let index = appendLeaderEntries(count: 1, into: &ready)
         configurationLog.append(IndexedConfiguration(index: index, configuration: next))
         adoptConfiguration(into: &ready)
@@ -59,7 +57,7 @@ extension RaftCore {
 
     /// Reports that `node` has restarted. The leader will probe at the last acknowledged index, which costs one round
     /// trip if the node's log is intact. Sends nothing; call `retransmit` for that.
-    /// - Parameter isSameDirectory: false for a different data directory, to which earlier acknowledgements do not apply.
+    /// - Parameter isSameDirectory: false for another data directory, to which earlier acknowledgements do not apply.
     public mutating func peerRestarted(_ node: NodeID, isSameDirectory: Bool = true) {
         guard let peer = peerIndex(node), !planted(.trustsRestarted) else { return }
         peers[peer].restarted(isSameDirectory: isSameDirectory, base: log.baseIndex)

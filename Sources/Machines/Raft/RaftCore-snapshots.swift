@@ -65,8 +65,7 @@ extension RaftCore {
     ) -> Bool {
         guard node != id, offeredTerm.rawValue <= RaftLimits.highestNumber else { return false }
         guard offeredTerm >= term else {
-            let reply = AppendReply(
-                term: term, isAccepted: false, index: .zero, hintIndex: .zero, mayVote: mayVote)
+            let reply = AppendReply(term: term, isAccepted: false, index: .zero, hintIndex: .zero, mayVote: mayVote)
             send(.appendReply(reply), to: node, into: &ready)
             return false
         }

@@ -18,7 +18,6 @@ package struct Topology: Sendable {
         init(_ state: TopologyState) { self.state = state }
     }
 
-    /// The state before the first entry.
     package init() { self.init(TopologyState()) }
 
     init(_ state: TopologyState) {
@@ -200,7 +199,6 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.bindings(source: Bytes(source)) ?? []
     }
 
-    /// Whether an exchange has any outgoing binding or an alternate exchange.
     package func hasRoutes(exchange: String, vhost: String) -> Bool {
         guard let host = box.state.hosts[Bytes(vhost)], let exchange = host.exchanges[Bytes(exchange)] else {
             return false
@@ -225,7 +223,6 @@ extension Topology {
         box.state.transients[node] != nil || !box.state.spools.pending(of: node).isEmpty
     }
 
-    /// The exclusive queues of a connection, sorted by id.
     package func exclusiveQueues(of owner: ConnectionOwner) -> [QueueRecord] {
         box.state.exclusives[owner, default: []].sorted().compactMap { box.state.queue(id: $0) }
     }
@@ -237,7 +234,6 @@ extension Topology {
 
     package func node(_ id: NodeID) -> NodeRecord? { box.state.nodes[id] }
 
-    /// The newest incarnation of a node that the topology has seen.
     package func incarnation(of node: NodeID) -> Incarnation? { box.state.incarnations[node] }
 }
 

@@ -13,7 +13,6 @@ import NIOSSL
 package enum NetworkFailure: Error, Hashable, CustomStringConvertible {
     case unresolvedHost
     case connectTimeout
-    /// An error number of the operating system.
     case system(Int32)
     case untrustedCertificate
     case wrongHostName
@@ -26,7 +25,6 @@ package enum NetworkFailure: Error, Hashable, CustomStringConvertible {
     /// Only the error's type is kept, because its description might contain a part of a message.
     case other(type: String)
 
-    /// Classifies an error of NIO or NIOSSL.
     package init(_ error: any Error) {
         switch error {
         case let failure as NetworkFailure: self = failure

@@ -11,7 +11,6 @@ package struct TLSSetupError: Error, CustomStringConvertible {
 
 /// The TLS setup of outgoing connections. Making one reads files, so it must not happen on an event loop.
 package final class TLSClient: Sendable {
-    /// The origin of the file paths in the options.
     package enum PathSource: Sendable {
         /// The user who runs the process. A path may name a pipe, and errors show it.
         case local

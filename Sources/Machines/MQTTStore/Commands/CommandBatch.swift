@@ -27,14 +27,12 @@ package struct MQTTStoreBatch: Hashable, Sendable {
         self.commands = commands
     }
 
-    /// A batch of the leader's own commands.
     package init(_ commands: [MQTTStoreCommand]) {
         var writer = ByteWriter()
         for command in commands { command.encode(into: &writer) }
         self.commands = writer.take()
     }
 
-    /// The batch's part of an entry's headers.
     package var header: Bytes {
         var writer = ByteWriter(capacity: 48)
         writer.write(UInt8(sender == nil ? 2 : 1))

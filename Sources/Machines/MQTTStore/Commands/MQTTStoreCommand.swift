@@ -1,7 +1,6 @@
 package import MQTT
 package import Primitives
 
-/// A client's request for its session.
 package struct SessionRequest: Hashable, Sendable {
     package var clientID: Bytes
     package var user: Bytes

@@ -56,7 +56,6 @@ package enum MQTTStoreOutcome: Hashable, Sendable {
     }
 }
 
-/// Identifies a client's connection in the MQTT store.
 package struct ConnectionID: Hashable, Sendable {
     package let gateway: GatewayID
     package let incarnation: Incarnation
@@ -73,7 +72,6 @@ package enum CloseReason: UInt8, Sendable {
     case blocked
 }
 
-/// What the leader has to do after an entry.
 package enum MQTTStoreEffect: Hashable, Sendable {
     /// Commands of the gateway have been applied.
     case applied(GatewayID)

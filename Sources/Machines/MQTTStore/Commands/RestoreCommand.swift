@@ -14,7 +14,6 @@ package enum RestoreCommand: Hashable, Sendable {
     /// Ends the restore, and drops the keys of the messages.
     case finish
 
-    /// The owner of a message queue.
     package enum QueueOwner: Hashable, Sendable {
         case session(clientID: Bytes)
         case sharedSubscription(filter: Bytes)

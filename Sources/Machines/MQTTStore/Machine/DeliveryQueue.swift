@@ -61,7 +61,6 @@ package struct DeliveryQueue: Sendable {
     /// An earlier connection may have sent the messages up to this number.
     package internal(set) var sentThrough: UInt64 = 0
     package private(set) var unfinished = 0
-    /// The number of rows that are marked as `isReplay`.
     private(set) var replayed = 0
 
     package static func packetID(for number: UInt64) -> UInt16 { UInt16((number &- 1) % 65_535) + 1 }

@@ -43,7 +43,6 @@ package struct GatewayTable: Sendable {
         return true
     }
 
-    /// Records the outcome of a gateway's next command.
     mutating func record(_ outcome: MQTTStoreOutcome, for gateway: GatewayID) {
         invariant(records[gateway] != nil, "a batch is admitted before its outcomes are recorded")
         guard let index = records.index(forKey: gateway) else { return }

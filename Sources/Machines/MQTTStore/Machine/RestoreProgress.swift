@@ -1,7 +1,6 @@
 import MQTT
 import Primitives
 
-/// The state of a restore from a backup that has not finished.
 struct RestoreProgress: Sendable {
     /// The IDs of the restored messages, by their keys in the backup. Each holds a reference.
     var messages: [UInt64: UInt64] = [:]

@@ -22,10 +22,8 @@ package struct SessionQueues: Sendable {
     /// By the whole filter, including `$share/NAME/`.
     package internal(set) var shared: [Bytes: SharedSubscription] = [:]
     package internal(set) var losses = MQTTStoreLosses()
-    /// The messages that wait in shared subscriptions.
     package internal(set) var sharedBacklog = 0
     package private(set) var subscriptionCount = 0
-    /// The estimated size of all subscriptions in a snapshot.
     private(set) var subscriptionSize = 0
     /// The time of the entry that is being applied.
     var time = WallTime.zero
@@ -88,7 +86,6 @@ package struct SessionQueues: Sendable {
         if isConnected == true || number == StoredSession.wills { effects.append(.ready(session: number)) }
     }
 
-    /// Appends retained messages to the queue of a connected session.
     mutating func append(_ replay: RetainedReplay, to number: UInt64) {
         guard !replay.items.isEmpty else { return }
         sessions.update(number) { session in
@@ -209,7 +206,6 @@ package struct SessionQueues: Sendable {
         markReady(of: number, to: filter)
     }
 
-    /// Indexes the subscriptions of a session that was decoded from a snapshot.
     mutating func restoreSubscriptions(of session: StoredSession, _ number: UInt64) {
         for subscription in session.sortedSubscriptions {
             count(subscription.filter, by: 1)
@@ -258,7 +254,6 @@ package struct SessionQueues: Sendable {
         emit(index.setShared(filter, exists: false))
     }
 
-    /// Removes an offline session with all that it holds.
     mutating func remove(_ number: UInt64) {
         invariant(sessions[number]?.connection == nil, "a session is disconnected before it is removed")
         returnSharedMessages(of: number)

@@ -20,7 +20,6 @@ package struct SessionTable: Sendable {
     private(set) var size = StoredSession(clientID: Bytes()).baseSize
     /// The sum of `StoredSession.connectionSize`.
     private(set) var connectionSize = StoredSession(clientID: Bytes()).connectionSize
-    /// The number of rows in all queues.
     private(set) var rows = 0
     private(set) var replayed = 0
     package private(set) var unfinished = 0

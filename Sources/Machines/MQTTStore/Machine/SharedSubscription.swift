@@ -9,7 +9,6 @@ package struct SharedSubscription: Sendable {
     package internal(set) var members: [UInt64: Int] = [:]
     /// The connected members that have room, in round-robin order.
     var ready = Ring<UInt64>()
-    /// The IDs of the waiting messages.
     package internal(set) var queue = Ring<UInt64>()
     var bytes = 0
 

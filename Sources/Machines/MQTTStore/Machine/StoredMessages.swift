@@ -1,9 +1,7 @@
 package import MQTT
 package import Primitives
 
-/// A message whose bytes are in an entry of the log.
 package struct StoredMessage: Hashable, Sendable {
-    /// The estimated size of one message in a snapshot.
     static var snapshotSize: Int { 32 }
 
     package let id: UInt64
@@ -69,7 +67,6 @@ extension WallTime {
     }
 }
 
-/// Where a command's message is in the log.
 struct MessagePosition {
     var index: LogIndex
     var entrySize: Int
@@ -86,7 +83,6 @@ package struct StoredMessages: Sendable {
     private struct EntryUsage {
         let index: LogIndex
         let size: UInt32
-        /// The bytes of the entry's messages that are still referenced.
         var liveBytes: UInt32 = 0
     }
 
@@ -102,13 +98,11 @@ package struct StoredMessages: Sendable {
 
     package subscript(id: UInt64) -> StoredMessage? { position(of: id).map { rows[$0] } }
 
-    /// The messages above an ID, in ascending order.
     package func messages(after id: UInt64) -> some Sequence<StoredMessage> {
         let first = rows.indices.partitioningIndex { rows[$0].id > id }
         return (first..<rows.count).lazy.map { [rows] in rows[$0] }.filter { $0.references > 0 }
     }
 
-    /// The messages below an ID, in descending order.
     func messages(below id: UInt64) -> some Sequence<StoredMessage> {
         let end = rows.indices.partitioningIndex { rows[$0].id >= id }
         return (0..<end).reversed().lazy.map { [rows] in rows[$0] }.filter { $0.references > 0 }

@@ -11,7 +11,6 @@ package struct StoredWill: Hashable, Sendable {
     let isEmpty: Bool
 }
 
-/// The state of one client identifier.
 package struct StoredSession: Sendable {
     /// The pseudo-session whose queue holds the wills that must still be forwarded to subscribers outside the store.
     package static let wills: UInt64 = 0
@@ -30,7 +29,6 @@ package struct StoredSession: Sendable {
     package internal(set) var will: StoredWill?
     package internal(set) var subscriptions: [Bytes: MQTTSubscription] = [:]
     package internal(set) var queue = DeliveryQueue()
-    /// The size of the messages that the queue refers to.
     var queuedBytes = 0
     /// The shared subscriptions from which deliveries came, by delivery number.
     var sharedDeliveries: [UInt64: Bytes] = [:]

@@ -29,7 +29,6 @@ package struct MQTTStoreFrameHeader: Hashable, Sendable {
     }
 }
 
-/// What a gateway sends to a store's leader.
 package enum MQTTStoreRequest: Hashable, Sendable {
     /// The first request of an epoch. The gateway sends no other before `MQTTStoreEvent.attached`.
     case attach(answeredThrough: UInt64, filterVersion: UInt64)
@@ -92,7 +91,6 @@ package struct MQTTStoreDelivery: Hashable, Sendable {
     }
 }
 
-/// What a store's leader sends to a gateway.
 package enum MQTTStoreEvent: Hashable, Sendable {
     /// The epoch has ended. It is sent in a frame with the number 0.
     case detached(leader: NodeID?)

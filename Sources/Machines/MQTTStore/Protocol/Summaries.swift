@@ -12,7 +12,6 @@ package struct MQTTStoreSummary: Hashable, Sendable {
         package let waitingBytes: Int?
     }
 
-    /// The most shared subscriptions that a summary lists.
     static let sharedLimit = 1_000
 
     package var sessions = 0
@@ -99,10 +98,8 @@ package struct SessionSelection: Hashable, Sendable {
         case mostBytes
     }
 
-    /// The most sessions in one answer.
     package static let maxLimit = 10_000
 
-    /// The prefix of the selected client identifiers.
     package var prefix = Bytes()
     /// Select only the session whose identifier is `prefix`, and list its subscriptions.
     package var isExact = false

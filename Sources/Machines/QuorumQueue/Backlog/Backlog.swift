@@ -10,7 +10,6 @@ package struct Backlog: Sendable {
     package internal(set) var annotations = MessageAnnotations()
     var jobs = JobIndex()
 
-    /// The delayed, dead-lettered and reserved messages.
     var unreadyCount: Int { delayed.count + deadLetters.count + reserved.count }
 
     package var reservedCount: Int { reserved.count }
@@ -64,7 +63,6 @@ package struct Backlog: Sendable {
         }
     }
 
-    /// Removes a waiting or reserved message from the queue.
     mutating func delete(_ message: WaitingMessage) {
         if let reservation = reserved[message.run.first] {
             endReservation(reservation)

@@ -14,7 +14,6 @@ struct EntrySpan: Sendable {
         first <= position && position < end && first.ordinal..<first.ordinal + count ~= position.ordinal
     }
 
-    /// The number of this span's entries that precede the entry of `position`.
     func entries(before position: Position) -> UInt32 {
         min(entries, UInt32(clamping: max(position, first).index.rawValue - first.index.rawValue))
     }

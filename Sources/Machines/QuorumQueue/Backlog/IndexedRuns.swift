@@ -42,7 +42,6 @@ struct IndexedRuns: Sendable {
     private var items = SortedChunks<Item>()
     /// The sort keys of `items`, ordered by log position.
     private var keys = SortedChunks<Key>()
-    /// The number of messages.
     private(set) var count = 0
 
     var runCount: Int { items.count }
@@ -56,7 +55,6 @@ struct IndexedRuns: Sendable {
         items[items.search { $0.rank >= rank }].flatMap { $0.rank == rank ? $0 : nil }
     }
 
-    /// Returns the single message at a position.
     func message(at position: Position) -> Item? {
         guard var item = item(containing: position) else { return nil }
         _ = item.split(at: Int(position.rawValue - item.run.first.rawValue))
@@ -138,7 +136,6 @@ struct IndexedRuns: Sendable {
         return joinedItem?.run
     }
 
-    /// Visits the runs in order, as they are stored.
     func forEachItem(_ visit: (Item) -> Void) { items.forEach(visit) }
 
     func runs(ranked rank: UInt64) -> [MessageRun] {

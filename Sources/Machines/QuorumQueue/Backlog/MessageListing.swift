@@ -49,7 +49,6 @@ private struct MessageListing {
     /// An upper bound on the positions in the result. It falls whenever one list yields `limit` messages.
     var last = Position(rawValue: .max)
     private var ranges: [ListedRange] = []
-    /// The number of messages taken from the current list.
     private var count = 0
 
     init(from start: Position, limit: Int) { (self.start, self.limit) = (start, limit) }

@@ -23,13 +23,11 @@ struct ReadySet: Sendable {
     private(set) var defaultLevel = FreshRuns()
     /// The never-delivered messages of each non-default priority that has any, highest first.
     private(set) var otherLevels: [Level] = []
-    /// The number of messages in `otherLevels` and `groups`.
     private var otherLevelAndGroupCount = 0
     /// Holds `groups` as its only element, if any. An array keeps this struct small for queues without groups.
     private var groupStorage: [MessageGroups] = []
     /// The size of the ready messages, as counted towards the queue's byte limit.
     private(set) var bytes = 0
-    /// The number of messages with an expiry time.
     private(set) var expiringCount = 0
     /// Whether a message whose delay has ended waits behind older messages of its priority. Before state machine
     /// version 3, it goes ahead of all never-delivered messages of that priority.
@@ -153,9 +151,7 @@ struct ReadySet: Sendable {
     }
 
     private mutating func popFresh(limit: Int) -> MessageRun? {
-        guard let highestLevel = otherLevels.first,
-            defaultLevel.count == 0 || highestLevel.priority > ReadySet.defaultPriority
-        else {
+        guard let level = otherLevels.first, defaultLevel.count == 0 || level.priority > ReadySet.defaultPriority else {
             return defaultLevel.popFirst(limit: limit)
         }
         return popNonDefaultLevel(at: 0, limit: limit)
@@ -372,7 +368,6 @@ extension ReadySet {
         return levels
     }
 
-    /// Writes a section for each priority that has spans.
     func encodeSpans(into writer: inout ByteWriter) {
         for level in levels(where: { $0.spans.count > 0 }) {
             writer.write(ReadySet.spansMarker)

@@ -22,7 +22,6 @@ struct SortedChunks<Element: Sendable>: Sendable {
     var last: Element? { self[before(end)] }
     var end: Index { Index(chunk: chunks.count) }
 
-    /// The element at `index`; nil if the index is out of range.
     subscript(index: Index) -> Element? {
         index.chunk >= 0 && index.chunk < chunks.count ? chunks[index.chunk][index.offset] : nil
     }

@@ -53,7 +53,6 @@ enum CommandTag: UInt8 {
 public enum ReturnReason: UInt8, Hashable, Sendable {
     /// No consumer tried to process the message, so the return is not a failure.
     case unused = 0
-    /// The delivery failed.
     case failed = 1
     /// The consumer could not process the message and asked to requeue it (`basic.nack`).
     case refused = 2

@@ -49,9 +49,7 @@ extension CommandReader {
     }
 
     /// Validates a batch's headers, its `commandCount` and, optionally, every body's checksum.
-    public static func validate(
-        _ batch: CommandBatch, origin: CommandOrigin, checksums: Bool
-    ) throws(DecodingFailure) {
+    public static func validate(_ batch: CommandBatch, origin: CommandOrigin, checksums: Bool) throws(DecodingFailure) {
         let count = try batch.headers.withUnsafeBytes { headers throws(DecodingFailure) in
             try validate(headers: headers, bodiesLength: batch.bodies.count, origin: origin)
         }

@@ -6,7 +6,6 @@ public enum Outcome: Hashable, Sendable {
     case rejected(RejectReason)
     /// The number of messages that were purged, or of dead letters that were purged or requeued.
     case purged(UInt64)
-    /// A `basic.get` found no message.
     case getEmpty
     /// A `basic.get` found a message, which follows with this delivery `number`. `remaining` messages are still ready.
     case got(number: UInt64, remaining: UInt64)
@@ -27,7 +26,6 @@ public enum Outcome: Hashable, Sendable {
 }
 
 public enum RejectReason: UInt8, Hashable, Sendable {
-    /// The queue is at its length limit.
     case full = 1
     /// The queue is at its length limit and dead-lettered the message. Publishing it again creates a duplicate.
     case deadLettered = 2
@@ -36,9 +34,7 @@ public enum RejectReason: UInt8, Hashable, Sendable {
 public enum ConsumerRefusal: UInt8, Hashable, Sendable {
     /// Another consumer has exclusive use, or exclusive use was asked for while others are attached.
     case exclusive = 1
-    /// The session already has a consumer with this number.
     case duplicate = 2
-    /// The queue has as many consumers as its settings allow.
     case limit = 3
 }
 
@@ -48,7 +44,6 @@ public enum SessionRefusal: UInt8, Hashable, Sendable {
     case unknown = 1
     /// The `open` command is outdated: its sender has already opened this session or one with a higher ID.
     case stale = 2
-    /// The queue has as many sessions as its settings allow.
     case limit = 3
 }
 

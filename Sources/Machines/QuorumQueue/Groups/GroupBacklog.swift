@@ -64,8 +64,7 @@ struct GroupBacklog: Sendable {
             }
         }
         if let index {
-            pages.replaceSubrange(
-                index...index, with: newPages.head.count > 0 ? [newPages.front] + newPages.pages : [])
+            pages.replaceSubrange(index...index, with: newPages.head.count > 0 ? [newPages.front] + newPages.pages : [])
         } else {
             front = newPages.front
             pages.insert(contentsOf: newPages.pages, at: next)

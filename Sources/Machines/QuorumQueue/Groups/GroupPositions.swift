@@ -54,11 +54,7 @@ struct GroupPositions: Sendable {
                 first < end ? Run(first, count: Int(end.rawValue - first.rawValue), group: run.group) : nil
             }
             let (before, after) = (part(run.first, next), part(removedRun.end, run.end))
-            if let remainingRun = after ?? before {
-                runs.replace(at: at, with: remainingRun)
-            } else {
-                runs.remove(at: at)
-            }
+            if let rest = after ?? before { runs.replace(at: at, with: rest) } else { runs.remove(at: at) }
             if let before, after != nil { runs.insert(before, at: at) }
             next = run.end
         }

@@ -31,7 +31,6 @@ struct GroupTable: Sendable {
     private var bucketHeads: [Int32] = [-1]
 
     var count: Int { records.count - freeIndices.count }
-    /// The indices of the records in use.
     var indices: [Int] { records.indices.filter { records[$0].id != 0 } }
 
     private func chain(of id: UInt32) -> Int { Int(id) & (bucketHeads.count - 1) }

@@ -6,7 +6,6 @@ import Primitives
 /// it, while it waits for a retry, and while it is parked. A group is *eligible* if it has a waiting message, a free
 /// slot and, under a rate, a token.
 struct MessageGroups: Sendable {
-    /// Sums over all groups.
     struct Totals: Sendable {
         var waiting = 0
         /// The waiting messages of the eligible groups.
@@ -42,7 +41,6 @@ struct MessageGroups: Sendable {
 
     /// The groups with waiting messages, in the order of service. The eligible ones come first.
     private(set) var order = IndexedHeap()
-    /// The groups by the expiry of their next message.
     private var groupsByExpiry = IndexedHeap()
     /// The groups that wait only for their rate limit, by the time of their next token.
     private(set) var throttled = IndexedHeap()
@@ -63,7 +61,6 @@ struct MessageGroups: Sendable {
             ? Int(limits.groupConcurrency) : .max
     }
 
-    /// How many more messages fit into a group.
     func capacity(of group: UInt32) -> Int {
         guard isGrouping, limits.groupMaxLength != 0 else { return .max }
         return max(0, Int(limits.groupMaxLength) - (table.index(of: group).map { table.records[$0].waiting } ?? 0))
@@ -82,7 +79,6 @@ struct MessageGroups: Sendable {
         return IndexedRuns.Item(rank: UInt64(id), place: fresh.first, run: fresh)
     }
 
-    /// Returns the single waiting message at a position.
     func message(at position: Position) -> MessageRun? {
         if let item = returned.message(at: position) { return item.run }
         guard let id = positions.group(at: position), let index = table.index(of: id) else { return nil }
@@ -116,7 +112,6 @@ struct MessageGroups: Sendable {
 
     // MARK: Waiting messages
 
-    /// Adds newly published messages.
     mutating func append(_ run: MessageRun) {
         let index = table.open(run.state.group)
         table.records[index].backlog.append(run)
@@ -183,7 +178,6 @@ struct MessageGroups: Sendable {
         rescheduleAll()
     }
 
-    /// Removes a single waiting message.
     mutating func remove(_ message: MessageRun) {
         guard let index = table.index(of: message.state.group) else { return }
         remove(message, from: index)
@@ -238,7 +232,7 @@ struct MessageGroups: Sendable {
         reschedule(countSlots(of: group, retrying: retrying, parked: parked))
     }
 
-    /// Adjusts a group's slot counts and returns its index. The caller must call `reschedule` or `rescheduleAll` afterwards.
+    /// Adjusts a group's slot counts and returns its index. The caller must then call `reschedule` or `rescheduleAll`.
     @discardableResult
     mutating func countSlots(of group: UInt32, held: Int = 0, retrying: Int = 0, parked: Int = 0) -> Int {
         let index = table.open(group)
@@ -395,7 +389,7 @@ extension MessageGroups {
         writer.writeVarint(ungroupedPosition)
     }
 
-    /// Returns nil if the snapshot has no groups. The caller must then restore the slot counts and call `rescheduleAll`.
+    /// Returns nil if the snapshot has no groups. The caller must then restore slot counts and call `rescheduleAll`.
     init?(
         section reader: inout ByteReader, rules: QueueRules, version: UInt32, places: InheritedPlaces,
         _ decoder: RunDecoder
@@ -409,9 +403,7 @@ extension MessageGroups {
         var entry: UInt64 = 0
         for _ in 0..<(try reader.readCount(ofSize: 5)) {
             let id = try reader.readVarint32("group")
-            guard id > table.records.last?.id ?? 0, id <= MessageGroup.last else {
-                throw .invalid("order of groups")
-            }
+            guard id > table.records.last?.id ?? 0, id <= MessageGroup.last else { throw .invalid("order of groups") }
             let index = table.open(id)
             table.records[index].roundRobinPosition = try reader.readVarint()
             table.records[index].bucket = try TokenBucket(decoding: &reader)

@@ -166,9 +166,7 @@ extension QueueMachine {
     /// Removes the waiting message with this key for an operator, unless it is being moved.
     @inline(never)
     mutating func cancelJob(_ key: JobKey) -> Outcome {
-        guard let id = waitingJob(key), let message = backlog.find(Position(id)) else {
-            return .edited(mask: 0)
-        }
+        guard let id = waitingJob(key), let message = backlog.find(Position(id)) else { return .edited(mask: 0) }
         backlog.delete(message)
         traffic.recordRemoval { $0.cancelled += 1 }
         return .edited(mask: 1)

@@ -38,7 +38,6 @@ struct TokenBucket: Hashable, Sendable {
         (max(time, timeOffset) - timeOffset + 999_999) / 1_000_000
     }
 
-    /// The number of deliveries that are allowed at `time`.
     func tokens(at time: UInt64, _ rateLimit: RateLimit) -> Int {
         Int(min(max(TokenBucket.nanoseconds(time), emptyAt) - emptyAt, rateLimit.window) / rateLimit.spacing)
     }

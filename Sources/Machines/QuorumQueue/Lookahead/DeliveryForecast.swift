@@ -76,7 +76,6 @@ package struct DeliveryForecast {
             && !options.isInTransaction && rules.rank(of: options.priority) <= level.priority
     }
 
-    /// Appends the deliveries with numbers above `lastSentNumber`.
     package func appendDeliveries(after lastSentNumber: UInt64, to deliveries: inout [Delivery]) {
         guard max(lastSentNumber + 1, allowedNumbers.lowerBound) < nextNumber else { return }
         var number = allowedNumbers.lowerBound

@@ -91,8 +91,7 @@ extension QueueMachine {
         rotation.reservingSlot = slot
         unsettledCount += count
         while count > 0, let run = backlog.ready.popFirst(limit: count) {
-            consumers[slot].unsettled.append(
-                UnsettledRun(number: consumers[slot].nextNumber, messages: run))
+            consumers[slot].unsettled.append(UnsettledRun(number: consumers[slot].nextNumber, messages: run))
             consumers[slot].nextNumber += UInt64(run.count)
             count -= Int(run.count)
         }
@@ -162,10 +161,8 @@ extension ReadySet {
 
     /// The never-delivered messages of the highest priority.
     var firstLevel: Level {
-        if let highestLevel = otherLevels.first,
-            defaultLevel.count == 0 || highestLevel.priority > ReadySet.defaultPriority
-        {
-            return highestLevel
+        if let level = otherLevels.first, defaultLevel.count == 0 || level.priority > ReadySet.defaultPriority {
+            return level
         }
         return Level(priority: ReadySet.defaultPriority, fresh: defaultLevel)
     }

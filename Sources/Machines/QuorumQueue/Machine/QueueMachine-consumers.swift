@@ -3,9 +3,7 @@ import Primitives
 // Consumer commands. A *slot* is a consumer's index in `consumers`; `index` is its session's in `sessions`.
 extension QueueMachine {
     /// Applies an open session's command about consumers or messages. The caller has filtered out duplicates.
-    mutating func apply(
-        session command: Command, at index: Int, sequence: UInt64, into effects: inout [QueueEffect]
-    ) {
+    mutating func apply(session command: Command, at index: Int, sequence: UInt64, into effects: inout [QueueEffect]) {
         switch command {
         case .attach(let number, let options):
             if let refusal = attach(number, options, at: index, into: &effects) {
@@ -100,9 +98,7 @@ extension QueueMachine {
         return .purged(UInt64(count))
     }
 
-    mutating func record(
-        _ outcome: Outcome, at index: Int, sequence: UInt64, into effects: inout [QueueEffect]
-    ) {
+    mutating func record(_ outcome: Outcome, at index: Int, sequence: UInt64, into effects: inout [QueueEffect]) {
         invariant(sequence <= sessions[index].lastApplied, "only an applied command has an outcome")
         sessions[index].record(outcome, sequence: sequence, limit: settings.outcomeLimit)
         effects.append(.outcome(sessions[index].id, sequence: sequence, outcome))

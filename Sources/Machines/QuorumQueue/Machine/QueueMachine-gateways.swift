@@ -23,7 +23,6 @@ extension QueueMachine {
         }
     }
 
-    /// The indices of a node's sessions in `sessions`.
     func sessionIndices(of node: NodeID) -> Range<Int> {
         func first(_ node: UInt16, _ number: UInt64) -> Int {
             sessionIndex(

@@ -1,6 +1,6 @@
 // Requeueing the messages of consumers that have gone, and replacing consumers whose node is unreachable.
 extension QueueMachine {
-    /// Removes the unsettled messages of a consumer that has gone. The caller must call `requeueFromLostConsumers` afterwards.
+    /// Removes a lost consumer's unsettled messages. The caller must then call `requeueFromLostConsumers`.
     ///
     /// Not every prefetched message counts as a failed delivery: only suspected poison messages do, or else the oldest.
     /// All messages fetched with `basic.get` count, because the client asked for each one in order to work on it.

@@ -45,9 +45,7 @@ extension QueueMachine {
         backlog.reserved.forEach(add)
         backlog.deadLetters.forEach(add)
         for session in sessions {
-            for sessionConsumer in session.consumers {
-                consumers[Int(sessionConsumer.slot)].unsettled.forEach { add($0.messages) }
-            }
+            for consumer in session.consumers { consumers[Int(consumer.slot)].unsettled.forEach { add($0.messages) } }
         }
         ranges.sort { $0.lowerBound < $1.lowerBound }
         return ranges

@@ -159,7 +159,6 @@ extension QueueMachine {
         }
     }
 
-    /// The session's index in `sessions`; nil unless it is open.
     func openSessionIndex(_ session: SessionID) -> Int? {
         let index = sessionIndex(of: session)
         return index < sessions.count && sessions[index].id == session ? index : nil

@@ -16,7 +16,6 @@ extension QueueMachine {
         effects.append(.recalled(consumers[slot].id.session, number...number))
     }
 
-    /// Recalls all dead letters by detaching the forwarding consumer.
     mutating func recallAllDeadLetters(into effects: inout [QueueEffect]) {
         guard let slot = deadLetterSlot, backlog.deadLetters.blocked.count > 0 else { return }
         requeueAll(from: slot, .unused)

@@ -224,8 +224,8 @@ extension QueueMachine {
 
     // MARK: Requeueing
 
-    /// Requeues the messages in `scratch.runsToRequeue` at their original positions, at once or after a retry delay. Dead
-    /// letters and messages over the delivery limit join the queue's dead letters instead.
+    /// Requeues the messages in `scratch.runsToRequeue` at their original positions, at once or after a retry delay.
+    /// Dead letters and messages over the delivery limit join the queue's dead letters instead.
     ///
     /// - Parameters:
     ///   - due: the time of redelivery, which overrides the queue's retry delay.

@@ -148,8 +148,7 @@ extension QueueMachine {
         let outcomes = sessions[sessionIndex].outcomes
         var at = sessions[sessionIndex].firstOutcome(after: first - 1)
         while at < outcomes.count && outcomes[at].sequence < end {
-            effects.append(
-                .outcome(sessions[sessionIndex].id, sequence: outcomes[at].sequence, outcomes[at].outcome))
+            effects.append(.outcome(sessions[sessionIndex].id, sequence: outcomes[at].sequence, outcomes[at].outcome))
             at += 1
         }
     }
@@ -178,8 +177,7 @@ extension QueueMachine {
             gateways[at].incarnation = id.incarnation
             gateways[at].number = id.number
         } else {
-            gateways.insert(
-                GatewayRecord(id: id.gateway, incarnation: id.incarnation, number: id.number), at: at)
+            gateways.insert(GatewayRecord(id: id.gateway, incarnation: id.incarnation, number: id.number), at: at)
         }
         return true
     }
@@ -191,7 +189,7 @@ extension QueueMachine {
         if hadConsumers { cleanUpClosedSessions() }
     }
 
-    /// Deletes a closing session's consumers and collects their unsettled messages, which `cleanUpClosedSessions` must then requeue.
+    /// Deletes a closing session's consumers and collects unsettled messages for `cleanUpClosedSessions` to requeue.
     mutating func release(at sessionIndex: Int) {
         for consumer in sessions[sessionIndex].consumers {
             takeFromLostConsumer(from: Int(consumer.slot))

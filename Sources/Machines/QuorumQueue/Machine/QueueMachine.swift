@@ -40,7 +40,6 @@ public struct QueueMachine: Sendable {
     /// The highest session ID opened by each sender, sorted. With `nodes`, it keeps a late `open` from being applied.
     var gateways: [GatewayRecord] = []
     var nodes: [NodeRecord] = []
-    /// The number of messages that consumers hold unsettled.
     var unsettledCount = 0
     /// The number of consumers, including detached ones that hold messages, but no `basic.get` pseudo-consumers.
     var registeredConsumerCount = 0
@@ -51,7 +50,6 @@ public struct QueueMachine: Sendable {
     public internal(set) var traffic = QueueTraffic()
     var exclusiveSlot: Int?
     var deadLetterSlot: Int?
-    /// The index in `consumers` of the single active consumer.
     var activeSlot: Int?
 
     var scratch = Scratch()
@@ -147,7 +145,6 @@ public struct QueueMachine: Sendable {
             "only a forwarding consumer has blocked dead letters")
     }
 
-    /// Delivers ready messages, then enforces TTLs and length limits.
     private mutating func deliverAndEnforceLimits(into effects: inout [QueueEffect]) {
         serve(into: &effects)
         expire()
@@ -163,9 +160,7 @@ public struct QueueMachine: Sendable {
         }
     }
 
-    private mutating func apply(
-        _ headers: UnsafeRawBufferPointer, of entry: Entry, into effects: inout [QueueEffect]
-    ) {
+    private mutating func apply(_ headers: UnsafeRawBufferPointer, of entry: Entry, into effects: inout [QueueEffect]) {
         let bodiesLength = entry.header.bodiesLength
         var reader = CommandReader(headers)
         var context: CommandContext?

@@ -1,5 +1,4 @@
 extension DeathReason {
-    /// RabbitMQ's name for the reason.
     package var name: String {
         switch self {
         case .rejected: "rejected"

@@ -79,7 +79,6 @@ package struct MessageAnnotations: Sendable {
         }
     }
 
-    /// Forgets the annotations of messages that have left the queue.
     mutating func remove(_ run: MessageRun) {
         guard !isEmpty else { return }
         for offset in 0..<Int(run.count) {

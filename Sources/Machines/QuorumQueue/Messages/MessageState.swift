@@ -2,10 +2,8 @@ import Primitives
 
 /// Why a message became a dead letter; the raw value is part of the snapshot and wire formats.
 public enum DeathReason: UInt8, Hashable, Sendable, CaseIterable {
-    /// A consumer rejected the message without requeueing.
     case rejected = 1
     case expired = 2
-    /// The queue was over its length limit.
     case maxlen = 3
     /// The message's delivery failed more often than the delivery limit allows.
     case deliveryLimit = 4
@@ -18,7 +16,6 @@ struct MessageState: Hashable, Sendable {
     /// The message's size for the queue's byte limit. If no limit was set at enqueue time, this may be the mean size of
     /// neighbouring messages, which saves memory.
     var length: UInt32 = 0
-    /// The number of failed deliveries.
     var deliveryCount: UInt32 = 0
     /// The number of times that the message was requeued, with or without a failure.
     var acquiredCount: UInt32 = 0
@@ -114,9 +111,7 @@ extension MessageState {
         if flags & 64 != 0 { losses = try reader.read() }
         guard flags & 128 != 0 else { return }
         groupBits = try reader.readVarint32("message's group")
-        guard group != 0, death != nil || !holdsGroup else {
-            throw .invalid("message's group")
-        }
+        guard group != 0, death != nil || !holdsGroup else { throw .invalid("message's group") }
     }
 }
 
@@ -165,7 +160,7 @@ struct StateRuns: Sendable {
     }
 
     /// Above this many stored elements, neighbouring messages share their mean length to save memory. One mean covers
-    /// at most `maxAveragedCount` messages and `maxAveragedBytes` bytes, which bounds the error in the queue's byte count.
+    /// at most `maxAveragedCount` messages and `maxAveragedBytes` bytes, which bounds the queue's byte count error.
     private static let exactRunLimit = 4_096
     private static let maxAveragedCount = 256
     private static let maxAveragedBytes = 64 << 10
@@ -194,7 +189,6 @@ struct StateRuns: Sendable {
         return roundingError
     }
 
-    /// Appends `count` messages to a sequence that already has `existingCount` messages.
     mutating func append(_ state: MessageState, count: Int, after existingCount: Int) {
         if runs.isEmpty {
             if state == .plain { return }

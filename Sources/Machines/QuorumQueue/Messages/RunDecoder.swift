@@ -5,9 +5,7 @@ struct RunDecoder {
     let appliedIndex: LogIndex
 
     /// Checks that `count` messages fit into one applied log entry, and returns the log position of the first.
-    private func position(
-        _ index: UInt64, _ ordinal: UInt64, count: UInt64
-    ) throws(DecodingFailure) -> Position {
+    private func position(_ index: UInt64, _ ordinal: UInt64, count: UInt64) throws(DecodingFailure) -> Position {
         guard index >= 1 && index <= appliedIndex.rawValue else { throw .invalid("message's index") }
         let limit = UInt64(EntryHeader.commandLimit)
         guard count >= 1 && count <= limit && ordinal <= limit - count else { throw .invalid("message's ordinal") }
@@ -94,9 +92,7 @@ struct RunDecoder {
         return fresh
     }
 
-    func restoreUnsettled(
-        of consumer: inout Consumer, _ reader: inout ByteReader
-    ) throws(DecodingFailure) {
+    func restoreUnsettled(of consumer: inout Consumer, _ reader: inout ByteReader) throws(DecodingFailure) {
         var number: UInt64 = 1
         var index: UInt64 = 0
         for _ in 0..<(try reader.readCount(ofSize: 4)) {

@@ -102,7 +102,7 @@ struct UnsettledRuns: Sendable {
         return nil
     }
 
-    /// Removes the messages `removedRun` from `runs[at]`, splitting it if needed, and returns the next index to examine.
+    /// Removes `removedRun` from `runs[at]`, splitting it if needed, and returns the next index to examine.
     private mutating func cut(_ removedRun: UnsettledRun, from at: Int) -> Int {
         let run = runs[at]
         let hasPrefix = removedRun.number > run.number

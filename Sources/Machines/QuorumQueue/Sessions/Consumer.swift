@@ -28,7 +28,7 @@ struct Consumer: Sendable {
     /// How many more messages the consumer may receive.
     var credit: Int { pausedUntil == 0 ? credit(exempting: 0) : 0 }
 
-    /// How many more messages the consumer may receive if `exemptCount` unsettled ones do not count against its prefetch.
+    /// How many more messages the consumer may receive if `exemptCount` unsettled ones are exempt from its prefetch.
     @inline(__always)
     func credit(exempting exemptCount: Int) -> Int {
         let available = max(0, Int(prefetch) &+ exemptCount - unsettled.count)

@@ -18,7 +18,6 @@ struct ConsumerRotation: Sendable {
     /// The consumer that has messages reserved for speculative delivery (`Lookahead`). Derived, and not in snapshots.
     var reservingSlot: Int?
 
-    /// Records that a consumer is paused until `time`; 0 means that it is not paused.
     mutating func recordPause(until time: UInt64) {
         if time != 0 { nextResume = min(nextResume, time) }
     }

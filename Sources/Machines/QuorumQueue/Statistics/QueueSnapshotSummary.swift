@@ -16,7 +16,6 @@ public struct QueueSnapshotSummary: Hashable, Sendable {
 }
 
 extension QueueSnapshotSummary {
-    /// The version of the snapshot format that is written and read.
     static let formatVersion: UInt8 = 2
 
     /// Reads a snapshot's header and ignores the rest.

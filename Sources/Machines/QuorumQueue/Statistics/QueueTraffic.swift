@@ -36,7 +36,6 @@ public struct QueueTraffic: Hashable, Sendable {
 
     mutating func recordPossibleDuplicates(_ count: Int) { removals.unchecked += UInt64(count) }
 
-    /// Counts one message that has left without an acknowledgement.
     mutating func recordRemoval(_ cause: (inout RemovalCounts) -> Void) {
         ended += 1
         cause(&removals)

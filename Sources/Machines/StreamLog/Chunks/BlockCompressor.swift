@@ -37,10 +37,8 @@ struct BlockCompressor {
 
     /// Returns nil unless the block expands to exactly `size` bytes.
     static func expand(_ block: Bytes, to size: Int) -> Bytes? {
-        let uncompressed = block.withUnsafeBytes {
-            transform($0, capacity: size) { LZ4_decompress_safe($0, $1, $2, $3) }
-        }
-        return uncompressed.count == size ? uncompressed : nil
+        let output = block.withUnsafeBytes { transform($0, capacity: size) { LZ4_decompress_safe($0, $1, $2, $3) } }
+        return output.count == size ? output : nil
     }
 
     /// Returns the output of an LZ4 block function, which is empty if the function fails.

@@ -17,7 +17,6 @@ package enum RestoredChunk {
         return writer.take()
     }
 
-    /// Returns nil if the body is not a wrapped chunk.
     package static func origin(of body: UnsafeRawBufferPointer) -> Origin? {
         body.count >= 3 && body[0] == 0 && body[1] == 0 ? Origin(rawValue: body[2]) : nil
     }

@@ -96,7 +96,6 @@ package struct StreamBatch: ~Copyable {
         compressed.withUnsafeBytes { rest.copyMemory(from: $0) }
     }
 
-    /// Whether an enqueued body is a batch rather than an envelope.
     static func isBatch(_ body: UnsafeRawBufferPointer) -> Bool {
         body.count >= 3 && body[0] == 0 && body[1] == 0 && (body[2] == plainFormat || body[2] == compressedFormat)
     }

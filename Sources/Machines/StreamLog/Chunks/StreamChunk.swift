@@ -36,7 +36,6 @@ package struct StreamChunk: Hashable, Sendable {
     /// The length of the publisher's reference. Stream protocol clients see it in the chunk's trailer length.
     package var referenceLength: UInt8 = 0
 
-    /// Creates a chunk of envelopes. `lengths` adds up to the length of `data`.
     package init(envelopes data: Bytes, lengths: [UInt32]) {
         format = .envelopes
         self.data = data

@@ -8,7 +8,6 @@ package struct StreamFilter: Sendable {
     /// The sizes of a chunk's filter, in bytes. The smallest is the default.
     package static let sizes = 16...255
 
-    /// Collects the filter of one chunk.
     package struct Builder {
         private let size: Int
         /// Empty until an entry has a value.

@@ -23,7 +23,6 @@ package struct SharingPolicy: Sendable {
     package var minPercentToLink = 90
     /// The percentage of a linked log segment that must be in use. Below it, streams copy their data and unlink it.
     package var minPercentInUse = 50
-    /// The value of `minPercentInUse` during a disk alarm.
     package var minPercentInUseDuringAlarm = 80
     /// For how many scrub steps a mostly unused file is left alone, because retention may be about to free it.
     package var graceSteps = 5
@@ -38,7 +37,6 @@ struct SharingState {
     fileprivate var offeredBytes = 0
     fileprivate var blocksUntilCompressionTest = 0
     fileprivate var isCompressible = false
-    /// A log segment that could not be linked.
     var unlinkableSegment: UInt32?
 }
 
@@ -56,7 +54,6 @@ struct LogSharing {
     }
 
     let policy: SharingPolicy
-    /// The usage of the most recent log segments.
     private var usages: [Usage] = []
 
     init(_ policy: SharingPolicy) { self.policy = policy }

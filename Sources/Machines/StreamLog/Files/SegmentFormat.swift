@@ -28,7 +28,6 @@ struct BlockHeader {
     static let size = 32
     /// The maximum payload size, which exceeds the largest message.
     static let payloadLimit = 1 << 30
-    /// The `expandedSize` that marks a `SharedBlock`.
     static let sharedBlockMarker = Int(UInt32.max)
 
     let storedSize: Int
@@ -104,7 +103,6 @@ struct BlockHeader {
     }
 }
 
-/// Encodes the blocks of one stream.
 struct BlockEncoder {
     static let targetSize = 256 << 10
     private static let minCompressionSize = 256

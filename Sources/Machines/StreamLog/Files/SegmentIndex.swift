@@ -56,7 +56,6 @@ struct SegmentIndex {
     private static let headerSize = 28
     private static let entrySize = 52
 
-    /// How many bytes of the segment file the index describes.
     var length: Int
     /// No block in those bytes ends after this offset.
     var endOffset: UInt64

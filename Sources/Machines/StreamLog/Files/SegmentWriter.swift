@@ -314,7 +314,6 @@ final class SegmentWriter<D: Disk> {
         disk.close(try disk.create(name.segment))
     }
 
-    /// Discards the records from `offset` on.
     func truncate(_ stream: StoredStream, at offset: UInt64) throws(DiskFailure) {
         guard stream.upperBound > offset else { return }
         try delete(from: stream) { $0.name.firstOffset >= offset || $0.isMissing }

@@ -45,7 +45,6 @@ struct SharedBlock {
     }
 }
 
-/// The decoded payload of a `SharedBlock`.
 struct SharedPayload {
     private struct Part {
         let literal: Bytes

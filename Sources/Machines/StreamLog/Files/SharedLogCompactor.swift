@@ -32,7 +32,6 @@ final class SharedLogCompactor<D: Disk> {
     private let reader: SegmentReader<D>
     private let writer: SegmentWriter<D>
     private let policy: SharingPolicy
-    /// The number of steps for which each sparse file has waited.
     private var stepsWaited: [FileID: Int] = [:]
     /// The streams in which copying has found damage that has not been reported yet.
     var damaged: Set<GroupID> = []

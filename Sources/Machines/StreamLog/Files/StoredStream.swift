@@ -1,6 +1,5 @@
 import Primitives
 
-/// The in-memory state of one segment file of a stream.
 final class StoredSegment {
     unowned let stream: StoredStream
     var name: StreamFileName
@@ -21,7 +20,6 @@ final class StoredSegment {
     var indexedLength = 0
     var fileSize = 0
     var indexFileSize = 0
-    /// The size of the linked log segment.
     var logFileSize = 0
     /// The position from which the linked log segment was verified. New blocks must not refer to earlier data.
     var logStart = 0
@@ -49,7 +47,6 @@ final class StoredSegment {
     /// Whether the index file is complete, so that `spans` can be dropped from memory.
     var isIndexed: Bool { indexedLength == length && !isIncomplete }
 
-    /// Returns the part of a span that can be read.
     func readablePart(of span: BlockSpan) -> BlockSpan? {
         guard !isMissing, !damaged.contains(span.position) else { return nil }
         if span.endOffset <= name.limit ?? .max { return span }

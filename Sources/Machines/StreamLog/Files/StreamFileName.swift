@@ -26,7 +26,6 @@ package struct StreamFileName: Hashable, Sendable {
 
     var isTrimMark: Bool { sequence == 0 && limit == nil }
 
-    /// Returns nil for a file that does not belong to a stream.
     package init?(_ name: String) {
         guard name.hasPrefix(Self.prefix) else { return nil }
         let fields = name.dropFirst(Self.prefix.count).prefix { $0 != "." }
@@ -43,7 +42,6 @@ package struct StreamFileName: Hashable, Sendable {
     package var segment: String { limit.map { "\(stem)-\($0).seg" } ?? "\(stem).seg" }
     var index: String { "\(stem).idx" }
     var link: String? { logSegment.map { "\(stem)-\($0).shared" } }
-    /// The format version of the segment and of its index.
     var version: UInt32 { logSegment == nil ? 1 : SegmentFileHeader.sharedVersion }
 
     /// Returns a checksum seed that makes bytes invalid in any other file and at any other position.

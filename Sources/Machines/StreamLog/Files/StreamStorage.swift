@@ -4,7 +4,6 @@ package import Primitives
 package struct StreamInventory: Hashable, Sendable {
     /// The offsets that are not known to be missing or damaged, as ascending, disjoint, non-adjacent ranges.
     package var ranges: [Range<UInt64>] = []
-    /// The sum of the chunks' `data.count`.
     package var dataBytes: UInt64 = 0
     package var diskBytes: UInt64 = 0
     package var segmentCount = 0

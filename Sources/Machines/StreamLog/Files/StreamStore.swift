@@ -271,10 +271,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
             try reader.checkPresence(of: segment)
             // Drop the cached index, so that a damaged index file is detected now instead of at the next start.
             if progress.position == 0 && segment.isIndexed && !stream.isOpen(segment) { segment.spans = nil }
-            for indexedSpan in try reader.spans(of: segment) where indexedSpan.position >= progress.position {
-                guard let span = segment.readablePart(of: indexedSpan), span.endOffset > stream.trimOffset else {
-                    continue
-                }
+            for entry in try reader.spans(of: segment) where entry.position >= progress.position {
+                guard let span = segment.readablePart(of: entry), span.endOffset > stream.trimOffset else { continue }
                 guard budget > 0 else { return false }
                 try verify(span, of: segment)
                 progress.position = span.endPosition

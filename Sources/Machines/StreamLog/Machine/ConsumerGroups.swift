@@ -1,6 +1,5 @@
 package import Primitives
 
-/// The session to which a consumer belongs.
 package struct StreamSessionID: Hashable, Sendable {
     package let node: NodeID
     package let loop: UInt16
@@ -42,7 +41,6 @@ package struct StreamMember: Hashable, Sendable {
     }
 }
 
-/// The active member of a single active consumer group.
 package struct StreamGroupStatus: Hashable, Sendable {
     /// Increases with every change of the status, across all groups of the stream. It is never 0.
     package var version: UInt64
@@ -70,7 +68,6 @@ extension StreamGroupStatus {
 /// In a plain stream, the oldest member is active. In partition `p` of a super stream, the active member is number `p`
 /// modulo the member count, so that the partitions are spread over the consumers.
 package struct ConsumerGroups: Sendable {
-    /// The maximum number of members over all groups of a stream.
     package static let memberLimit = 16_384
 
     private struct Group {
@@ -84,7 +81,6 @@ package struct ConsumerGroups: Sendable {
 
     private var groups: [Bytes: Group] = [:]
     package private(set) var memberCount = 0
-    /// The highest version of any group's status.
     package private(set) var version: UInt64 = 0
 
     package func status(of group: String) -> StreamGroupStatus? { groups[Bytes(group)]?.status }

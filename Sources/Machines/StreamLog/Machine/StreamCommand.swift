@@ -21,7 +21,6 @@ package enum StreamCommand: Hashable, Sendable {
     case create(initialOffset: UInt64)
     /// Starts or stops appending a queue's acknowledged messages to its archive (message history).
     case keepHistory(Bool)
-    /// Removes the records before an offset.
     case trim(before: UInt64)
     case storeOffset(name: String, offset: UInt64)
     case deleteOffset(name: String)

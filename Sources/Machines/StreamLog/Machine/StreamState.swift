@@ -52,7 +52,6 @@ package enum StreamBug: Sendable {
 /// not depend on the stream's length. Each replica copies the messages from the log to its `StreamStorage`.
 package struct StreamState: Sendable {
     package enum Role: UInt8, Sendable {
-        /// Published messages are appended.
         case stream = 0
         /// The acknowledged messages of a queue are appended.
         case history = 1
@@ -74,7 +73,6 @@ package struct StreamState: Sendable {
     /// The oldest record that is kept; equal to `nextOffset` if there is none.
     package private(set) var firstOffset: UInt64
     package private(set) var nextOffset: UInt64
-    /// The first offset of the newest chunk.
     private var lastChunkOffset: UInt64
     /// The offset that a restore from a backup has reached. The restore cannot continue once a client has published.
     private var restoredOffset: UInt64?
@@ -362,7 +360,6 @@ package struct StreamState: Sendable {
     }
 
     #if TEST_HOOKS
-        /// Implements the planted bug `forgetsSequences`.
         package mutating func forgetSequences() { sequences = StreamState(role: role).sequences }
     #endif
 

@@ -33,7 +33,6 @@ package struct StreamBackupPart: Sendable {
         self.loss = loss
     }
 
-    /// The number of offsets that have a message.
     package var messageCount: Int { chunks.reduce(0) { $0 + ($1.format == .gap ? 0 : $1.recordCount) } }
     package var hasGaps: Bool { chunks.contains { $0.format == .gap } }
 

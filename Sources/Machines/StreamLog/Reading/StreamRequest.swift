@@ -1,6 +1,5 @@
 package import Primitives
 
-/// Where a consumer starts to read.
 package enum StreamPosition: Hashable, Sendable {
     case first
     /// The newest chunk.

@@ -32,7 +32,6 @@ package enum UsageOwner: Hashable, Sendable {
         }
     }
 
-    /// The limits that can be set for this kind of owner.
     package var limits: [UsageLimit] {
         switch self {
         case .virtualHost: [.connections, .queues]

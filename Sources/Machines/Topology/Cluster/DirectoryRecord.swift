@@ -35,7 +35,6 @@ extension Topology {
 
     package var hasForgottenNodes: Bool { box.state.dataDirectories.keys.contains(where: isForgotten) }
 
-    /// The nodes whose data directories are known, sorted.
     package var members: [NodeID] { box.state.dataDirectories.keys.filter { box.state.isMember($0) }.sorted() }
 
     /// The data directory that a node had when a queue was created. Every replica builds the queue's initial Raft

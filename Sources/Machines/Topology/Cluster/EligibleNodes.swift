@@ -26,8 +26,6 @@ package struct EligibleNodes: Sendable {
             departing: members.filter { topology.isDeparting($0, at: time) }, alarmed: alarmed)
     }
 
-    /// The live nodes that stay in the cluster.
     var staying: [NodeID] { live.filter { !departing.contains($0) } }
-    /// The live, staying nodes that have no alarm.
     package var preferred: [NodeID] { staying.filter { !alarmed.contains($0) } }
 }

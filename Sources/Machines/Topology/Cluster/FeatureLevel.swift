@@ -14,7 +14,6 @@ package struct FeatureLevel: Hashable, Comparable, Sendable {
 
     fileprivate init(known rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// Returns nil if the number is out of range.
     init?(_ rawValue: UInt8) {
         guard (1...FeatureLevel.limit).contains(rawValue) else { return nil }
         self.rawValue = rawValue
@@ -51,9 +50,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case orderedQueueCommands = "queue_rules_2"
     /// Queues follow the third version of their rules.
     case sealedAutoDeletion = "queue_rules_3"
-    /// Exchanges of the type `x-local-random`.
     case localRandomExchanges = "local_random_exchanges"
-    /// Exchanges of the type `x-recent-history`.
     case recentHistoryExchanges = "recent_history_exchanges"
     /// Queues that are declared from then on follow the rules of their type.
     case queueTypes = "queue_types"
@@ -75,7 +72,6 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case virtualHostHistory = "virtual_host_history"
     /// Streams, and quorum queues that archive acknowledged messages.
     case streams = "streams"
-    /// Shovels and federation.
     case links = "shovels_and_federation"
     /// MQTT stores, and the messages between the nodes' topic bridges.
     case mqtt = "mqtt"
@@ -152,7 +148,6 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         "upgrade all nodes first: '\(rawValue)' needs every node, and some have not reported support for it"
     }
 
-    /// A description for operators.
     package var summary: String {
         switch self {
         case .membership: "Nodes can join and leave, and replicas can move between nodes"
@@ -267,9 +262,7 @@ extension TopologyState {
         return .invalid(feature.upgradeAdvice)
     }
 
-    mutating func raiseFeatureLevel(
-        to level: FeatureLevel, _ changes: inout [TopologyChange]
-    ) -> TopologyOutcome {
+    mutating func raiseFeatureLevel(to level: FeatureLevel, _ changes: inout [TopologyChange]) -> TopologyOutcome {
         guard level > featureLevel else { return .done }
         // Only a new cluster is at the first level: this release declared its queues before all nodes had connected.
         if featureLevel == .first && level >= ClusterFeature.queueTypes.level { applyTypeRulesToAllQueues() }

@@ -1,6 +1,5 @@
 package import Primitives
 
-/// A replica of a queue on a node.
 package struct QueueReplica: Hashable, Sendable {
     package var node: NodeID
     /// The membership revision at which the node joined; 0 for the initial members. A node that left and rejoined has
@@ -23,7 +22,6 @@ package struct QueueReplica: Hashable, Sendable {
 package struct QueueMembership: Hashable, Sendable {
     /// Increases with each membership change. A report about one revision does not apply to a later one.
     package var revision: UInt64
-    /// The member that leads whenever possible.
     package var preferredLeader: NodeID
     /// Sorted by node, without duplicates. The 1 to 7 replicas that are not leaving are the members.
     package var replicas: [QueueReplica]
@@ -49,7 +47,6 @@ extension QueueRecord {
         }
     }
 
-    /// The node that leads whenever possible.
     package var preferredLeader: NodeID {
         if let membership { return membership.preferredLeader }
         switch declaration.placement {

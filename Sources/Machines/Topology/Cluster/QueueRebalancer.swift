@@ -128,7 +128,6 @@ package struct QueueRebalancer: Sendable {
         leaderCounts[leaders[index]]? += 1
     }
 
-    /// The member with the fewest leaderships, of those that are up.
     private func leastLoadedMember(_ index: Int) -> NodeID? {
         members[index].filter { liveNodes.contains($0) }.min { (leaderCounts[$0] ?? 0) < (leaderCounts[$1] ?? 0) }
     }

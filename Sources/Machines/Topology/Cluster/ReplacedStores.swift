@@ -6,11 +6,9 @@ package import Primitives
 // A node that starts on an empty directory has either lost its data or not mounted it yet; the cluster cannot tell. Its
 // queues drop the old directory one by one. Until the last has done so, a majority may depend on that directory.
 
-/// The high-water mark of a node's log, as reported to its peers.
 package struct LogHighWaterMark: Hashable, Sendable {
     package var node: NodeID
     package var directoryID: StoreID
-    /// The incarnation that reported it.
     package var incarnation: Incarnation
     /// The last durable frame at the time of the report. It never decreases for one directory.
     package var frame: UInt64

@@ -52,8 +52,8 @@ package struct ReplicaPlacer: Sendable {
         return members
     }
 
-    /// Replaces one member by a candidate if that improves the spread over zones or, with `balancesLoad`, keeps the spread
-    /// and evens the load. Returns whether it did. The members stay sorted.
+    /// Replaces one member by a candidate if that improves the spread over zones or, with `balancesLoad`, keeps the
+    /// spread and evens the load. Returns whether it did. The members stay sorted.
     mutating func improve(_ members: inout [NodeID], among candidates: [NodeID], balancesLoad: Bool) -> Bool {
         var best: (index: Int, node: NodeID)?
         var bestGain = (0, balancesLoad ? 1 : Int.max)
@@ -85,7 +85,6 @@ package struct ReplicaPlacer: Sendable {
         return best
     }
 
-    /// The number of other members in the node's zone.
     package func neighbors(of node: NodeID, in members: [NodeID]) -> Int {
         guard let nodeZone = zone(of: node) else { return 0 }
         return members.count { $0 != node && zone(of: $0) == nodeZone }

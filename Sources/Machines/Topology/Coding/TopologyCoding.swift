@@ -83,7 +83,6 @@ extension ByteReader {
         return text
     }
 
-    /// A copy of at most `limit` bytes.
     mutating func readCopy(limit: Int) throws(DecodingFailure) -> Bytes {
         Bytes(copying: try readLengthPrefixed(limit: limit))
     }

@@ -153,8 +153,7 @@ extension TopologyCommand {
             let user = try UserRecord(decoding: &reader)
             let patterns = try reader.readPatterns()
             self = .bootstrap(
-                TopologyBootstrap(
-                    vhost: vhost, user: user, configure: patterns.0, write: patterns.1, read: patterns.2))
+                TopologyBootstrap(vhost: vhost, user: user, configure: patterns.0, write: patterns.1, read: patterns.2))
         case 2: self = .putVirtualHost(try VirtualHostRecord(decoding: &reader))
         case 3: self = .deleteVirtualHost(try reader.readText())
         case 4: self = .putUser(try UserRecord(decoding: &reader))
@@ -163,8 +162,7 @@ extension TopologyCommand {
             let user = try reader.readText()
             let vhost = try reader.readText()
             let patterns = try reader.readPatterns()
-            self = .setPermissions(
-                user: user, vhost: vhost, configure: patterns.0, write: patterns.1, read: patterns.2)
+            self = .setPermissions(user: user, vhost: vhost, configure: patterns.0, write: patterns.1, read: patterns.2)
         case 7: self = .clearPermissions(user: try reader.readText(), vhost: try reader.readText())
         case 8: self = .declareExchange(try ExchangeRecord(decoding: &reader))
         case 9:

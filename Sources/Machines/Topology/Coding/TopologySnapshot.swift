@@ -6,8 +6,8 @@ package import Primitives
 // Layout, little-endian; `SnapshotFormat` says which parts each version has. Lists are sorted and have a varint count.
 // - u8 version, u8 feature level, u64 lastApplied, u64 lastID, u64 generation, u64 accessGeneration, flag bootstrapped.
 // - Virtual hosts: record, declared exchanges, queues, bindings, policies, limits. A queue is u64 ID, u64 creation
-//   time, declaration, flag and membership, u8 flags (1: `followsTypeRules`; from level 13 on, 2: `hasNarrowGroups`). From
-//   level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`.
+//   time, declaration, flag and membership, u8 flags (1: `followsTypeRules`; from level 13 on, 2: `hasNarrowGroups`).
+//   From level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`.
 // - Users with their permissions, nodes, incarnations, data directories of nodes, global parameters.
 // - Applied requests (u16 node, `AppliedRequests`), log high-water marks (`LogHighWaterMark`), and replaced data
 //   directories that may rejoin (ID, list of u64 queue IDs).

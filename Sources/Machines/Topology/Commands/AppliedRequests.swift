@@ -90,10 +90,8 @@ extension Topology {
 
     /// Whether a request was applied. Only the latest incarnation of each node is tracked.
     package func hasApplied(_ id: TopologyRequestID) -> Bool {
-        guard let appliedRequests = box.state.requests[id.node], appliedRequests.incarnation == id.incarnation else {
-            return false
-        }
-        return appliedRequests.contains(id.counter)
+        guard let requests = box.state.requests[id.node], requests.incarnation == id.incarnation else { return false }
+        return requests.contains(id.counter)
     }
 
     /// Reconstructs the outcomes of applied commands whose answers were lost, without changing the state.

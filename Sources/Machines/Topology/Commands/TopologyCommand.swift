@@ -14,7 +14,6 @@ package enum TopologyCommand: Hashable, Sendable {
     case deleteVirtualHost(String)
 
     case putUser(UserRecord)
-    /// Deletes a user and the user's permissions.
     case deleteUser(String)
     /// Sets what a user may do in a virtual host; both must exist.
     case setPermissions(user: String, vhost: String, configure: String, write: String, read: String)
@@ -53,7 +52,6 @@ package enum TopologyCommand: Hashable, Sendable {
     /// Drops a queue's leaving replicas before its joining replicas have the data.
     case releaseLeavingMembers(UInt64, revision: UInt64)
 
-    /// Deletes the exclusive queues of a closed connection.
     case connectionClosed(ConnectionOwner)
     /// Records a member. A known node with a different data directory is refused.
     case registerNode(NodeRecord)

@@ -73,21 +73,18 @@ package enum TopologyChange: Hashable, Sendable {
     case queueCreated(QueueRecord)
     /// A queue without a type was declared again as a quorum queue, and now has the defaults of one.
     case queueDefaultsChanged(QueueRecord)
-    /// The queue's desired members or preferred leader changed.
     case queueMembersChanged(QueueRecord)
     /// A change of the queue's members has finished. These nodes have left, so their replicas can be deleted.
     case queueLeft(QueueRecord, by: [NodeID])
     /// Reported after the deletion of the queue's bindings.
     case queueDeleted(QueueRecord)
     case bindingCreated(Binding)
-    /// The binding was unbound, or its source or destination was deleted.
     case bindingDeleted(Binding)
     /// A policy was created or replaced, which may change `Topology.effectiveArguments` in its virtual host.
     case policySet(PolicyRecord)
     /// A policy was deleted, which may also change the effective arguments of queues.
     case policyCleared(PolicyRecord)
     case userCreated(UserRecord)
-    /// The user's password or tags changed.
     case userChanged(UserRecord, from: UserRecord)
     /// Implies the deletion of all the user's permissions.
     case userDeleted(String)

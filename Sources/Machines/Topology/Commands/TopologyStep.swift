@@ -2,6 +2,5 @@
 package enum TopologyStep: Sendable {
     /// The main shard has applied an entry of the metadata group.
     case applied(TopologyVersion)
-    /// A snapshot replaced the whole metadata.
     case replaced(by: Topology)
 }

@@ -8,7 +8,6 @@ final class CompiledPattern: @unchecked Sendable {
 
     private let code: OpaquePointer
 
-    /// Returns nil if `text` does not compile.
     init?(_ text: String, ignoringCase: Bool = false) {
         let text = CompiledPattern.addingZeroMinimums(text)
         let options = ignoringCase ? PCRE2_CASELESS : 0

@@ -2,7 +2,6 @@
 package struct Deduplication: Sendable {
     /// Whether the queue checks keys at all.
     package private(set) var isActive = false
-    /// The header that holds a message's key.
     package private(set) var header = DeduplicationKey.header.argument
     /// Whether a new message replaces an older one with the same key, instead of being dropped.
     package private(set) var replaces = false

@@ -88,17 +88,14 @@ extension Topology {
         policies(vhost)?.records.filter { $0.kind == kind } ?? []
     }
 
-    /// The policies of both kinds in all virtual hosts.
     package var allPolicies: Set<PolicyRecord> { Set(virtualHosts.flatMap { policies($0.name)?.records ?? [] }) }
 
-    /// The number of policies of both kinds in a virtual host.
     package func policyCount(vhost: String) -> Int { policies(vhost)?.count ?? 0 }
 
     private func policies(_ vhost: String) -> PolicyTable? { box.state.hosts[Bytes(vhost)]?.policies }
 }
 
 extension PolicyRecord {
-    /// Merges the definitions of a user policy and an operator policy.
     fileprivate static func merge(_ policy: PolicyRecord?, _ operatorPolicy: PolicyRecord?) -> TopologyArguments {
         guard let operatorPolicy else { return policy?.definition ?? [:] }
         guard let policy else { return operatorPolicy.definition }

@@ -25,7 +25,6 @@ package struct PolicyRecord: Hashable, Sendable {
     /// A regular expression, searched for anywhere in the names.
     package var pattern: String
     package var scope: PolicyScope
-    /// The settings, keyed by `PolicySetting` names.
     package var definition: TopologyArguments
     /// Of several matching policies, only the one with the highest priority applies.
     package var priority: Int64

@@ -9,7 +9,6 @@ struct PolicySetting: Sendable {
         case words([String])
         case text
         case flag
-        /// A `StreamAge`.
         case age
         /// A `WorkQueueKey` or a `DeduplicationKey`, whose values are checked and merged separately.
         case workQueue
@@ -31,7 +30,6 @@ struct PolicySetting: Sendable {
     let values: Values
     /// The name of the value in RabbitMQ's error text.
     let noun: String
-    /// How a queue argument is merged with the policy.
     var argumentMerging = Merging.first
     /// How the user policy is merged with the operator policy; nil if operator policies cannot have this setting.
     var operatorPolicyMerging: Merging?

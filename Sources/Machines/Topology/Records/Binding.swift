@@ -13,7 +13,6 @@ package enum BindingDestination: Hashable, Sendable {
 
 /// As in RabbitMQ, all fields are part of a binding's identity, so a source and a destination can have several.
 package struct Binding: Hashable, Sendable {
-    /// The virtual host of both ends.
     package var vhost: String
     /// The exchange that messages come from; never the default exchange.
     package var source: String

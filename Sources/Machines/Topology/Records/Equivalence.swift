@@ -2,7 +2,6 @@
 // then known arguments. Unknown arguments are ignored.
 
 extension ExchangeRecord {
-    /// The first property or argument in which the redeclaration `other` differs.
     package func difference(from other: ExchangeRecord) -> Inequivalence? {
         let resource = TopologyResource.exchange(name, vhost: vhost)
         return resource.difference("type", received: other.type.rawValue, current: type.rawValue)
@@ -22,10 +21,8 @@ extension QueueRecord {
         var names = QueueRecord.comparedArguments
         if type == .stream { names += QueueRecord.streamArguments }
         // A declaration without a type matches any queue. A queue without a type matches any type except stream.
-        let requestedType = other.arguments["x-queue-type"]
-        if requestedType == nil
-            || (arguments["x-queue-type"] == nil && requestedType != .string(QueueType.stream.rawValue))
-        {
+        let newType = other.arguments["x-queue-type"]
+        if newType == nil || (arguments["x-queue-type"] == nil && newType != .string(QueueType.stream.rawValue)) {
             names.removeAll { $0 == "x-queue-type" }
         }
         return resource.difference("durable", received: "\(other.durable)", current: "\(durable)")

@@ -1,17 +1,13 @@
 package enum ExchangeType: String, Hashable, Sendable, CaseIterable {
-    /// Routes by exact match of the routing key.
     case direct
-    /// Routes to all bindings.
     case fanout
     /// Routes by patterns over the words of the routing key.
     case topic
-    /// Routes by message headers.
     case headers
     /// Routes to one binding, by a hash of the key, a header or a property. A binding's key is its weight.
     case consistentHash = "x-consistent-hash"
     /// Routes to one binding, by a hash of the routing key.
     case modulusHash = "x-modulus-hash"
-    /// Routes to a random binding.
     case random = "x-random"
     /// Routes to a random bound queue whose preferred leader is the node that received the message.
     case localRandom = "x-local-random"

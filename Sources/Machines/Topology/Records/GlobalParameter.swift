@@ -15,7 +15,6 @@ package struct GlobalParameter: Hashable, Sendable {
 extension Topology {
     package static let clusterNameParameter = "cluster_name"
 
-    /// The cluster name that an operator has set, if any.
     package var clusterName: String? {
         if case .string(let name)? = parameter(Topology.clusterNameParameter)?.value { name } else { nil }
     }

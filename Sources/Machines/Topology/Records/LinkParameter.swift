@@ -28,7 +28,6 @@ package struct LinkParameter: Hashable, Sendable {
     /// False for a definition that has only ever been paused in this cluster. Resources named after it at the source
     /// may belong to the cluster from which it was copied.
     package var hasStarted: Bool
-    /// The user who set the definition.
     package var user: String
 
     package init(
@@ -102,7 +101,6 @@ extension Topology {
 }
 
 extension TopologyState {
-    /// Deletes the definitions of a virtual host that is being deleted.
     mutating func deleteLinks(of vhost: String, _ changes: inout [TopologyChange]) {
         guard featureLevel >= ClusterFeature.links.level else { return }
         let links = parameters.values.compactMap { LinkParameter($0) }.filter { $0.vhost.hasSameBytes(as: vhost) }

@@ -11,7 +11,6 @@ package struct QueueIndex: Sendable {
         /// The position in `vhosts`.
         fileprivate let host: Int32
         package let isTransient: Bool
-        /// Whether the queue is exclusive or auto-delete.
         package let isTemporary: Bool
     }
 

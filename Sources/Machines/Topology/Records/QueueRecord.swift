@@ -60,7 +60,6 @@ package struct QueueRecord: Hashable, Sendable {
     /// assigned several IDs. IDs are never reused.
     package let id: UInt64
     package internal(set) var declaration: QueueDeclaration
-    /// The time of the entry that created it.
     package let createdAt: WallTime
     /// Whether the queue follows the rules of its type. False if it predates `ClusterFeature.queueTypes`.
     package internal(set) var followsTypeRules = false

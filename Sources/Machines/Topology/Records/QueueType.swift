@@ -69,7 +69,6 @@ extension TopologyState {
         return updatedQueue
     }
 
-    /// Makes all existing queues follow the rules of their type.
     mutating func applyTypeRulesToAllQueues() {
         for id in queueIDs {
             guard var record = queue(id: id) else { continue }

@@ -8,7 +8,6 @@ package struct TopologyArguments: Hashable, Sendable {
         package let name: String
         package let value: TopologyValue
 
-        /// Compares the bytes of the name and the value.
         package static func == (a: Field, b: Field) -> Bool { a.name.hasSameBytes(as: b.name) && a.value == b.value }
     }
 
@@ -59,7 +58,6 @@ extension TopologyArguments: ExpressibleByDictionaryLiteral {
 }
 
 extension TopologyValue {
-    /// Whether lists and tables are nested at most `levels` deep.
     fileprivate func isNested(within levels: Int) -> Bool {
         guard levels >= 0 else { return false }
         return switch self {

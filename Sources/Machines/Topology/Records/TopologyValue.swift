@@ -89,7 +89,6 @@ extension TopologyValue {
 }
 
 extension String {
-    /// Equality of the UTF-8, not of the canonical form.
     package func hasSameBytes(as other: String) -> Bool { utf8.elementsEqual(other.utf8) }
 
     /// Order of the UTF-8.

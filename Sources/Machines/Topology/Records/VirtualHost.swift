@@ -98,7 +98,6 @@ extension VirtualHost {
         }
     }
 
-    /// Returns the removed binding; nil if there is none.
     mutating func remove(binding key: Bytes, source: Bytes) -> Binding? {
         guard let binding = exchanges[source]?.outgoing.removeValue(forKey: key) else { return nil }
         switch binding.destination {

@@ -46,7 +46,6 @@ extension QueueRecord {
 }
 
 extension TopologyState {
-    /// Creates the history queue of a recent-history exchange if it is missing.
     mutating func ensureHistoryQueue(of exchange: ExchangeRecord, at time: WallTime, _ changes: inout [TopologyChange])
     {
         let vhost = Bytes(exchange.vhost)
@@ -70,7 +69,6 @@ extension TopologyState {
         _ = create(declaration, at: time, &changes)
     }
 
-    /// Deletes the history queues of the exchanges that `changes` reports as deleted.
     mutating func deleteHistoryQueues(_ changes: inout [TopologyChange]) {
         var cursor = 0
         while cursor < changes.count {

@@ -58,12 +58,10 @@ package struct RouteBuffer: Sendable {
     /// Whether any of those subscribers matches the message, which then does not go to the alternate exchange.
     package var isBridged = false
     package internal(set) var reachedBridgedExchange = false
-    /// The result depends on `isBridged`.
     package internal(set) var dependsOnBridge = false
 
     /// The node that received the message.
     let node: NodeID?
-    /// The worklist of exchange slots to visit.
     var pending: [UInt32] = []
     /// Topic matching: the active nodes, and those after the next word.
     var active: [Int32] = []

@@ -137,7 +137,7 @@ extension Router.Table {
     }
 
     fileprivate mutating func change(_ binding: Binding, _ destination: RouterDestination, isNew: Bool) {
-        // Move the payload out, leaving `defaultExchange` as a placeholder, so that mutating it causes no copy-on-write.
+        // Move the payload out, leaving `defaultExchange` as a placeholder, so that mutating it does not copy it.
         let table = self
         self = .defaultExchange
         switch consume table {
@@ -249,10 +249,8 @@ extension Router {
             isUnique = buffer.targets.count - targets < 2
         case .singleChoice(let table):
             buffer.work += table.work
-            if let earlierChoice = buffer.earlierDecision(of: exchange.name) {
-                if case .exchange(let name) = earlierChoice, let slot = slot(of: name) {
-                    buffer.pending.append(UInt32(slot))
-                }
+            if let choice = buffer.earlierDecision(of: exchange.name) {
+                if case .exchange(let name) = choice, let slot = slot(of: name) { buffer.pending.append(UInt32(slot)) }
                 break
             }
             switch table.choose(buffer.hash(for: table.rule, key, headers, properties), isLocal) {

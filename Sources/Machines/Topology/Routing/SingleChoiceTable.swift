@@ -1,6 +1,5 @@
 import Primitives
 
-/// The part of a message that a hashing exchange hashes.
 enum HashSource: Sendable {
     case routingKey
     /// `hash-header`.

@@ -81,9 +81,7 @@ extension TopologyState {
         return .done
     }
 
-    mutating func clearPermissions(
-        user: String, vhost: String, _ changes: inout [TopologyChange]
-    ) -> TopologyOutcome {
+    mutating func clearPermissions(user: String, vhost: String, _ changes: inout [TopologyChange]) -> TopologyOutcome {
         if users[Bytes(user)]?.permissions.removeValue(forKey: Bytes(vhost)) != nil {
             changes.append(.permissionsCleared(user: user, vhost: vhost))
         }

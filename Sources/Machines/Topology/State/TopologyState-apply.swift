@@ -33,9 +33,7 @@ extension TopologyState {
             if let refusal = refusal(of: request.command) {
                 return TopologyApplied(request: request.id, outcome: refusal, changes: [])
             }
-            guard begin(request.id) else {
-                return TopologyApplied(request: request.id, outcome: .stale, changes: [])
-            }
+            guard begin(request.id) else { return TopologyApplied(request: request.id, outcome: .stale, changes: []) }
             var changes: [TopologyChange] = []
             let outcome = perform(request.command, at: time, &changes)
             deleteHistoryQueues(&changes)

@@ -78,7 +78,8 @@ extension TopologyState {
             return .invalid(
                 current.isGone
                     ? "node \(record.id) was removed from the cluster"
-                    : "node \(record.id) is already a member with data directory \(current.directoryID), not \(record.directoryID)"
+                    : "node \(record.id) is already a member with data directory \(current.directoryID), "
+                        + "not \(record.directoryID)"
             )
         }
         guard nodes[record.id] != record else { return .done }
