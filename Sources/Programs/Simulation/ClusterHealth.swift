@@ -99,7 +99,6 @@ struct ClusterHealth: SimulationComponent {
             .map { "\($0.node) knows of alarms on \($0.broker.loop.alarms.alarmedNodes)" }
     }
 
-    /// Describes the replicas of a group, for failure messages.
     func states(of group: GroupID) -> String {
         processes.compactMap { process in
             process.state(of: group).map { state in

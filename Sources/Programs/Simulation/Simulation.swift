@@ -23,15 +23,12 @@ package final class Simulation {
     var trace: Trace
     var random: SeededRandom
     private var volumes: [Volume] = []
-    /// The process of each node; nil while the node is down.
     private var processByNode: [SimulatedProcess?] = []
     private(set) var failure: SimulationFailure?
     var totals = EventTotals()
     var coverage = Coverage()
-    /// The end of each node's latest fault.
     private var disturbedUntil: [NodeID: Instant] = [:]
     private(set) var rounds: MetadataRounds!
-    /// The nodes that must not restart yet.
     var nodesKeptDown: Set<NodeID> = []
     private(set) var reconnectingClients: [ReconnectingClient] = []
     /// The optional workloads, each nil unless the run's options ask for it.
@@ -46,7 +43,6 @@ package final class Simulation {
     var isDraining = false
 
     var size: Int { nodes.count }
-    /// Whether this run's faults include the rollback of a disk to an older copy.
     package var restoresOlderCopies: Bool { plan.disks.copies != nil }
     private static let start = Instant(nanoseconds: 1_000_000_000)
 
@@ -81,20 +77,17 @@ package final class Simulation {
 
     var now: Instant { scheduler.now }
     var plant: PlantedBug? { options.plant }
-    /// The newest committed metadata.
     var topology: Topology { metadataChecker.topology }
     var health: ClusterHealth { ClusterHealth(simulation: self) }
     var processes: [SimulatedProcess] { processByNode.compactMap { $0 } }
     var nodes: [NodeID] { cluster.nodes }
     var isHalfway: Bool { now - Simulation.start >= options.duration / 2 }
-    /// When the faults end.
     var end: Instant { Simulation.start + options.duration }
 
     func process(_ node: NodeID) -> SimulatedProcess? { processByNode[Int(node.rawValue) - 1] }
     func disk(of node: NodeID) -> VirtualDisk { volumes[Int(node.rawValue) - 1].disk }
     func volume(of node: NodeID) -> Volume { volumes[Int(node.rawValue) - 1] }
     func setVolume(of node: NodeID, _ change: (inout Volume) -> Void) { change(&volumes[Int(node.rawValue) - 1]) }
-    /// The node whose data directory has permanently lost records.
     var lostNode: NodeID? { nodes.first { volume(of: $0).hasLostRecords } }
     func wasDamaged(_ node: NodeID) -> Bool { volumes[Int(node.rawValue) - 1].wasDamaged }
 
@@ -109,7 +102,6 @@ package final class Simulation {
         disturbedUntil[node] = max(disturbedUntil[node] ?? .zero, time)
     }
 
-    /// Whether the process has run since `start`, and its node has had no fault since then.
     func isStable(_ process: SimulatedProcess, since start: Instant) -> Bool {
         process.isAlive && process.startedAt <= start && disturbedUntil[process.node] ?? .zero <= start
     }
@@ -164,7 +156,6 @@ package final class Simulation {
         process.start()
     }
 
-    /// Opens the log on a node's disk, and returns nil if that fails.
     func openLog(_ node: NodeID) -> (log: NodeLog<VirtualDisk>, store: RecoveredDirectory, entropy: SeededRandom)? {
         let disk = disk(of: node)
         var entropy = SeededRandom(seed: random.next())
@@ -226,7 +217,6 @@ package final class Simulation {
         if plan.disks.copies != nil && random.oneIn(2) { directories.copyDisk(of: process) }
     }
 
-    /// Replaces the disk of a stopped node, and returns the old disk.
     func swapDisk(_ next: Volume, on node: NodeID) -> Volume {
         let old = volume(of: node)
         volumes[Int(node.rawValue) - 1] = next

@@ -14,7 +14,6 @@ package struct SimulationOptions: Sendable {
     package var hasStreams: Bool
     package var hasShovels: Bool
     package var hasMQTT: Bool
-    /// Whether most queue clients speak AMQP 1.0.
     package var hasAMQP10: Bool
     /// Adds clients that move messages in AMQP 1.0 and STOMP transactions.
     package var hasTransactions: Bool

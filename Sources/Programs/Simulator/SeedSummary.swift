@@ -1,7 +1,6 @@
 import Primitives
 import Simulation
 
-/// The median activity of a number of seeds.
 struct SeedSummary {
     private var operations: [UInt64] = []
     private var elections: [UInt64] = []

@@ -1,7 +1,6 @@
 package import ArgumentParser
 package import Primitives
 
-/// The options of `warren simulate` and of `warren-simulator`, which it starts.
 package struct SimulatorArguments: ParsableArguments {
     package static let abstract =
         "Runs a deterministic simulation of a cluster under faults, and checks its invariants."

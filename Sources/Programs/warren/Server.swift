@@ -28,7 +28,6 @@ import UnixSignals
 struct Server: Service {
     let configuration: ServerConfiguration
     let logger: Logger
-    /// The maximum number of management API connections.
     private let managementConnectionLimit: Int
 
     /// Replaces `configuration` if the data directory turns out to belong to a single-node cluster.
@@ -228,7 +227,6 @@ struct Server: Service {
     }
 }
 
-/// The parts of a node that live on its main event loop.
 final class RunningNode {
     let replication: ReplicationNode
     let broker: NodeBroker
@@ -327,7 +325,6 @@ extension ConfiguredNode {
 }
 
 extension ServerConfiguration {
-    /// Returns this node's entry in the cluster's metadata.
     func record(of localNode: ConfiguredNode, directoryID: StoreID) -> NodeRecord {
         NodeRecord(
             id: localNode.id, name: "\(localNode.name)@\(localNode.address.host)", directoryID: directoryID,

@@ -8,11 +8,9 @@ import Primitives
 struct SimulatorLocation {
     private let serverExecutable = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
 
-    /// The path at which an installed simulator is expected.
     var besideServer: String { serverExecutable.deletingLastPathComponent().appending(path: "warren-simulator").path }
 
-    /// Returns the command that runs the simulator, or the checkout's script that builds it first. Nil if there is
-    /// neither.
+    /// Returns the command that runs the simulator, or the checkout's script that builds it first, or else nil.
     func findCommand() -> [String]? {
         let installedCommand = FileManager.default.isExecutableFile(atPath: besideServer) ? [besideServer] : nil
         // The packaged server must not depend on the directory in which it was compiled.

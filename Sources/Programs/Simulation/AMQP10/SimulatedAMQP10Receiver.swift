@@ -37,7 +37,6 @@ final class SimulatedAMQP10Receiver {
         name = "\(consumer.tag)-\(seed)"
     }
 
-    /// The request of this link that the broker has not answered yet.
     var pendingRequest: String? {
         guard let link, link.state != .attaching else { return "attach" }
         if link.state == .detaching { return "detach" }

@@ -1,6 +1,5 @@
 import Primitives
 
-/// A publisher of the `Applications`, with confirms. It also consumes direct replies.
 final class ApplicationPublisher {
     static let replyQueue = "amq.rabbitmq.reply-to"
     private static let confirmWindow = 48

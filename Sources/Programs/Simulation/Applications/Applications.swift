@@ -16,7 +16,6 @@ final class Applications {
     private var publishers: [NodeID: ApplicationPublisher] = [:]
     private var publisherCount: UInt64 = 0
     private var simulation: Simulation { tenant.simulation }
-    /// Whether a scenario uses the tenant in place of the applications.
     private var isIdle: Bool { simulation.options.scenario?.usesTenant == true }
 
     /// Returns nil if the run has no applications. They cannot account for messages lost with a majority of the disks.

@@ -19,7 +19,6 @@ final class QueueReader {
         .queueBind(QueueBind(queue: inbox.name, exchange: exchange, routingKey: key, arguments: arguments))
     }
 
-    /// Subscribes through the process, unless the queue has its consumer.
     func subscribe(through process: SimulatedProcess, _ tenant: Tenant, _ ledger: DeliveryLedger) {
         guard channel?.isOpen != true, let channel = tenant.connect(to: process)?.openChannel() else { return }
         self.channel = channel

@@ -11,7 +11,6 @@ final class Subscriber {
     private struct Subscription {
         let inbox: Inbox
         let queue: GroupID
-        /// The metadata index at which the queue is known to be bound.
         let boundAt: LogIndex
     }
 
@@ -47,7 +46,6 @@ final class Subscriber {
         process.loop(after: .zero) { connection.leave() }
     }
 
-    /// Subscribes through the process, unless the client has a connection.
     func subscribe(through process: SimulatedProcess) {
         // The cluster deletes the queue of a node that was silent for too long.
         if let subscription, tenant.topology.queue(group: subscription.queue) == nil { leave() }

@@ -12,11 +12,9 @@ final class Tenant {
     unowned let simulation: Simulation
     /// The state of each queue after the entries that any replica has applied.
     private(set) var machines: [GroupID: QueueMachine] = [:]
-    /// The number of the message at each position of each queue.
     private var messages: [GroupID: [Position: UInt64]] = [:]
     /// The queues whose spool (hinted handoff) has lost its writer. They may get messages twice, and out of order.
     private(set) var replayedQueues: Set<GroupID> = []
-    /// The metadata index at which all declarations are known to exist.
     private var declaredAt: LogIndex?
     private var declaringChannel: SimulatedChannel?
 
@@ -73,9 +71,7 @@ final class Tenant {
         var effects: [QueueEffect] = []
         guard machines[entry.group]?.apply(entry, into: &effects) != nil else { return false }
         simulation.trace.log("\(entry.group) of the applications, \(entry.index): \(entry.commands)")
-        guard entry.header.kind == .commands else {
-            return true
-        }
+        guard entry.header.kind == .commands else { return true }
         let table = MessageTable(entry)
         for ordinal in 0..<table.count {
             let stamp = table[ordinal].flatMap { location in
@@ -98,7 +94,6 @@ final class Tenant {
     /// How many messages a queue was sent, including those that it has dropped as duplicates.
     func loggedCount(of name: String) -> Int { queue(name).flatMap { messages[$0.group]?.count } ?? 0 }
 
-    /// Whether the delay queue has a copy of the message, which is not due yet.
     func isDelayed(_ message: UInt64) -> Bool {
         contents(of: QueueRecord.delayQueueName).contains { $0.message == message && $0.wait == .delayed }
     }

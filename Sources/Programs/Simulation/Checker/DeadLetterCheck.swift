@@ -10,7 +10,6 @@ struct DeadLetterCheck {
     }
 
     var targets: Set<GroupID> = []
-    /// Whether a dead-letter queue has lost the majority of its disks.
     var hasLostTarget = false
     /// How often each dead letter was stored, including copies that were later lost with a majority of the disks.
     private var copies: [DeadLetter: Int] = [:]
@@ -41,9 +40,8 @@ struct DeadLetterCheck {
             if storedCount < settledCount, hasRoute(to: target, in: topology),
                 stamp.message > unroutableThrough[target, default: 0]
             {
-                return
-                    "\(source) has settled \(settledCount) letters for death \(death.count) of message \(stamp.message), "
-                    + "but \(target) has stored \(storedCount)"
+                return "\(source) has settled \(settledCount) letters for death \(death.count) "
+                    + "of message \(stamp.message), but \(target) has stored \(storedCount)"
             }
         }
         return nil

@@ -7,7 +7,6 @@ import Topology
 final class MetadataChecker: SimulationComponent {
     unowned let simulation: Simulation
     private(set) var topology = Topology()
-    /// The index at which each request has changed the metadata.
     private var appliedRequests: [TopologyRequestID: LogIndex] = [:]
     /// The index at which each feature that affects the rules of queues was enabled.
     private var enabledAt: [ClusterFeature: LogIndex] = [:]

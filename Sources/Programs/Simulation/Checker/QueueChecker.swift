@@ -24,7 +24,6 @@ final class QueueChecker: SimulationComponent {
     private(set) var models: [GroupID: QueueModel] = [:]
     /// All published messages, by message number from 1.
     var published: [Published] = []
-    /// The copies that were published for each message that a transaction moved.
     private var movedCopies: [UInt64: [UInt64]] = [:]
     /// Queues that clients have deleted. `pendingDeletions` counts the pending deletions with `if-empty`.
     private var deletedGroups: Set<GroupID> = []
@@ -38,7 +37,6 @@ final class QueueChecker: SimulationComponent {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    /// Applies a committed entry of a queue or a stream to its model.
     func apply(_ entry: Entry) {
         let group = entry.group
         if simulation.shovels?.checker.apply(entry) == true { return }
@@ -153,14 +151,12 @@ final class QueueChecker: SimulationComponent {
         pendingDeletions[group] = nil
     }
 
-    /// Records that a client has requested a deletion with `if-empty`.
     func beginDeletion(of group: GroupID) { pendingDeletions[group, default: 0] += 1 }
 
     func recordDeletionRefused(_ group: GroupID) {
         if let count = pendingDeletions[group] { pendingDeletions[group] = count > 1 ? count - 1 : nil }
     }
 
-    /// Checks that a queue that was deleted with `if-empty` was empty.
     func checkDeletion(of group: GroupID) {
         guard !isGone(group), let remainingMessage = models[group]?.oldestRemainingMessage else { return }
         fail(
@@ -168,13 +164,11 @@ final class QueueChecker: SimulationComponent {
         )
     }
 
-    /// Checks that a queue is gone when a client receives `delete-ok`.
     func checkGone(_ group: GroupID, _ name: String) {
         guard topology.queue(name)?.group == group else { return }
         fail("deletions", "\(name) was reported as deleted, but \(group) still exists")
     }
 
-    /// Fails with `event` unless the queue is deleted or being deleted, which excuses a client's error.
     func failUnlessDeleted(_ group: GroupID, _ event: String) {
         if !isGone(group) && pendingDeletions[group] == nil { fail("no surprise", event) }
     }
@@ -328,7 +322,6 @@ final class QueueChecker: SimulationComponent {
         for (message, copies) in movedCopies.sorted(by: { $0.key < $1.key }) { check(message, copies) }
     }
 
-    /// Checks that a moved message is in its source queue or in its target.
     private func check(_ message: UInt64, _ copies: [UInt64]) {
         let group = published[Int(message) - 1].group
         guard !isGone(group), case .settled?? = models[group]?.outcomes[message] else { return }

@@ -15,11 +15,9 @@ struct DiskLog {
 
     private var terms: [GroupID: [LogIndex: Term]] = [:]
     private var snapshots: [GroupID: LogIndex] = [:]
-    /// The last term in which this process has recorded a vote.
     private(set) var votedTerms: [GroupID: Term] = [:]
     /// The records that await their sync, by shard.
     private var staged: [Int: Ring<(ticket: UInt64, records: [Record])>] = [:]
-    /// Groups whose last record is their removal.
     private var removedGroups: Set<GroupID>
 
     init(_ recoveredDirectory: RecoveredDirectory) {

@@ -119,12 +119,10 @@ extension RaftChecker {
         // A replica whose stored membership is damaged has lost its vote, and may have an outdated configuration.
         guard state.mayVote else { return }
         let group = state.group
-        let replicaConfigurations = process.configurations(of: group)
+        let history = process.configurations(of: group)
         let end = LogIndex(UInt64(committed[group]?.count ?? 0))
-        if replicaConfigurations.count(where: { $0.index > end }) > 1 {
-            fail(
-                "one change at a time",
-                "\(process.node) has \(replicaConfigurations.map(\.index)) in \(group), committed is \(end)")
+        if history.count(where: { $0.index > end }) > 1 {
+            fail("one change at a time", "\(process.node) has \(history.map(\.index)) in \(group), committed is \(end)")
         }
         if state.role == .leader, before?.role == .leader, before?.term == state.term,
             state.configurationIndex > before?.configurationIndex ?? .zero,
@@ -134,20 +132,16 @@ extension RaftChecker {
                 "change after commit",
                 "\(process.node) changes \(group) in \(state.term) before it has committed anything in it")
         }
-        for (earlier, later) in zip(replicaConfigurations, replicaConfigurations.dropFirst()) {
+        for (earlier, later) in zip(history, history.dropFirst()) {
             // A damaged replica that has regained its vote may have missed configurations in between.
             let hasMissedOne = configurations[group]?.contains { $0.index > earlier.index && $0.index < later.index }
             if hasMissedOne ?? false && simulation.wasDamaged(process.node) { continue }
             checkStep(earlier, later, in: group)
-            if later == replicaConfigurations.last, state.role == .leader,
-                later.index > before?.configurationIndex ?? later.index
-            {
+            if later == history.last, state.role == .leader, later.index > before?.configurationIndex ?? later.index {
                 checkPromotion(earlier, later, state)
             }
         }
-        for observed in replicaConfigurations where observed.index <= state.commit {
-            recordCommitted(observed, in: group)
-        }
+        for observed in history where observed.index <= state.commit { recordCommitted(observed, in: group) }
     }
 
     private func checkStep(_ earlier: GroupConfiguration, _ later: GroupConfiguration, in group: GroupID) {

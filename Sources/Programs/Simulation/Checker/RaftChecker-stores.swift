@@ -7,7 +7,6 @@ import Topology
 
 // Checks for data directories that are unmounted, replaced or rolled back, and for the processes on them.
 extension RaftChecker {
-    /// Records that a data directory is permanently lost or set aside.
     func lost(_ directoryID: StoreID) {
         rolledBack.remove(directoryID)
         forgetPromises(of: directoryID)
@@ -15,7 +14,6 @@ extension RaftChecker {
 
     func noteRollback(_ directoryID: StoreID?) { if let directoryID { rolledBack.insert(directoryID) } }
 
-    /// Whether the data directory has ever voted or acknowledged an entry in the metadata group.
     func hasVotedOrAcknowledged(_ directoryID: StoreID) -> Bool {
         acknowledgements.keys.contains { $0.group == .topology && $0.instance.directoryID == directoryID }
             || votes.keys.contains { $0.group == .topology && $0.voter.directoryID == directoryID }
@@ -43,7 +41,6 @@ extension RaftChecker {
 
     // MARK: Processes
 
-    /// Checks the incarnation of a process that has opened a peer link.
     func linked(_ process: SimulatedProcess) {
         // Acknowledgements from before a rollback are void, but those from now on are binding.
         if rolledBack.remove(process.shard.directoryID) != nil { forgetPromises(of: process.shard.directoryID) }
@@ -98,7 +95,6 @@ extension RaftChecker {
         }
     }
 
-    /// Whether a data directory has the group's last committed entry.
     func hasAllCommitted(_ directoryID: StoreID, _ group: GroupID) -> Bool {
         guard let last = committed[group]?.last else { return true }
         return disks[directoryID]?.has(group, LogIndex(UInt64(committed[group]?.count ?? 0)), of: last.term) ?? false

@@ -89,9 +89,7 @@ final class RaftChecker: SimulationComponent {
     /// The `QueueReplica.since` of the replica that each data directory currently holds.
     var instances: [StoredReplica: UInt64] = [:]
     var removedReplicas = RemovedReplicas()
-    /// The data directories that were rolled back to an older copy.
     var rolledBack: Set<StoreID> = []
-    /// The data directories that were permanently lost as part of a majority.
     var lostDirectories: Set<StoreID> = []
     /// The incarnation and start time of each node's newest process that has had a peer link.
     var linkedProcesses: [NodeID: (incarnation: Incarnation, since: Instant)] = [:]
@@ -99,9 +97,7 @@ final class RaftChecker: SimulationComponent {
     var appliedEntries: [GroupID: [Entry]] = [:]
     /// The end of each group's longest surviving log, from the loss of a majority until the next election.
     var longestLogEnds: [GroupID: (index: LogIndex, term: Term)] = [:]
-    /// The committed entries of each group, from index 1.
     var committed: [GroupID: [Committed]] = [:]
-    /// The last observed state of each running replica.
     var seen: [Replica: ReplicaState] = [:]
     /// Leaders that have committed nothing in their term.
     var uncommitted: Set<Replica> = []

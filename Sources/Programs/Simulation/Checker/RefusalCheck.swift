@@ -59,7 +59,6 @@ final class RefusalCheck: SimulationComponent {
         fail(Self.invariant, "\(process.node) refused \(messages), published to \(routes)")
     }
 
-    /// Whether a queue that the message was published to has refused it, or is gone.
     private func isRefusedByTarget(_ message: UInt64) -> Bool {
         checker.copies(of: message).contains { number, group in
             checker.topology.queue(group: group) == nil

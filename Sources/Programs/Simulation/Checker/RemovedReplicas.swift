@@ -6,13 +6,10 @@ struct RemovedReplicas {
     private struct Removal {
         var instance: RaftChecker.ReplicaInstance
         var ticket: UInt64
-        /// When the removal record became durable.
         var durableAt: Instant?
     }
 
-    /// The last removed replica of each group in each data directory.
     private var removals: [RaftChecker.StoredReplica: Removal] = [:]
-    /// The replicas whose removal record is not durable yet.
     private var unsyncedRemovals: [RaftChecker.StoredReplica] = []
 
     /// - Parameter ticket: identifies the batch of log records that contains the removal.

@@ -4,7 +4,6 @@ import QueueHost
 import Replication
 import StreamLog
 
-/// Checks in the final phase that the nodes reclaim their disk space.
 struct SpaceCheck: SimulationComponent {
     unowned let simulation: Simulation
 

@@ -4,7 +4,6 @@ import Replication
 
 /// The logs that remain after the permanent loss of a majority. They tell the checker which entries may be gone.
 struct SurvivingReplicas {
-    /// A voter's replica on a surviving disk.
     struct SurvivingReplica {
         var node: NodeID
         var found: RecoveredGroup

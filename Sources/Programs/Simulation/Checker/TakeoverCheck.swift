@@ -20,7 +20,6 @@ struct TakeoverCheck {
 
     mutating func watchAllPeers(of node: NodeID) { downPeers[node] = nil }
 
-    /// Records which peers a process considers down at the end of a tick.
     mutating func observe(_ process: SimulatedProcess) {
         let peers = downPeers[process.node] ?? process.shard.peerNodes
         guard !peers.isEmpty else { return }
@@ -43,7 +42,6 @@ struct TakeoverCheck {
         }
     }
 
-    /// Checks an entry before the model applies it.
     func check(_ entry: Entry, _ model: QueueModel, in simulation: Simulation) {
         guard model.rules.singleActiveConsumer, entry.header.kind == .commands, let active = model.active.id,
             model.consumers[active]?.isAttached == true, !model.suspended.contains(active.session)

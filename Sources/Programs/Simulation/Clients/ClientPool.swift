@@ -15,7 +15,6 @@ final class ClientPool {
     private var workloads: [QueueWorkload] = []
     private var movers: [QueueMover] = []
     private var adminChannel: SimulatedChannel?
-    /// The number of unanswered requests for queue counts.
     private var pendingCountRequests = 0
     private var ticks: UInt64 = 0
 
@@ -92,7 +91,6 @@ final class ClientPool {
         return dedicatedConnections.last
     }
 
-    /// A new socket for a client of another protocol; nil before the node serves clients.
     func openSocket() -> SimulatedSocket? { isServing ? newSocket() : nil }
 
     /// A socket to any of the event loops. One client in four reads slowly.
@@ -250,7 +248,6 @@ final class ClientPool {
         simulation.countOperation()
     }
 
-    /// Declares the dead-letter exchange and its queue, before any queue that uses them.
     private func declareDeadLetterQueue(_ adminChannel: SimulatedChannel) {
         let name = QueueProfile.deadLetters
         adminChannel.sendRequest(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true)))

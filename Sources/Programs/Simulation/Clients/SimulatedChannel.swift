@@ -13,12 +13,10 @@ final class SimulatedChannel {
     private unowned let connection: SimulatedConnection
     let number: UInt16
     private(set) var isOpen = true
-    /// The unanswered requests, in order.
     private var requests = Ring<(request: Method, answer: (ReceivedMethod) -> Void)>()
     /// The method whose content frames are still arriving, and the size of its body.
     private var pendingContent: (incoming: ReceivedMethod, size: Int)?
     private var body = ByteWriter()
-    /// Whether a publisher other than a `QueueWorkload` is waiting for confirms.
     var isAwaitingConfirms = false
     /// Receives the methods that are not replies to a request.
     var onMethod: (ReceivedMethod) -> Void = { _ in }
@@ -48,7 +46,6 @@ final class SimulatedChannel {
         if isOpen { connection.publish(publish, properties, body, channel: number) }
     }
 
-    /// Publishes a message without properties, whose body is only the stamp.
     func publish(_ method: BasicPublish, _ stamp: MessageStamp) {
         stamp.body(count: MessageStamp.size).withUnsafeBytes { publish(method, BasicProperties(), $0) }
     }

@@ -3,7 +3,6 @@ import QuorumQueue
 
 /// The operations that a workload needs from any protocol: publish with confirms, subscribe and settle.
 protocol SimulatedClient: AnyObject {
-    /// Receives what the broker sends, until the client is closed.
     var onEvent: (ClientEvent) -> Void { get set }
     var isOpen: Bool { get }
     /// The checker's numbers of the messages that were published and are not answered yet, in order.

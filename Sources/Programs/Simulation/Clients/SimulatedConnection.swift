@@ -6,7 +6,6 @@ import Primitives
 final class SimulatedConnection {
     let socket: SimulatedSocket
     let vhost: String
-    /// Whether the broker has sent `connection.blocked`.
     private(set) var isBlocked = false
     var process: SimulatedProcess { socket.process }
     private var channels: [SimulatedChannel] = []
@@ -32,13 +31,11 @@ final class SimulatedConnection {
         send(.connectionOpen(ConnectionOpen(virtualHost: vhost)))
     }
 
-    /// Whether more channels can be opened.
     var isOpen: Bool { socket.isConnected && lastChannel < SimulatedConnection.channelLimit }
     var isUnused: Bool { channels.isEmpty && socket.hasReadAll }
     /// Whether no channel waits for confirms, apart from those of a `QueueWorkload`.
     var isConfirmed: Bool { !channels.contains(where: \.isAwaitingConfirms) }
 
-    /// Closes the socket without the closing handshake.
     func leave() {
         endChannels()
         socket.disconnect()
@@ -89,7 +86,6 @@ final class SimulatedConnection {
 
     private func receive(_ frame: Frame, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         if frame.channel > 0 {
-            // Frames for a closed channel are dropped.
             try channels.first { $0.number == frame.channel }?.receive(frame.type, payload)
         } else if frame.type == .method {
             switch try Method(payload: payload) {

@@ -158,7 +158,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         changes = []
     }
 
-    /// Counts a change towards the planned power failure, and throws once power is off.
     private func countChange(_ operation: String) throws(DiskFailure) {
         if changesLeft == 0 && !isOff {
             isOff = true

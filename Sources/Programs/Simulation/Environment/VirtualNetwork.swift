@@ -196,7 +196,6 @@ final class VirtualNetwork {
         disturbEnds(of: link)
     }
 
-    /// Counts both nodes as disturbed for as long as they use the peer link.
     private func disturbEnds(of link: VirtualPeerLink) {
         guard link.isUsable else { return }
         let next = simulation.now + .milliseconds(100)

@@ -13,7 +13,6 @@ final class VirtualPeerLink {
     var isUp = [false, false]
     /// Whether each end has closed the peer link, or knows that it is broken.
     var isClosed = [false, false]
-    /// Whether the link drops everything that is sent from now on.
     var isBroken = false
     /// Whether the data in flight to each end still arrives after the break.
     var deliversLeftovers = [false, false]
@@ -24,7 +23,6 @@ final class VirtualPeerLink {
     var held: [[(payload: Bytes, shard: Int)]] = [[], []]
     /// The bytes in flight to each end.
     var bytes = [0, 0]
-    /// Whether the sender to each end is under backpressure.
     var isBackedUp = [false, false]
     /// The connections whose packets are dropped in both directions. The main one has number 0.
     var dropped: Set<Int> = []

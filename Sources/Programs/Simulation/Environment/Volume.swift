@@ -9,9 +9,7 @@ struct Volume {
     var directoryID: StoreID?
     var incarnation = Incarnation(0)
     var wasDamaged = false
-    /// Whether the log has lost records that cannot be identified.
     var hasLostRecords = false
-    /// The identity files (`store`) in which one of the two copies is damaged.
     var damagedIdentities: Set<VirtualDisk.File> = []
     /// The lowest incarnation for the next start, which a server keeps in `NextStart`.
     var minimumIncarnation = Incarnation(1)

@@ -28,7 +28,6 @@ final class WallClocks {
         WallTime(milliseconds: Self.epoch + scheduler.now.nanoseconds / 1_000_000 + skews[Int(node.rawValue) - 1])
     }
 
-    /// The latest time that an entry can have.
     var latestTime: WallTime {
         let time = Self.epoch + scheduler.now.nanoseconds / 1_000_000 + UInt64(ClusterClock.agreement)
         return WallTime(milliseconds: trustedSkew == .max ? .max : time + trustedSkew + 50)

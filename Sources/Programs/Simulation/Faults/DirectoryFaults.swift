@@ -15,7 +15,6 @@ final class DirectoryFaults: SimulationComponent {
     }
 
     unowned let simulation: Simulation
-    /// The unmounted disk of each node that has two.
     private(set) var unmounted: [NodeID: Volume] = [:]
     var copies: [NodeID: OldCopy] = [:]
     /// The nodes that run on a rolled-back disk and have not been refused or admitted since.
@@ -89,7 +88,6 @@ final class DirectoryFaults: SimulationComponent {
         simulation.start(node)
     }
 
-    /// Swaps a node's mounted disk with its unmounted one.
     private func exchangeDisks(of node: NodeID) {
         guard let other = unmounted.removeValue(forKey: node) else { return }
         simulation.crash(node, isPowerLoss: true)
@@ -173,7 +171,6 @@ final class DirectoryFaults: SimulationComponent {
         }
     }
 
-    /// Whether a leaderless group has the node's unmounted disk as a member.
     private func isDiskNeeded(of node: NodeID) -> Bool {
         guard let directoryID = unmounted[node]?.directoryID else { return false }
         return cluster.expectedGroups.contains { group in
@@ -285,7 +282,6 @@ final class DirectoryFaults: SimulationComponent {
         restart(node)
     }
 
-    /// Restarts a node with an incarnation above the one that its peers know.
     func startAgain(_ process: SimulatedProcess, after knownIncarnation: Incarnation) {
         let node = process.node
         simulation.crash(node, isPowerLoss: false)

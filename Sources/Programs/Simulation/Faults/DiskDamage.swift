@@ -43,7 +43,6 @@ struct DiskDamage: SimulationComponent {
         corrupt(FaultAtlas.name(of: atlas.segments[position].number), start..<start + 512)
     }
 
-    /// Damages one of the two copies of the data directory's identity.
     private func damageIdentity() {
         let start = random.oneIn(2) ? 0 : 4_096
         guard let file = disk.find("store"), !simulation.volume(of: node).damagedIdentities.contains(file) else {
@@ -149,10 +148,8 @@ struct DiskDamage: SimulationComponent {
             hasFaults, node == faults.damagedNode, random.oneIn(8)
         else { return }
         let atlas = simulation.atlas(of: node)
-        let usedSegments = atlas.segments.filter {
-            !$0.frames.isEmpty && disk.find(FaultAtlas.name(of: $0.number)) != nil
-        }
-        guard let segment = pick(usedSegments) else { return }
+        let segments = atlas.segments.filter { !$0.frames.isEmpty && disk.find(FaultAtlas.name(of: $0.number)) != nil }
+        guard let segment = pick(segments) else { return }
         let name = FaultAtlas.name(of: segment.number)
         simulation.setVolume(of: node) {
             $0.hasLostRecords = true

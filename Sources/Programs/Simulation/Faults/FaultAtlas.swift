@@ -53,9 +53,7 @@ struct FaultAtlas {
         return FrameLocation(segment: position, frame: frame)
     }
 
-    func range(of frameLocation: FrameLocation) -> Range<Int> {
-        segments[frameLocation.segment].frames[frameLocation.frame].range
-    }
+    func range(of location: FrameLocation) -> Range<Int> { segments[location.segment].frames[location.frame].range }
 
     // MARK: Limits on damage
 

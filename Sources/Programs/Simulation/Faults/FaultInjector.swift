@@ -125,9 +125,7 @@ final class FaultInjector: SimulationComponent {
     func stop(_ process: SimulatedProcess, attempts: Int = 15) {
         process.loop(after: .milliseconds(20)) { [unowned self] in
             guard hasFaults else { return process.revive() }
-            guard process.shard.balancer.ledGroups > 0, attempts > 0 else {
-                return exit(process)
-            }
+            guard process.shard.balancer.ledGroups > 0, attempts > 0 else { return exit(process) }
             process.shard.balancer.handOver(now: now)
             process.setNeedsFlush()
             stop(process, attempts: attempts - 1)
@@ -188,7 +186,6 @@ final class FaultInjector: SimulationComponent {
         }
     }
 
-    /// Keeps restarting the nodes that are down, after random delays.
     private func restartDownNodes() {
         scheduler.after(.milliseconds(20)) { [unowned self] in
             guard hasFaults else { return }
@@ -233,7 +230,6 @@ final class FaultInjector: SimulationComponent {
         cut(directions)
     }
 
-    /// Partitions some nodes from all others, in both directions.
     func cutOff(_ side: [NodeID], for duration: Interval? = nil) {
         cut(side.flatMap { a in nodes.filter { !side.contains($0) }.flatMap { b in [(a, b), (b, a)] } }, for: duration)
     }

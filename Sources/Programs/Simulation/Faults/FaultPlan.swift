@@ -21,7 +21,6 @@ struct FaultPlan {
     var hasUnreadableSectors = false
     /// One in this many writes of the damaged node is misdirected; 0 for none.
     var misdirection: UInt64 = 0
-    /// A read fails, and succeeds when it is retried.
     var readErrors: Interval?
     var syncFailure: Interval?
     var diskStall: Interval?
@@ -57,7 +56,6 @@ struct FaultPlan {
     /// Queues are declared through one node, published to through another, and deleted.
     var freshQueues: Interval?
     var leasedQueues: Interval?
-    /// A policy is set and cleared, and messages are rejected under it.
     var policies: Interval?
     /// Whether an exchange routes some messages to both `q1` and `q2`.
     var hasPair = false
@@ -98,7 +96,6 @@ struct FaultPlan {
     /// The largest number of operations in a burst. It is 1 for clients that wait for each answer.
     var burst: UInt64 = 1
 
-    /// The feature level of the release with which the cluster starts.
     var featureLevel = FeatureLevel.newest
 
     var hasNoDiskFaults: Bool { damage == nil && diskLoss == nil && disks == DiskFaults() }
@@ -119,7 +116,6 @@ struct FaultPlan {
         return target["x-max-length"] == nil || target["x-dead-letter-exchange"] != nil
     }
 
-    /// The number of replicas with which a queue is declared; nil for the default.
     func replicaCount(of queue: String) -> Int? {
         guard nodes > 3 else { return nil }
         let isSmall = hasSmallGroups && (!hasLargeGroups || queue.utf8.last.map { $0 % 2 == 0 } ?? true)

@@ -46,7 +46,6 @@ struct LastingCuts: SimulationComponent {
 
     private func shuffledNodes() -> [NodeID] { simulation.nodes.map { (random.next(), $0) }.sorted(by: <).map(\.1) }
 
-    /// Chooses the links to cut, so that every node stays linked to a majority.
     private func chooseLinks() -> [(NodeID, NodeID)] {
         let nodes = shuffledNodes()
         switch random.next(below: 3) {
@@ -68,7 +67,6 @@ struct LastingCuts: SimulationComponent {
         return nil
     }
 
-    /// Publishes one message through each node.
     private func probe(_ queue: ScriptedQueue, mayBlock: Bool) throws {
         var unconfirmedNodes = Set(processes.map(\.node))
         var connections: [NodeID: SimulatedConnection] = [:]

@@ -95,7 +95,6 @@ struct MajorityLoss: SimulationComponent {
         scheduler.after(.milliseconds(500)) { abandonQueues(declaredAfter: last, until: end) }
     }
 
-    /// Runs `warren recover` on the disk of a stopped node.
     func recover(_ node: NodeID, by order: ForcedRecovery) {
         var entropy = SeededRandom(seed: random.next())
         simulation.setVolume(of: node) { ($0.isCopy, $0.isTrusted) = (false, true) }

@@ -58,7 +58,6 @@ final class MembershipFaults: SimulationComponent {
         }
     }
 
-    /// The groups that the process leads and that have all of their voters.
     func ledGroups(of process: SimulatedProcess) -> [GroupID] {
         process.replicaGroups.filter { group in
             let members = process.configurations(of: group).last?.descriptor.members ?? []

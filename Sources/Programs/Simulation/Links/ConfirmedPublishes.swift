@@ -3,7 +3,6 @@ import AMQP
 /// Puts a channel into confirm mode, and tells which of its messages the broker has accepted.
 final class ConfirmedPublishes {
     private(set) weak var channel: SimulatedChannel?
-    /// The numbers of the unanswered messages, by their publish tags.
     private var unanswered: [UInt64: UInt64] = [:]
     private var lastTag: UInt64 = 0
 

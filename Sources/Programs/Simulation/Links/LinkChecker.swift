@@ -145,7 +145,6 @@ final class LinkChecker {
         entry.commands.count { if case .enqueue(let run) = $0 { run.options.mayRepeat } else { false } }
     }
 
-    /// Forgets a group whose entries are lost or will be applied again.
     func forget(_ group: GroupID) {
         if queues.removeValue(forKey: group) != nil { hasLostHistory = true }
     }

@@ -3,7 +3,6 @@ import Links
 import Primitives
 import Topology
 
-/// A shovel or a federation link of the simulation, with its queues.
 struct LinkRoute {
     /// How the link reaches its source or target. The raw value is the prefix of a `SimulatedDialer` host name.
     enum End: String { case local, node, foreign }
@@ -53,7 +52,6 @@ struct LinkRoute {
     var to: End
     var kind = Kind.queue
     var usesAMQP10 = false
-    /// Whether the shovel is in every node's configuration.
     var isStatic = false
 
     var source: String { "\(name)-source" }
@@ -61,7 +59,6 @@ struct LinkRoute {
     /// Whether each message must arrive exactly once.
     var isExact: Bool { from != .foreign }
     var readsStream: Bool { if case .stream = kind { true } else { false } }
-    /// The queues that the workload declares.
     var queues: [String] { kind == .federatedExchange ? targets : [source] + targets }
 
     /// Returns the name under which the checker knows a queue of this route; nil for another queue.
@@ -72,7 +69,6 @@ struct LinkRoute {
 
     private var upstreamExchange: String { "\(name)-upstream" }
 
-    /// The fanout exchanges, and the queues that are bound to each.
     var exchanges: [(name: String, queues: [String])] {
         switch kind {
         case .fanOut: [(name, targets)]

@@ -20,7 +20,6 @@ final class LinkWorkload {
     /// The length at which the first target queue of each shovel refuses messages.
     private let targetLength: Int64
     private var channels: [String: SimulatedChannel] = [:]
-    /// The channel that consumes from the federated queue.
     private weak var waitingConsumer: SimulatedChannel?
     /// The publisher of the federated exchange's upstream.
     private var confirms: ConfirmedPublishes?
@@ -218,7 +217,6 @@ final class LinkWorkload {
         channel.sendRequest(.basicCancel(BasicCancel(consumerTag: "c")))
     }
 
-    /// Keeps a consumer waiting most of the time.
     private func toggleConsumer(of queue: String, on channel: SimulatedChannel) {
         if waitingConsumer !== channel {
             waitingConsumer = channel

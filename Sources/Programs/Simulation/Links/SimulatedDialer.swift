@@ -26,7 +26,6 @@ final class SimulatedDialer: LinkDialer {
     }
 }
 
-/// A TCP connection from a link to a node's AMQP adapter.
 final class SimulatedLinkSocket: LinkSocket {
     private weak var origin: SimulatedProcess?
     private weak var peer: SimulatedProcess?

@@ -38,15 +38,12 @@ final class MQTTApplication {
     let profile: WorkloadProfile
     private var random: SeededRandom
     private(set) var connection: SimulatedMQTTConnection?
-    /// The connections that the client has left without closing them.
     private var abandonedConnections: [SimulatedMQTTConnection] = []
-    /// The number of the present connection.
     private var connectionNumber: UInt64 = 0
     private var hasSession = false
     private(set) var isSubscribed = false
     private var awaitsNews = false
     private var hasSentSubscribe = false
-    /// The node to which a scenario has moved the client.
     private var assignedNode: NodeID?
     private var sleepsUntil = Instant.zero
     /// How often the session had expired when the last CONNACK packet arrived.
@@ -132,7 +129,6 @@ final class MQTTApplication {
         }
     }
 
-    /// Drops the connection at random, and returns whether it did.
     private func mayDrop(_ connection: SimulatedMQTTConnection, oddsFactor: UInt64 = 1) -> Bool {
         guard !simulation.isDraining, !profile.isSteady, random.oneIn(workload.stepsPerLoss * oddsFactor) else {
             return false

@@ -2,7 +2,6 @@ import MQTT
 import Primitives
 import Topology
 
-/// The MQTT clients of a run with `SimulationOptions.hasMQTT`.
 final class MQTTWorkload {
     private typealias WorkloadProfile = MQTTApplication.WorkloadProfile
 
@@ -78,12 +77,10 @@ final class MQTTWorkload {
         }
     }
 
-    /// The connection of the subscriber that never leaves, once it has subscribed.
     var steadyConnection: SimulatedMQTTConnection? {
         applications.first { $0.profile.name == MQTTWorkload.steadySubscriberName && $0.isSubscribed }?.connection
     }
 
-    /// Moves the steady publisher of retained messages and the steady subscriber.
     func move(publisherTo publishing: NodeID, subscriberTo subscribing: NodeID) {
         for application in applications where application.profile.isSteady {
             application.move(to: application.profile.publishes == nil ? subscribing : publishing)

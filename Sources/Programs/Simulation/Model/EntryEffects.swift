@@ -5,7 +5,6 @@ struct CommandID: Hashable {
     var sequence: UInt64
 }
 
-/// The effects of one queue entry, sorted by kind.
 struct EntryEffects {
     var gets: [CommandID: Delivery] = [:]
     var drains: [CommandID: (through: UInt64, ready: UInt64)] = [:]
@@ -14,13 +13,10 @@ struct EntryEffects {
     /// The conditional deletions whose conditions hold.
     var sealed: Set<CommandID> = []
     var refused: Set<CommandID> = []
-    /// The sessions that had commands in the entry.
     var activeSessions: Set<SessionID> = []
-    /// Sessions that the leader's commands closed.
     var closed: [SessionID] = []
     /// The deliveries in the middle of the entry, each with the number of gets and drains before it.
     var early: [(answers: Int, delivery: Delivery)] = []
-    /// The gets and drains that the model has applied.
     var answersDone = 0
     /// The number of early deliveries that the model has applied, and that the queue has made by the current command.
     var earlyDone = 0
@@ -28,7 +24,6 @@ struct EntryEffects {
     /// The messages that each edit has changed, as a mask.
     var edits: [CommandID: UInt64] = [:]
     var moveNumbers: [CommandID: UInt64] = [:]
-    /// The deliveries at the end of the entry.
     var deliveries: [Delivery] = []
 
     /// - Parameter applied: the last sequence number of each session before the entry.

@@ -1,6 +1,5 @@
 import QuorumQueue
 
-/// The past events of a queue's messages, by message number.
 struct MessageRecords {
     /// The `MessageStamp.number` of each publisher's last stored message.
     var newestOfPublisher: [UInt64: UInt64] = [:]
@@ -9,7 +8,6 @@ struct MessageRecords {
     var assignments: [UInt64: Int] = [:]
     /// The messages that a new leader has reserved for a fast worker.
     var reserved: Set<UInt64> = []
-    /// The number of messages that the queue has dropped or purged.
     var dropped: UInt64 = 0
 }
 

@@ -17,7 +17,6 @@ struct CreditRecords {
 
 // Consumers with credit, and the commands of the outcome `modified`.
 extension QueueModel {
-    /// Whether the consumer is attached and may get another delivery.
     func hasCredit(consumerNamed tag: String) -> Bool {
         guard let id = credit.attached[tag], let consumer = consumers[id] else { return false }
         return consumer.creditLimit ?? 0 >= consumer.nextNumber

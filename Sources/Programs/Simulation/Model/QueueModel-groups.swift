@@ -9,7 +9,6 @@ struct WorkRecords {
     var pausedUntil: UInt64 = 0
     var keys = KeyRecords()
     var jobs = JobRecords()
-    /// The messages of the current entry.
     var stored: [(stamp: MessageStamp, group: UInt32)] = []
     /// The group of each delivery of the current entry that counts towards the rates.
     var assigned: [UInt32] = []

@@ -3,7 +3,6 @@ import QuorumQueue
 
 // The rules of queue arguments: when a message may or must be dropped, dead-lettered or delayed.
 extension QueueModel {
-    /// Returns a message's effective priority in this queue.
     func rank(of priority: UInt8?) -> UInt8 {
         guard rules.isClassic else { return min(31, priority ?? ReadyOrder.defaultPriority) }
         return rules.maxPriority.map { min(priority ?? 0, $0) } ?? ReadyOrder.defaultPriority
@@ -171,12 +170,8 @@ extension QueueModel {
     }
 
     mutating func checkDropsAreCounted() {
-        guard case let countedDrops = machine.traffic.removals.droppedOrPurged, countedDrops != records.dropped else {
-            return
-        }
-        fail(
-            "removals are counted",
-            "\(records.dropped) messages were dropped or purged, and \(countedDrops) are counted")
+        guard case let count = machine.traffic.removals.droppedOrPurged, count != records.dropped else { return }
+        fail("removals are counted", "\(records.dropped) messages were dropped or purged, and \(count) are counted")
     }
 
     /// Compares all message positions with the state machine's, in time proportional to the queue's length.
@@ -211,8 +206,8 @@ extension QueueModel {
         if liveCount < limit {
             fail(
                 "length limits",
-                "dead letter \(stamp.message) was refused with \(liveCount) messages in the queue, the limit is \(limit)"
-            )
+                "dead letter \(stamp.message) was refused with \(liveCount) messages in the queue, "
+                    + "the limit is \(limit)")
         }
     }
 
@@ -280,21 +275,19 @@ extension QueueModel {
         }
     }
 
-    private mutating func check(_ message: Message, _ deliveryRecord: DeliveryRecord) {
+    private mutating func check(_ message: Message, _ record: DeliveryRecord) {
         let name = "message \(message.stamp.message)"
-        if message.failures != deliveryRecord.deliveryCount {
-            fail("delivery count", "\(name) failed \(message.failures) times, not \(deliveryRecord.deliveryCount)")
+        if message.failures != record.deliveryCount {
+            fail("delivery count", "\(name) failed \(message.failures) times, not \(record.deliveryCount)")
         }
-        if let reason = deliveryRecord.death {
+        if let reason = record.death {
             if message.death == nil, let objection = blockingReason(for: reason, of: message) {
                 fail("dead letters", "\(name) was dead-lettered as \(reason), but \(objection)")
             }
             return
         }
         if message.death != nil || message.isOverLimit { fail("dead letters", "\(name) was delivered again") }
-        if message.wasDelivered != deliveryRecord.redelivered {
-            fail("redelivered flag", "\(name): \(deliveryRecord.redelivered)")
-        }
+        if message.wasDelivered != record.redelivered { fail("redelivered flag", "\(name): \(record.redelivered)") }
         if message.expiry < time { fail("time to live", "\(name) was delivered \(time - message.expiry) ms late") }
         if message.due > time { fail("delays", "\(name) was delivered \(message.due - time) ms early") }
     }
@@ -307,7 +300,6 @@ struct ReadyOrder {
 
     /// By priority, the last message that left the queue for the first time.
     private var last: [UInt8: UInt64] = [:]
-    /// The lowest priority among the deliveries at the end of the entry.
     private var lowestDeliveredPriority: UInt8?
     /// The lowest priority among the first-time deliveries at the end of the entry, and its last position.
     private var lowestFirstDelivery: (priority: UInt8, position: UInt64)?

@@ -36,7 +36,6 @@ struct QueueModel {
         var group: UInt32 = 0
         /// Whether the message is parked and still uses one of its group's concurrency slots.
         var holdsGroup = false
-        /// The key that the message took when it was stored.
         var job: JobKey?
         /// The place in the order of delivery, if it was inherited from a replaced message.
         var place: UInt64?
@@ -67,13 +66,11 @@ struct QueueModel {
         var capacity: Int { min(Int(prefetch) - held.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max) }
     }
 
-    /// A process whose clients have received messages.
     struct Receiver: Hashable {
         var node: NodeID
         var incarnation: Incarnation
     }
 
-    /// What became of a message that is no longer in the queue.
     enum MessageOutcome {
         case settled, discarded, purged
         case refused
@@ -93,7 +90,6 @@ struct QueueModel {
     var live: [UInt64: Message] = [:]
     /// The outcome of every message that was ever enqueued; nil while it is in the queue.
     var outcomes: [UInt64: MessageOutcome?] = [:]
-    /// The processes to which each message was ever delivered.
     var receivers: [UInt64: [Receiver]] = [:]
     var sessions: [SessionID: UInt64] = [:]
     var suspended: Set<SessionID> = []
@@ -166,7 +162,6 @@ struct QueueModel {
 
     // MARK: Applying
 
-    /// The progress through one session's batch of commands.
     struct BatchCursor {
         var session: SessionID?
         var sequence: UInt64 = 0
@@ -372,7 +367,6 @@ struct QueueModel {
             !(isMoved && options.delay != nil)
             && checkDeadLetterOrder(options, commandID.session, commandID.sequence, isRefused: isRefused)
         if let id = options.publishingID {
-            // A duplicate is dropped and confirmed.
             if numbered.knows(id) { return }
             if !isRefused { numbered.record(id) }
         }

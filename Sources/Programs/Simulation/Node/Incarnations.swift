@@ -4,7 +4,6 @@ import Primitives
 /// Derives the incarnation (start number) of each process from its node's clock and disk.
 final class Incarnations: SimulationComponent {
     unowned let simulation: Simulation
-    /// The highest incarnation that each node has used.
     private var highestUsed: [NodeID: Incarnation] = [:]
 
     init(_ simulation: Simulation) { self.simulation = simulation }

@@ -21,7 +21,6 @@ final class SimulatedBroker {
     var resources = SimulatedResources()
     private var scanChunkRequests: [UInt64: (ScanChunkAnswer) -> Void] = [:]
     var loop: GatewayLoop { wiring.gateways.main }
-    /// The gateways of all loops that have started, the main one first.
     var loops: [GatewayLoop] { wiring.gateways.accessors.compactMap { $0() } }
 
     init(_ process: SimulatedProcess, seed: UInt64) {

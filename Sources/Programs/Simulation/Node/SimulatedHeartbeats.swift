@@ -133,7 +133,6 @@ extension SimulatedProcess {
         }
     }
 
-    /// Handles the reset of a connection by the kernel of a crashed peer.
     func peerReset(_ peer: NodeID, _ incarnation: Incarnation) {
         updateLiveness { $0.linkReset(peer, incarnation, now: now, into: &$1) }
     }

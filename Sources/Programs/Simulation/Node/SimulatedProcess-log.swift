@@ -117,7 +117,6 @@ extension SimulatedProcess {
         }
     }
 
-    /// The location of a needed entry that cannot be read.
     var unreadableEntry: EntryLocation? {
         let active = log.activeSegment
         for group in replicaGroups {

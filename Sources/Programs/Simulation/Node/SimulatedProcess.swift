@@ -28,7 +28,6 @@ final class SimulatedProcess {
     /// How much later than the event loop the other threads resume after a pause.
     var threadLag = Interval.zero
     var loopTime = LoopTime()
-    /// The selection of replicas to check, for each shard.
     var activeGroups: [Int: ActiveGroups] = [:]
     let startedAt: Instant
 
@@ -41,9 +40,7 @@ final class SimulatedProcess {
     /// The encoded `DirectoryReport` that the handshake of a peer link sends.
     var bootstrap: Bytes
     var peerLinks: [NodeID: VirtualPeerLink] = [:]
-    /// The process of each node with which this one last had a peer link.
     var lastLinkedProcess: [NodeID: PeerIdentity] = [:]
-    /// The refused processes, whose heartbeats are ignored, by data directory.
     var refused: [StoreID: Incarnation] = [:]
     /// Whether the process is about to be replaced, and opens no more peer links.
     var isEnding = false
@@ -51,7 +48,6 @@ final class SimulatedProcess {
     var publishedDigests: [NodeID: UInt64] = [:]
 
     private var timerGeneration: UInt64 = 0
-    /// When the last write of a small file ends.
     private var lastFileJobEnd = Instant.zero
 
     var diskSlowness: UInt64 = 1 { didSet { simulation.disturbed(node, until: now + .seconds(4)) } }
@@ -64,7 +60,6 @@ final class SimulatedProcess {
     var plantedSnapshotSizes: [GroupID: Int] = [:]
 
     var log: NodeLog<VirtualDisk> { writer.log }
-    /// The result of `check ready`.
     var isReady: Bool { isAnnounced && shard.readiness.serviceBlockingReason == nil }
     /// Differs for each process, so that a direct reply to an earlier process cannot reach a channel of this one.
     var secret: String { "secret\(startedAt.nanoseconds)" }
@@ -182,7 +177,6 @@ final class SimulatedProcess {
         simulation.disturbed(node, until: now + time)
     }
 
-    /// Stalls one of the event loops that serve only clients.
     func stallAlone(_ loop: SimulatedLoop, for time: Interval) {
         simulation.coverage.add(.loopStalledAlone)
         loop.stall(until: now + time)
@@ -268,7 +262,7 @@ extension SimulatedProcess: NodeShell {
     func setDiskAlarm(_ isRaised: Bool) { writer.post { $0.hasDiskAlarm = isRaised } }
     func lendSegment() { writer.post { $0.shouldLendSegment = true } }
 
-    /// A virtual file has no inode, so `Volume.isCopy` stands in for the `CopyDetectionStamp`. The directory sync is real.
+    /// A virtual file has no inode, so `Volume.isCopy` replaces the `CopyDetectionStamp`. The directory sync is real.
     func renewStamp() {
         runFileJob { [unowned self] in
             guard !disk.isFull, (try? disk.syncDirectory()) != nil else { return }

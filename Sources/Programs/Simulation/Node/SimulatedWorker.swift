@@ -36,7 +36,6 @@ final class SimulatedWorker {
 
     // MARK: Inputs
 
-    /// Gives the worker an input from another thread.
     func add(_ input: @escaping (WorkerShard) -> Void) {
         pendingInputs.append(input)
         setNeedsFlush()
@@ -157,7 +156,6 @@ extension SimulatedProcess {
         shard(of: group).inspector.configurations(of: group)
     }
 
-    /// The groups that have a replica on any shard, ascending.
     var replicaGroups: [GroupID] { workers.isEmpty ? shard.replicaGroups : shards.flatMap(\.replicaGroups).sorted() }
 
     /// Gives a shard the result of work that another thread has done for it.

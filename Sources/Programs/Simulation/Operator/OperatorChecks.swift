@@ -32,7 +32,6 @@ struct OperatorChecks {
         declaredQueues = declaredQueues.filter { $0.key.rawValue < epoch.idFloor }
     }
 
-    /// The number of failures that `warren status` says a queue survives.
     static func reportedTolerance(of queue: QueueRecord, among reliable: Set<String>) -> Int {
         func names(_ isListed: (QueueReplica) -> Bool) -> [String] {
             queue.replicas.filter(isListed).map { "\($0.node)" }

@@ -22,7 +22,6 @@ final class Releases: SimulationComponent {
 
     func installed(on node: NodeID) -> FeatureLevel { outdatedNodes.contains(node) ? plan.featureLevel : .newest }
 
-    /// The level that all nodes can read.
     private var commonLevel: FeatureLevel {
         guard plan.featureLevel < .newest else { return .newest }
         return nodes.map { simulation.process($0)?.level ?? installed(on: $0) }.min() ?? .newest
@@ -62,16 +61,12 @@ final class Releases: SimulationComponent {
 
     /// Every node must be able to read a record: any member may receive it, and its writer may be downgraded.
     func check(_ output: ShardOutput, of process: SimulatedProcess, _ shard: Shard) {
-        guard !output.records.isEmpty, case let commonFeatureLevel = commonLevel, commonFeatureLevel < .newest else {
-            return
-        }
+        guard !output.records.isEmpty, case let level = commonLevel, level < .newest else { return }
         for record in output.records {
-            guard let format = Format(record, in: shard.topology), format.level > commonFeatureLevel.rawValue else {
-                continue
-            }
+            guard let format = Format(record, in: shard.topology), format.level > level.rawValue else { continue }
             fail(
                 Self.invariant,
-                "\(process.node) writes \(format) for \(record.group), but a node has \(commonFeatureLevel.rawValue)")
+                "\(process.node) writes \(format) for \(record.group), but a node has \(level.rawValue)")
         }
     }
 

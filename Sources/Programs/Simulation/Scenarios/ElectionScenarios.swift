@@ -3,7 +3,6 @@ import Primitives
 import Raft
 import Replication
 
-/// Scenarios that bound the number and the duration of elections.
 struct ElectionScenarios: SimulationComponent {
     private static let overloadInvariant = "overload ends"
     /// The units of work that a node may spend on each group until all have a leader. An election takes about 15.

@@ -77,7 +77,6 @@ struct Script {
         try process(node).shard(of: group).inspector
     }
 
-    /// Waits for a leader of the group, and returns it with all other nodes.
     func roles(in group: GroupID) throws -> (leader: NodeID, others: [NodeID]) {
         try wait("\(group) has a leader") { simulation.cluster.leader(of: group) != nil }
         let leader = try unwrap(simulation.cluster.leader(of: group), "leader")

@@ -80,7 +80,6 @@ struct ScriptedQueue {
         }
     }
 
-    /// Publishes about `bytes`, in many small entries.
     func fill(bytes: Int, through node: NodeID) throws {
         for _ in 0..<bytes / ScriptedQueue.messageSize / 4 { try publish(4, through: node) }
     }

@@ -43,7 +43,6 @@ final class TenantScript {
         return connections[connections.count - 1]
     }
 
-    /// Sends requests, and waits for the answer to the last.
     func sendRequest(_ requests: [Method], on channel: SimulatedChannel) throws {
         var answers = 0
         for request in requests { channel.sendRequest(request) { _ in answers += 1 } }

@@ -184,16 +184,12 @@ struct WaitScenarios: SimulationComponent {
         func require(_ condition: Bool, _ detail: String) throws {
             try script.require(condition, invariant: "answers hold", detail)
         }
-        let repeatedRequests = [exchange, bind(queue, key: "old"), declare(name)]
-        for request in repeatedRequests {
-            try finish(begin(on: NodeID(1), request), "a declaration", within: .seconds(1))
-        }
+        let requests = [exchange, bind(queue, key: "old"), declare(name)]
+        for request in requests { try finish(begin(on: NodeID(1), request), "a declaration", within: .seconds(1)) }
         try script.settle()
         let applied = simulation.topology.lastApplied
         for node in nodes {
-            for request in repeatedRequests {
-                try finish(begin(on: node, request), "a repetition", within: Self.slowSync / 2)
-            }
+            for request in requests { try finish(begin(on: node, request), "a repetition", within: Self.slowSync / 2) }
         }
         try require(simulation.topology.lastApplied == applied, "a repeated declaration was written")
 
@@ -219,7 +215,7 @@ struct WaitScenarios: SimulationComponent {
         for removal in removals {
             try finish(begin(on: leader, sendRequest(removal)), "a deletion", within: .seconds(2))
         }
-        let timings = try repeatedRequests.prefix(2).map { try begin(on: laggingNode, $0) }
+        let timings = try requests.prefix(2).map { try begin(on: laggingNode, $0) }
         try script.sleep(.milliseconds(100))
         setCut(false)
         for timing in timings { try finish(timing, "a declaration after a deletion", within: .seconds(5)) }

@@ -8,7 +8,6 @@ struct EntryReplay {
     let machine: QueueMachine
     let entry: Entry
 
-    /// The number of messages that the commands up to this offset deliver to consumers.
     func deliveries(through offset: Int) -> Int {
         // A queue accepts or refuses a transaction as a whole, so the prefix must include all of its messages.
         var end = offset

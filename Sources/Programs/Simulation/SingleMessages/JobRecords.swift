@@ -31,7 +31,6 @@ struct JobRecords {
     var events: [Event] = []
     /// The positions of delayed messages that were released after their time. The next entry makes them ready.
     var overdue: [UInt64] = []
-    /// The stamp in the body at each position.
     private(set) var stamps: [UInt64: MessageStamp] = [:]
     /// The status of each position, at the start and after each entry that changed one.
     var statuses: [[UInt64: MessageStatus]] = [[:]]

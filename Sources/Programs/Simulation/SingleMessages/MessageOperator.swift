@@ -11,7 +11,6 @@ import Topology
 struct MessageOperator: SimulationComponent {
     unowned let simulation: Simulation
 
-    /// The tenant that filters select.
     static let tenant = "t1"
     /// No queue has two sources, because a message may be in both.
     private static let destinations = ["q1": "q3", "q2": "q4"]

@@ -19,7 +19,6 @@ extension QueueChecker {
         model.work.jobs.isUsed = true
     }
 
-    /// Handles the events of the entry that `model` has just applied.
     func checkJobEvents(of model: QueueModel) {
         for event in model.work.jobs.events {
             switch event {

@@ -28,7 +28,6 @@ extension QueueModel {
         return waiting.expiry > time ? isChange || waiting.reservation == nil : nil
     }
 
-    /// The message that has the key and waits for its first delivery.
     func waitingJob(_ key: JobKey) -> (position: UInt64, message: Message)? {
         guard let position = work.jobs.owners[key]?.position, let message = live[position], !message.wasDelivered,
             !message.hasEnded
@@ -109,7 +108,6 @@ extension QueueModel {
             && machine.waitingJob(key)?.rawValue == position
     }
 
-    /// Returns whether the message is dropped as a duplicate.
     private mutating func checkDuplicate(_ number: UInt64, _ job: JobStep) -> Bool {
         let isRemembered = isRemembered(job.header.key)
         if !isRemembered {
@@ -139,10 +137,8 @@ extension QueueModel {
         // An expired message may stay until it reaches the head, but its key is free.
         let keys = live.values.compactMap { !$0.wasDelivered && !$0.hasEnded && $0.expiry > time ? $0.job : nil }
         if Set(keys).count < keys.count { fail("job keys", "two waiting messages have the same key") }
-        let mismatchedKeys = work.jobs.owners.keys.filter {
-            machine.waitingJob($0)?.rawValue != waitingJob($0)?.position
-        }
-        if let key = mismatchedKeys.min() {
+        let wrongKeys = work.jobs.owners.keys.filter { machine.waitingJob($0)?.rawValue != waitingJob($0)?.position }
+        if let key = wrongKeys.min() {
             let found = machine.waitingJob(key)?.description ?? "no message"
             let expected = waitingJob(key).map { "\(MessageID(rawValue: $0.position))" } ?? "no message"
             fail("job keys", "a key is taken by \(found), but in the model by \(expected)")

@@ -16,7 +16,6 @@ protocol SimulatedStreamClient: AnyObject {
 final class SimulatedAMQPStreamClient: SimulatedStreamClient {
     private let channel: SimulatedChannel
     private unowned let application: StreamApplication
-    /// The numbers of the unconfirmed messages, by delivery tag.
     private var numbersByTag: [UInt64: UInt64] = [:]
     private var lastTag: UInt64 = 0
     private var isCancelled = false

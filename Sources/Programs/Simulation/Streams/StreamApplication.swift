@@ -44,7 +44,6 @@ final class StreamApplication {
         publisherID = number
     }
 
-    /// The name under which a stream deduplicates its messages.
     var reference: String { "publisher-\(number)" }
 
     var node: NodeID? { connection?.process.node }

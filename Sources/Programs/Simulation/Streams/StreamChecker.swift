@@ -10,9 +10,7 @@ import Topology
 final class StreamChecker {
     private unowned let simulation: Simulation
     private(set) var models: [GroupID: StreamModel] = [:]
-    /// Where each message of a stream is, by its number.
     private var positions: [UInt64: (group: GroupID, offset: UInt64)] = [:]
-    /// The newest message of each publisher in each stream.
     private var newestByPublisher: [GroupID: [UInt64: UInt64]] = [:]
     /// The data directories whose stream files were damaged at some time.
     var damagedStores: Set<StoreID> = []
@@ -50,7 +48,6 @@ final class StreamChecker {
         return isStream
     }
 
-    /// Forgets a group whose entries are lost or will be applied again.
     func forget(_ group: GroupID) {
         models[group] = nil
         newestByPublisher[group] = nil

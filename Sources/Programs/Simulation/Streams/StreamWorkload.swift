@@ -93,7 +93,6 @@ final class StreamWorkload {
         applications.filter { $0.stream == stream && $0.role == .consumer }
     }
 
-    /// The offset after the last message that all consumers of a stream have received.
     func slowestConsumer(of stream: String) -> UInt64? { consumers(of: stream).map(\.nextOffset).min() }
 
     /// If a consumer of a stream is on a node and all have caught up, makes them keep their connections from now on.

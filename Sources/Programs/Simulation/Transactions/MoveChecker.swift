@@ -19,7 +19,6 @@ final class MoveChecker {
 
     private unowned let simulation: Simulation
     private var moves: [Move] = []
-    /// The jobs of the transactions that were reported as committed.
     private var committedJobs: Set<UInt64> = []
 
     init(_ simulation: Simulation) { self.simulation = simulation }

@@ -8,7 +8,6 @@ protocol MoverConnection: AnyObject {
     var onEvent: (MoverEvent) -> Void { get set }
     /// Whether the broker has detached a link. The open transaction can still be ended.
     var hasDetachedLink: Bool { get }
-    /// Whether the client still holds the accepted jobs after a rollback.
     var keepsJobsAfterRollback: Bool { get }
 
     /// Asks for this many more jobs, where the protocol needs that.
@@ -36,7 +35,6 @@ enum TransactionOutcome {
     case failed
 }
 
-/// Why the broker must refuse a message.
 enum ResultFlaw {
     case oversized
     case invalidAddress

@@ -16,7 +16,6 @@ final class TransactionalMover {
     private let connection: any MoverConnection
     private unowned let workload: TransactionWorkload
     private var random: SeededRandom
-    /// The jobs that the client holds, oldest first.
     private var jobs: [Job] = []
     /// The open transaction, from its request to its outcome. It covers a prefix of `jobs`.
     private var move: MoveChecker.Move?

@@ -5,7 +5,6 @@ import Primitives
 enum Grouping { case never, byArgument, byPolicy }
 
 extension FaultPlan {
-    /// Replaces the run's queues with grouped and limited ones.
     mutating func drawWorkQueues(_ options: SimulationOptions) {
         var random = SeededRandom(seed: options.seed ^ 0x6209_5EED)
         let groupings: [Grouping] = [.byArgument, .byPolicy, random.pick(.never, .byArgument)]
@@ -47,7 +46,6 @@ extension QueueProfile {
         return profile
     }
 
-    /// Draws delivery limits, by their names in a policy.
     static func limits(isGrouped: Bool, _ random: inout SeededRandom) -> [(name: String, value: Int64)] {
         var limits: [(name: String, value: Int64)] = []
         if random.oneIn(2) {

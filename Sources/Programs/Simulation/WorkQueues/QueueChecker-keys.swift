@@ -13,7 +13,6 @@ extension MessageStamp {
 
 /// Checks that message groups correspond to header values, without knowing the hash function.
 struct KeyRecords {
-    /// The keys that all messages of a group have in common.
     private var commonKeys: [UInt32: Set<String>] = [:]
     private var groups: [[String]: Set<UInt32>] = [:]
 
@@ -47,7 +46,6 @@ extension QueueChecker {
         }
     }
 
-    /// Checks the groups of the messages in the entry that `model` has just applied.
     func checkKeys(_ model: inout QueueModel) {
         guard !model.work.stored.isEmpty, let grouping = grouping(of: model.group) else { return }
         for (stamp, group) in model.work.stored {

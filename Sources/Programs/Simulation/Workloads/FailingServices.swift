@@ -33,7 +33,6 @@ enum FailingServices {
 
     static func contains(_ queue: String) -> Bool { queue.hasPrefix(prefix) }
 
-    /// The queue to which the delay queue dead-letters a message.
     static func target(of stamp: MessageStamp) -> String { stamp.number == batchSize ? healthyQueue : fullQueue }
 
     /// Declares the queues, or runs one of the applications, through any node.

@@ -9,7 +9,6 @@ struct IdleQueues: SimulationComponent {
 
     unowned let simulation: Simulation
 
-    /// The numbers of the next queues to declare.
     var missing: [Int] {
         let numbers = (0..<plan.load.idleQueues).filter { topology.queue("idle-\($0)", vhost: IdleQueues.vhost) == nil }
         return Array(numbers.prefix(IdleQueues.batch))

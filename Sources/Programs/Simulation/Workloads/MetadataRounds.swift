@@ -99,7 +99,6 @@ final class MetadataRounds: SimulationComponent {
         Binding(vhost: vhostName, source: "amq.direct", destination: .queue("kept"), routingKey: "key")
     }
 
-    /// Handles the first application of a request on any node.
     func applied(_ applied: TopologyApplied) {
         guard let change, change.request == applied.request else { return }
         self.change = nil

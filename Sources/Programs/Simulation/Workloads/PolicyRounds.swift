@@ -28,8 +28,7 @@ final class PolicyRounds: SimulationComponent {
         else { return }
         for (message, _) in rejectedMessages {
             if case .discarded?? = checker.models[queue.group]?.outcomes[message] {
-                return fail(
-                    "policies", "message \(message) was rejected under a policy, but was not dead-lettered")
+                return fail("policies", "message \(message) was rejected under a policy, but was not dead-lettered")
             }
         }
         // A message without an outcome was requeued when its channel closed.

@@ -14,7 +14,6 @@ final class QueueMover {
 
     private var pendingDeliveries: [(tag: UInt64, message: UInt64)] = []
     private var isCommitting = false
-    /// The messages of the last transaction.
     private var copies: [UInt64] = []
 
     init(_ pool: ClientPool, _ channel: SimulatedChannel, from source: QueueRecord, to target: QueueRecord) {

@@ -12,7 +12,6 @@ struct QueueProfile {
 
     /// A queue without a delivery limit. Every message must be consumed eventually, however many consumers fail.
     static let plain = QueueProfile(arguments: ["x-delivery-limit": .int64(-1)])
-    /// The name of the dead-letter exchange and of its queue.
     static let deadLetters = "letters"
 
     static let deadLetterTargets =

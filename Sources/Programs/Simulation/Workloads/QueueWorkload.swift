@@ -53,9 +53,7 @@ final class QueueWorkload: CustomStringConvertible {
         }
     }
 
-    /// Whether a `QueueMover` consumes from the queue.
     private var isMoverSource: Bool { simulation.plan.isMoved(queue.name) }
-    /// Whether the queue has a single active consumer, which rules out gets.
     private var hasSingleActiveConsumer: Bool { profile.arguments["x-single-active-consumer"] == .bool(true) }
     private var activeConsumers: [SimulatedConsumer] { consumers.filter { !$0.isCancelled } }
 
@@ -215,7 +213,6 @@ final class SimulatedConsumer {
     let tag: String
     /// The tag in the queue's log, if the protocol's adapter derives another one.
     var tagInLog: String?
-    /// The highest prefetch limit that was ever requested.
     var prefetch: Int
     var isAutoAck = false
     var isExclusive = false

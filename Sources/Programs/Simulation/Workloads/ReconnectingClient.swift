@@ -12,7 +12,6 @@ final class ReconnectingClient {
     private let speaksSTOMP: Bool
     private var random: SeededRandom
     private weak var workload: QueueWorkload?
-    /// The node of the current or the most recent connection.
     private var node: NodeID?
     private var hasLostNode = false
     /// The number of messages to send again on the next connection.

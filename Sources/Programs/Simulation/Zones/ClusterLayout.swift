@@ -3,9 +3,7 @@ import Replication
 
 /// The nodes and zones of a run, and the faults that concern them.
 struct ClusterLayout {
-    /// The final number of nodes.
     var nodes = 3
-    /// The number of nodes that join after the cluster has started.
     var joiners = 0
     var zones = 0
     /// Whether an option or a scenario has chosen the layout. Other runs have three or five nodes, which all vote.
@@ -21,10 +19,8 @@ struct ClusterLayout {
 
     func zone(of node: NodeID) -> String? { zones == 0 ? nil : "zone-\((Int(node.rawValue) - 1) % zones + 1)" }
 
-    /// The number of zones that the nodes are in.
     func spread(of nodes: [NodeID]) -> Int { Set(nodes.compactMap { zone(of: $0) }).count }
 
-    /// How many of `others` are in the node's zone.
     func neighbors(of node: NodeID, in others: [NodeID]) -> Int {
         zones == 0 ? 0 : others.count { zone(of: $0) == zone(of: node) }
     }

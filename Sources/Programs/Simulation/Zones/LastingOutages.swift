@@ -61,7 +61,6 @@ struct LastingOutages: SimulationComponent {
         try endOutage()
     }
 
-    /// Describes a group that has a majority without the absent nodes, but no leader in it.
     private func leaderlessGroup(without absent: [NodeID]) -> String? {
         for group in cluster.expectedGroups {
             let members = cluster.members(of: group)

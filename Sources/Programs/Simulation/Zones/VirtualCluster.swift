@@ -24,7 +24,6 @@ final class VirtualCluster: SimulationComponent {
 
     func zone(around node: NodeID) -> [NodeID] { nodes.filter { layout.zone(of: $0) == layout.zone(of: node) } }
 
-    /// The voters of the metadata and the members of the first queue.
     var busyNodes: [NodeID] { metadataVoters + (topology.queue("q1")?.members ?? []) }
 
     /// Whether all nodes serve, reach each other, and know each other's zones.
@@ -66,7 +65,6 @@ final class VirtualCluster: SimulationComponent {
         group != .topology ? members(of: group).count : nodes.count >= 5 ? 5 : 3
     }
 
-    /// Whether some members of the group are meant to stay learners.
     func hasLearners(_ group: GroupID) -> Bool { group == .topology && voterCount(of: group) < nodes.count }
 
     /// The nodes that should vote. For a group with learners, they are the voters of the committed configuration.

@@ -137,6 +137,5 @@ enum Polling {
 }
 
 extension NodeStatus {
-    /// Whether this node has the given name or number.
     func isNode(_ name: String) -> Bool { listing.name.isNode(name) || listing.id.map { "\($0)" } == name }
 }

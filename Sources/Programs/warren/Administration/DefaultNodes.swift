@@ -18,7 +18,6 @@ struct AmbiguousBroker: Error, CustomStringConvertible {
     }
 }
 
-/// The nodes that a command addresses unless it is given others.
 struct DefaultNodes {
     private let offset: Int
     /// A note that names the chosen broker, if the user could expect another.
@@ -37,7 +36,6 @@ struct DefaultNodes {
         ["WARREN_TOKEN", "WARREN_PASSWORD_FILE"].contains { Invocation.variable($0) != nil }
     }
 
-    /// The offset that the measuring commands add to all default ports.
     static var portOffset: Int { requestedOffset ?? localCluster?.ports.offset ?? 0 }
 
     static func choice(for effect: CommandEffect) async throws(AmbiguousBroker) -> DefaultNodes {

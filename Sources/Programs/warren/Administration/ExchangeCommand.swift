@@ -20,9 +20,7 @@ struct ExchangeCommand: AsyncParsableCommand {
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists exchanges.")
-        static let columns = [
-            "name", "vhost", "type", "durable", "auto_delete", "internal", "arguments", "policy",
-        ]
+        static let columns = ["name", "vhost", "type", "durable", "auto_delete", "internal", "arguments", "policy"]
 
         @OptionGroup var connection: NodeOptions
 

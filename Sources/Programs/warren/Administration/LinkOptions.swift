@@ -42,20 +42,17 @@ struct LinkOptions: ParsableArguments {
     }
 }
 
-/// The arguments of a command about one shovel or upstream.
 struct LinkArguments: ParsableArguments {
     @Argument(help: "The name of the shovel or upstream.")
     var name: String
 
     @OptionGroup var vhost: VirtualHostOption
 
-    /// The last two components of the link's API paths.
     var path: [String] { [vhost.name, name] }
 
     func described(as kind: String) -> String { "\(kind) '\(name)' in virtual host '\(vhost.name)'" }
 }
 
-/// An API resource that lists shovels, upstreams or federation links.
 protocol LinkResource: Sendable {
     static var configuration: CommandConfiguration { get }
     static var resource: String { get }

@@ -2,11 +2,9 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
-/// A command that prints the objects at an API path, as a table or as JSON.
 protocol ListingCommand: ReadingCommand {
     var format: FormatOption { get }
     var path: [String] { get }
-    /// The JSON keys that become the table's columns.
     static var columns: [String] { get }
 }
 

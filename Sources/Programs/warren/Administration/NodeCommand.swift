@@ -14,7 +14,6 @@ struct FormatOption: ParsableArguments {
     var isJSON: Bool { format == .json }
 }
 
-/// The options of every command that uses the management API.
 struct NodeOptions: ParsableArguments {
     @Option(
         name: .customLong("node"),

@@ -7,9 +7,7 @@ struct PermissionCommand: AsyncParsableCommand {
         commandName: "permission", abstract: "Lists, sets and deletes users' permissions in virtual hosts.",
         discussion:
             "Patterns are regular expressions that match queue and exchange names: '.*' allows all, '' none.",
-        subcommands: [
-            List.self, Set.self, Delete.self, ListTopic.self, SetTopic.self, DeleteTopic.self,
-        ])
+        subcommands: [List.self, Set.self, Delete.self, ListTopic.self, SetTopic.self, DeleteTopic.self])
 
     struct Grantee: ParsableArguments {
         @Argument(help: "The user's name.")

@@ -2,7 +2,6 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
-/// The flag of the commands that remove replicas.
 struct ForcedRemoval: ParsableArguments {
     @Flag(help: "Remove a stream's replica even if it may have messages that the other replicas have lost.")
     var force = false

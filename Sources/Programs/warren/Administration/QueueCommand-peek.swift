@@ -31,16 +31,14 @@ extension QueueCommand {
         ]
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let peekedMessages: [JSON]
+            let messages: [JSON]
             do {
-                peekedMessages = try await browse(client)
+                messages = try await browse(client)
             } catch {
                 guard error.lacksSingleMessages else { throw error }
-                peekedMessages = try await fetchAndRequeue(client)
+                messages = try await fetchAndRequeue(client)
             }
-            print(
-                output.isJSON
-                    ? JSON.array(peekedMessages).description : ObjectListing.table(peekedMessages, Peek.columns))
+            print(output.isJSON ? JSON.array(messages).description : ObjectListing.table(messages, Peek.columns))
             return true
         }
 

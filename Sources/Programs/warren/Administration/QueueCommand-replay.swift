@@ -72,10 +72,8 @@ extension QueueCommand {
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let clock = LocalClock()
             let (start, end) = parsedTimeRange(clock)
-            let numericFields = [
-                "since": start, "until": end, "next_offset": fromOffset, "end_offset": endOffset, "id": id,
-            ]
-            var request = numericFields.compactMapValues { $0.map { JSON.integer($0) } }
+            let fields = ["since": start, "until": end, "next_offset": fromOffset, "end_offset": endOffset, "id": id]
+            var request = fields.compactMapValues { $0.map { JSON.integer($0) } }
             request["destination"] = .string(to ?? queue.name)
             let replay = try await namingNotFound(queue.description) { [request] () throws(ManagementFailure) in
                 try await QueueReplay(client, queue: queue.path, request)

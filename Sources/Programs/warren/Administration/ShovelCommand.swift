@@ -35,11 +35,9 @@ struct ShovelCommand: AsyncParsableCommand {
             } catch {
                 // The API has no definition of a static shovel, but its status names the two ends.
                 let status = try await link.staticShovel(after: error, client)
-                let endpointFields = status.filter {
-                    $0.key.hasPrefix("src_") || $0.key.hasPrefix("dest_") || $0.key == "type"
-                }
+                let fields = status.filter { $0.key.hasPrefix("src_") || $0.key.hasPrefix("dest_") || $0.key == "type" }
                 let json = JSON.object(status)
-                print(format.isJSON ? json.description : LinkListing.shovel(json, definition: .object(endpointFields)))
+                print(format.isJSON ? json.description : LinkListing.shovel(json, definition: .object(fields)))
                 return true
             }
             let shovels = try await client.get(["shovels", link.vhost.name]).array ?? []

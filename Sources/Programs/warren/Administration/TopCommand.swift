@@ -69,7 +69,6 @@ struct TopCommand: ReadingCommand {
     private enum Event: Sendable {
         case sample(TopSample)
         case failure(String)
-        /// The update interval has elapsed.
         case updateDue
         case key(UInt8)
         case resized

@@ -25,7 +25,6 @@ struct UserCommand: AsyncParsableCommand {
         return PasswordInput.firstLine(of: Array((readLine() ?? "").utf8), from: "standard input")
     }
 
-    /// The password to set, as opposed to the password with which the command logs in.
     struct NewPassword: ParsableArguments {
         @Argument(help: "The new password. If omitted, it is prompted for or read from standard input.")
         var newPassword: String?

@@ -7,7 +7,6 @@ import Settings
 /// The node on this machine, which probes and package scripts find through its own configuration.
 struct LocalNode {
     let configuration: ServerConfiguration
-    /// Whether a node would start with this configuration.
     let isValid: Bool
     let plugins: Setting?
     var login: (user: String, password: String)
@@ -30,7 +29,6 @@ struct LocalNode {
     /// Whether this machine has an installed broker's configuration. The package closes its directory to other users.
     static var isInstalled: Bool { access(installedConfigPath, F_OK) == 0 || errno == EACCES }
 
-    /// The node that the container image starts.
     static func inContainerImage() throws -> LocalNode {
         let file = installedConfigPath
         return LocalNode(
@@ -43,7 +41,6 @@ struct LocalNode {
             && arguments[1].elementsEqual("server".utf8)
     }
 
-    /// The same node, with the login of its `ToolToken` if it has one.
     var withToolLogin: LocalNode {
         var node = self
         node.login = ToolToken(of: configuration)?.login ?? login

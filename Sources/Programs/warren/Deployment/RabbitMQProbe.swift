@@ -4,13 +4,11 @@ import Settings
 
 /// A health check of RabbitMQ's command line tools. Probes have no password, so it uses only routes without a login.
 enum RabbitMQProbe: Equatable {
-    /// The node responds.
     case alive
     /// The node has finished starting. It may be drained.
     case running
     /// The tool waits until the node has finished starting.
     case startup
-    /// All configured client ports are open.
     case ports
     /// This route below `/api/health/checks` succeeds.
     case route([String])

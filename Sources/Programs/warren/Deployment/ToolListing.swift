@@ -7,7 +7,6 @@ struct ToolListing {
     var hasTitle = false
     var hasHeader = true
     var isJSON = false
-    /// Whether to draw borders, as `rabbitmqadmin` does by default.
     var isFramed = false
 
     func print(_ items: [JSON], named title: some StringProtocol, columns: [String]) throws {

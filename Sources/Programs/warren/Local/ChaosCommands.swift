@@ -92,8 +92,8 @@ struct ChaosCommands: AsyncParsableCommand {
             cluster.announce(.fault, "kill-zone \(zone.name)")
             try zone.prepareKill()()
             Output.say(
-                "Killed \(zone.name) (\(runningNodes.count == 1 ? "node" : "nodes") \(runningNodes.joined(separator: ", "))). "
-                    + "\(Invocation.chaos("heal")) restarts it.")
+                "Killed \(zone.name) (\(runningNodes.count == 1 ? "node" : "nodes") "
+                    + "\(runningNodes.joined(separator: ", "))). \(Invocation.chaos("heal")) restarts it.")
             LocalLoad(cluster).reportRecovery(since: totalsBefore)
         }
     }

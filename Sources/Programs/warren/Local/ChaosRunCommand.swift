@@ -231,7 +231,6 @@ struct ChaosRunCommand: AsyncParsableCommand {
         strict || worker != nil || minFaults != nil || timeout != nil || json != nil || output.report != nil
     }
 
-    /// Prints and writes the review, and returns the exit status.
     private func reportReview(_ review: RunReview, seed: UInt64, _ environment: RunEnvironment) throws -> Int32 {
         let failureReasons = review.failureReasons(isStrict: strict, minimumFaults: minFaults)
         let status = review.outcome.status == 0 && !failureReasons.isEmpty ? 1 : review.outcome.status

@@ -4,7 +4,6 @@ import ChaosRun
 import Gateway
 import LocalCluster
 
-/// Which of the clients' open connections a fault affects.
 struct ConnectionSelection: ParsableArguments {
     static let requirementHelp = """
         It affects the connections that are open now, and fails if there is none. It works inside 'warren chaos run', \

@@ -6,7 +6,6 @@ struct FaultTarget {
     /// `leader` or `follower`, if the user chose the node by its role.
     let role: String?
 
-    /// The target's name in a measurement's report.
     var label: String { "\(node.number)" + (role.map { " (\($0))" } ?? "") }
 }
 

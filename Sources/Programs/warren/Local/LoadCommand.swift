@@ -46,9 +46,7 @@ struct LoadCommand: LocalSubcommand {
         if format.isJSON {
             Output.say(totals.json(isRunning: isOn, isPaused: load.switches.isPaused))
         } else if action == .on {
-            Output.say(
-                "The load is on: \(Self.rate) messages per second through the queue '\(LocalLoad.queue)'."
-            )
+            Output.say("The load is on: \(Self.rate) messages per second through the queue '\(LocalLoad.queue)'.")
         } else {
             let state = !isOn ? "off" : load.switches.isPaused ? "paused" : "on"
             Output.say("The load is \(state). \(totals.account(isRunning: isOn))")

@@ -5,7 +5,6 @@ import Foundation
 import LocalCluster
 import Primitives
 
-/// The background process of the load, and the file in which it keeps its totals.
 struct LocalLoad {
     /// The load discards foreign messages in its queue, so the name must not collide with a user's queue.
     static let queue = "warren.load"
@@ -98,7 +97,6 @@ struct LocalLoad {
         }
     }
 
-    /// Pauses the load while a measurement runs, and prints a warning.
     func pausing<Value>(_ measurement: () async throws -> Value) async throws -> Value {
         guard cluster.load.isRunning, !switches.isPaused else { return try await measurement() }
         try switches.pause()

@@ -12,7 +12,6 @@ extension LocalSubcommand {
     func run() async throws { try await reportingLocalFailures { try await run(on: try Cluster.current()) } }
 }
 
-/// Turns a failure of the local cluster into one line and an exit code.
 func reportingLocalFailures<Value>(_ body: () async throws -> Value) async throws -> Value {
     do {
         return try await body()

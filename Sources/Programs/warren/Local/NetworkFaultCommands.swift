@@ -3,7 +3,6 @@ import LocalCluster
 
 extension NetworkScope.TrafficDirection: ExpressibleByArgument {}
 
-/// Which of a node's connections a network fault affects, and for how long.
 struct NetworkFaultOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Affect only the link to this node.", valueName: "node"))
     var from: String?

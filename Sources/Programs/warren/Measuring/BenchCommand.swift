@@ -194,7 +194,6 @@ struct BenchCommand: MeasuringCommand {
         return report.isClean
     }
 
-    /// Whether any load option other than `--seconds` differs from its default.
     private var hasCustomLoadOptions: Bool {
         var defaultOptions = LoadOptions(addresses: amqp.addresses)
         defaultOptions.processes = processes
@@ -235,7 +234,6 @@ struct BenchCommand: MeasuringCommand {
     }
 }
 
-/// The options that select a protocol other than AMQP 0-9-1.
 struct LoadProtocolOptions: ParsableArguments {
     @Flag(
         name: .customLong("amqp10"),
@@ -267,7 +265,6 @@ struct LoadProtocolOptions: ParsableArguments {
     var exactlyOnce = false
 }
 
-/// The broker that a benchmark is compared with.
 struct ComparedBrokerOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Addresses of another broker to measure with the same load.", valueName: "url[,url…]"))
     var compare: AMQPAddresses?

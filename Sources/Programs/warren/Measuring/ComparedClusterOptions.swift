@@ -1,7 +1,6 @@
 import ArgumentParser
 import FaultProbes
 
-/// The options that describe a second cluster.
 struct ComparedClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -49,7 +48,6 @@ struct ComparedClusterOptions: ParsableArguments {
         }
     }
 
-    /// The same load as `primaryOptions`, directed at the compared cluster.
     func options(like primaryOptions: FailoverOptions) -> FailoverOptions? {
         guard let compare else { return nil }
         var options = primaryOptions

@@ -228,7 +228,6 @@ struct FailoverCommand: MeasuringCommand {
         }
     }
 
-    /// Supplies the addresses and commands that the user has not given.
     private func withDefaults(from cluster: ProbedCluster) -> FailoverCommand {
         var command = self
         command.disturbances.value = cluster.disturbances

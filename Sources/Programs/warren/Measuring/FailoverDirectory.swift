@@ -46,7 +46,6 @@ struct FailoverDirectory: ClusterDirectory {
         await FailoverObserver(addresses: nodes, user: amqp[0].user, password: amqp[0].password).unreachableNodes()
     }
 
-    /// Whether a local process holds a TCP socket that listens on `port`.
     private static func isListening(_ process: Int32, on port: Int) -> Bool {
         !ListeningSockets().names(onPort: port).isDisjoint(with: ListeningSockets.openFiles(of: process))
     }

@@ -6,7 +6,6 @@ import ManagementFormat
 
 /// Reads the nodes' event journals and their reachability through the management API.
 struct FailoverObserver: ClusterObserver {
-    /// The management addresses, ordered by node number.
     let addresses: [NodeAddress]
     let user: String
     let password: String

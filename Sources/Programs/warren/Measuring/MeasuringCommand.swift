@@ -56,7 +56,6 @@ extension MeasuringCommand {
     }
 }
 
-/// Turns the failure of a measurement into one line and an exit code.
 func reportingMeasurementFailures(_ body: () async throws -> Void) async throws {
     do {
         try await body()

@@ -3,7 +3,6 @@ import Bench
 import Foundation
 import Gateway
 
-/// The `--report` option that the measuring commands share.
 struct ReportOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Write a self-contained HTML report to this file.", valueName: "file"))
     var report: String?
@@ -24,7 +23,6 @@ struct ReportOptions: ParsableArguments {
         return RunEnvironment(date: String(date), version: Release.version, arguments: arguments)
     }
 
-    /// Writes the HTML report, if one was requested, and prints its path.
     func write(_ html: @autoclosure () -> String) throws(BenchError) {
         guard let report else { return }
         try ReportFile.write(html(), to: report)
@@ -53,10 +51,8 @@ struct ReportOptions: ParsableArguments {
 
 /// The output of a measuring command: lines on standard output, and on a terminal a status line below them.
 enum MeasuringOutput {
-    private static let showsStatus =
-        isatty(STDOUT_FILENO) != 0 && ProcessInfo.processInfo.environment["TERM"] != "dumb"
+    private static let showsStatus = isatty(STDOUT_FILENO) != 0 && ProcessInfo.processInfo.environment["TERM"] != "dumb"
 
-    /// Clears the status line and prints permanent text.
     static func print(_ text: String) {
         status("")
         Swift.print(text)
@@ -70,7 +66,6 @@ enum MeasuringOutput {
         fflush(nil)
     }
 
-    /// Runs `body` while the status line counts the seconds.
     static func showingElapsedTime<Value>(_ activity: String, _ body: () async throws -> Value) async rethrows -> Value
     {
         let ticker = Task {

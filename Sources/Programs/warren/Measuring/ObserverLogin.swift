@@ -1,6 +1,5 @@
 import ArgumentParser
 
-/// The login with which `warren failover` reads the nodes' events.
 struct ObserverLogin: ParsableArguments {
     @Option(help: "User with a management tag, for reading the nodes' event journals. Timelines need monitoring.")
     var user = "guest"

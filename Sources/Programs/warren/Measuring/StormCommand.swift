@@ -7,7 +7,6 @@ import LocalCluster
 import ManagementClient
 import ManagementFormat
 
-/// Features of queues, separated by commas, or `all`.
 struct StormFeatures: ExpressibleByArgument {
     var features: [StormFeature]
 

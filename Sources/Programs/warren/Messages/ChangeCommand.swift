@@ -10,7 +10,6 @@ struct ChangeOptions: ParsableArguments {
     @OptionGroup var connection: NodeOptions
 }
 
-/// A command that applies an action to a selection of messages.
 protocol ChangeCommand: MessageCommand {
     var options: ChangeOptions { get }
     var action: MessageChange.Action { get }

@@ -29,7 +29,6 @@ struct ProgressReporter {
     }
 }
 
-/// A command that works on single messages of a queue.
 protocol MessageCommand: NodeCommand, Sendable {
     var queue: QueueCommand.Name { get }
 

@@ -98,7 +98,6 @@ struct SelectionOptions: ParsableArguments {
         guard ids.count <= Self.idLimit else { throw ValidationError("--id takes at most \(Self.idLimit) IDs.") }
     }
 
-    /// Refuses a selection that a command must not change.
     func validateChange() throws {
         guard effectiveState != .unacknowledged else {
             throw ValidationError("Unacknowledged messages cannot be changed while a consumer holds them.")

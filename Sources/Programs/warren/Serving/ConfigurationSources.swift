@@ -5,7 +5,6 @@ import Links
 import ManagementFormat
 import Settings
 
-/// Where a server's settings come from.
 struct ConfigurationSources: ParsableArguments {
     @Option(
         help: """

@@ -59,7 +59,6 @@ struct HeapTrimmer {
     }
 }
 
-/// The CPU time that the process has used.
 private func processorSeconds() -> Double {
     var time = timespec()
     clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)

@@ -94,7 +94,6 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
     }
 }
 
-/// An open file, pipe or terminal.
 struct DescriptorStream: TextOutputStream, Sendable {
     /// The descriptor stays open until the process exits.
     let descriptor: CInt

@@ -4,7 +4,6 @@ import Glibc
 import Settings
 
 extension Machine {
-    /// The machine that this process runs on.
     static var this: Machine {
         Machine(
             hostName: localHostName(),

@@ -3,7 +3,6 @@ import Glibc
 import Logging
 import ServiceLifecycle
 
-/// Why a node ends its process by itself.
 enum NodeExitReason: Sendable {
     /// The node cannot continue, and exits with status 1.
     case failure(String)
@@ -16,8 +15,7 @@ enum NodeExitReason: Sendable {
         switch self {
         case .failure(let reason): logger.critical("the node is exiting: \(reason)")
         case .restart(let reason):
-            // A stop signal that a handler caught now would be lost in `exec`. An ignored signal stays ignored after
-            // it.
+            // A stop signal that a handler caught now would be lost in `exec`. An ignored one stays ignored after it.
             for stop in [SIGTERM, SIGINT] { signal(stop, SIG_DFL) }
             signal(SIGHUP, SIG_IGN)
             guard !Task.isShuttingDownGracefully else {

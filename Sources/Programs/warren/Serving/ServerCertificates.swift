@@ -15,9 +15,7 @@ import UnixSignals
 struct ServerCertificates {
     /// The certificates of the client listeners, by configuration section.
     private var clients: [String: TLSCertificates] = [:]
-    /// The certificates of the management API, or nil without HTTPS.
     let management: TLSCertificates?
-    /// The certificates of the peer links, or nil if those are not encrypted.
     let peers: TLSCertificates?
 
     init(_ configuration: ServerConfiguration) throws(ConfigurationError) {

@@ -29,10 +29,8 @@ extension ServerConfiguration {
         return secrets
     }
 
-    /// Whether a node has run in the data directory and left its identity file there.
     var hasData: Bool { FileManager.default.fileExists(atPath: dataDirectory + "/store") }
 
-    /// Closes the optional TLS listeners whose certificates cannot be read.
     mutating func closeListenersWithoutCertificates() {
         for listener in clientListeners where !listener.isRequired {
             guard let options = listener.tls, let error = failure({ _ = try TLSCertificates(options) }) else {
@@ -53,7 +51,7 @@ extension ServerConfiguration {
     /// Checks the files that the settings name, as the startup would.
     ///
     /// - Parameters:
-    ///   - known: the problems already found, which are not reported again.
+    ///   - knownProblems: the problems already found, which are not reported again.
     ///   - readsDefinitions: false if the startup reads the definitions itself, since a pipe can be read only once.
     func problemsAtStart(besides knownProblems: [ConfigurationError], readsDefinitions: Bool) -> [ConfigurationError] {
         var checks: [() throws -> Void] = []

@@ -77,8 +77,8 @@ struct RecoverCommand: DataDirectoryCommand {
         defer { restoreOwnership() }
         try exitingOnFailure { () throws(LogStoreFailure) in try write(report.order) }
         print(
-            "\(plural(report.recoverableCount, "Raft group")) will continue without the lost nodes. Run this command on "
-                + "every surviving node, then start them all")
+            "\(plural(report.recoverableCount, "Raft group")) will continue without the lost nodes. "
+                + "Run this command on every surviving node, then start them all")
         if report.hasDamage { throw ExitCode.failure }
     }
 
@@ -219,7 +219,6 @@ struct LossReport {
     }
 
     var order: ForcedRecovery { .lost(lost, startsEpoch: topology.isEnabled(.epochs)) }
-    /// The number of Raft groups that regain a quorum.
     var recoverableCount: Int { groups.count { $0.quorumState == .needsRecovery } }
     var isEmpty: Bool { groups.isEmpty }
     var needsRecovery: Bool { groups.contains { $0.quorumState != .keepsQuorum } }
@@ -237,8 +236,9 @@ struct LossReport {
         }
         let groupsWithQuorum = groups.count - groupsWithoutQuorum.count
         return groupsWithoutQuorum.map(line) + damagedLines + lostQueueLines + [
-            "\(plural(groupsWithoutQuorum.count, "Raft group")) \(groupsWithoutQuorum.count == 1 ? "has" : "have") no quorum without the lost "
-                + "nodes; \(groupsWithQuorum) still \(groupsWithQuorum == 1 ? "has" : "have") a quorum"
+            "\(plural(groupsWithoutQuorum.count, "Raft group")) \(groupsWithoutQuorum.count == 1 ? "has" : "have") "
+                + "no quorum without the lost nodes; "
+                + "\(groupsWithQuorum) still \(groupsWithQuorum == 1 ? "has" : "have") a quorum"
         ]
     }
 
@@ -266,7 +266,6 @@ struct LossReport {
 }
 
 extension Topology {
-    /// Describes a Raft group for the operator.
     func name(of group: GroupID) -> String {
         guard group != .topology else { return "the cluster's metadata" }
         guard let queue = queue(group: group) else { return "group \(group.rawValue)" }

@@ -78,7 +78,6 @@ struct StoreCommand: ParsableCommand {
     }
 }
 
-/// A command that works on the data directory of a stopped node.
 protocol DataDirectoryCommand: ParsableCommand {
     var directory: String { get }
 }

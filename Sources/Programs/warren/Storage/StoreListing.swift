@@ -6,7 +6,6 @@ import Replication
 import StreamLog
 import Topology
 
-/// The lines of `warren store dump`.
 enum StoreListing {
     static func line(_ segment: DirectoryContents.Segment) -> String {
         "segment \(segment.number): generation \(segment.generation), \(segment.frames) frames, "
@@ -21,21 +20,21 @@ enum StoreListing {
     }
 
     static func lines(_ group: DirectoryContents.Group) -> [String] {
-        let recoveredGroup = group.recovered
-        let first = recoveredGroup.entries.first?.index ?? recoveredGroup.lastIndex.next
+        let log = group.recovered
+        let first = log.entries.first?.index ?? log.lastIndex.next
         var lines = [
-            "group \(recoveredGroup.group.rawValue): created descriptor \(recoveredGroup.created == nil ? "absent" : "present"), "
-                + "term \(recoveredGroup.term.rawValue), vote \(recoveredGroup.vote.map { "\($0.rawValue)" } ?? "none")",
-            "  first index \(first.rawValue), last index \(recoveredGroup.lastIndex.rawValue), \(recoveredGroup.entries.count) entries, "
-                + "\(recoveredGroup.retained.count) retained, \(group.liveBytes) live bytes",
+            "group \(log.group.rawValue): created descriptor \(log.created == nil ? "absent" : "present"), "
+                + "term \(log.term.rawValue), vote \(log.vote.map { "\($0.rawValue)" } ?? "none")",
+            "  first index \(first.rawValue), last index \(log.lastIndex.rawValue), \(log.entries.count) entries, "
+                + "\(log.retained.count) retained, \(group.liveBytes) live bytes",
         ]
-        if !recoveredGroup.damaged.isEmpty || !recoveredGroup.missing.isEmpty {
-            lines.append("  \(recoveredGroup.damaged.count) entries damaged, \(recoveredGroup.missing.count) missing")
+        if !log.damaged.isEmpty || !log.missing.isEmpty {
+            lines.append("  \(log.damaged.count) entries damaged, \(log.missing.count) missing")
         }
-        if !recoveredGroup.mayVote { lines.append("  records may be missing: the group does not vote") }
-        let isMQTT = recoveredGroup.created.flatMap { try? GroupDescriptor(decoding: $0) }?.kind == .mqttStore
-        let describe = recoveredGroup.group == .topology ? topology : isMQTT ? mqttStore : summary
-        if let snapshot = recoveredGroup.snapshot { lines.append(line(snapshot, describe)) }
+        if !log.mayVote { lines.append("  records may be missing: the group does not vote") }
+        let isMQTT = log.created.flatMap { try? GroupDescriptor(decoding: $0) }?.kind == .mqttStore
+        let describe = log.group == .topology ? topology : isMQTT ? mqttStore : summary
+        if let snapshot = log.snapshot { lines.append(line(snapshot, describe)) }
         return lines
     }
 

@@ -18,7 +18,6 @@ actor ActionQueue {
 
     private let executor = BlockingExecutor()
     private var lastTask: Task<Void, any Error>?
-    /// The number of running and waiting actions.
     private var pendingCount = 0
     private var isClosed = false
 

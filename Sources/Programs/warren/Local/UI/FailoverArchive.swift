@@ -9,7 +9,6 @@ struct FailoverArchive {
 
     /// Oldest first.
     private(set) var timelines: [JSON] = []
-    /// The term and the leader that each node has reported last.
     private var reportedLeaders: [[JSON?]] = []
     private var remainingDelays: ArraySlice<Interval> = []
     private var nextRequest = Instant.zero

@@ -1,7 +1,6 @@
 import LocalCluster
 import Primitives
 
-/// The background process of `warren local ui`.
 struct LocalUI {
     private let cluster: Cluster
 

@@ -14,7 +14,6 @@ actor RaftReadings {
     private static let maxAnswerAge = Interval.seconds(2)
 
     private let cluster: Cluster
-    /// The latest answers, by node number.
     private var answers: [Int: (body: JSON, time: Instant)] = [:]
     /// When each unanswered request began. A node has at most one.
     private var requestStartTimes: [Int: Instant] = [:]

@@ -52,7 +52,6 @@ struct UIControls {
         faults.beginAction("\(verb) \(node.name)", isRepair: isRepair)
     }
 
-    /// Returns the step that makes the cut.
     private func prepareCut(of node: ClusterNode, from peer: ClusterNode?) async throws -> () throws -> Void {
         let scope = try NetworkScope(node, peer: peer, direction: nil)
         // The relay is there already, unless a command has removed it since the UI started.
