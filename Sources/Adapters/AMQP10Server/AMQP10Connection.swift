@@ -35,7 +35,6 @@ package final class AMQP10Connection: ProtocolAdapter {
     private var endingChannels: Set<UInt16> = []
     /// The sessions that the client has ended, and whose `end` reply waits for their queues.
     private var unansweredEnds: [UInt16: Session] = [:]
-    /// The sessions that have confirms to write.
     var confirming: [Session] = []
 
     package init(_ gatewayConnection: GatewayConnection) {
@@ -230,15 +229,11 @@ package final class AMQP10Connection: ProtocolAdapter {
 
     // MARK: Calls of the gateway
 
-    package func flush() {
-        while let session = confirming.popLast() { session.publishing.processConfirms() }
-    }
+    package func flush() { while let session = confirming.popLast() { session.publishing.processConfirms() } }
 
     package func writeHeartbeat() { gatewayConnection.output.bytes.write(AMQP10Frame.heartbeat) }
 
-    package func alarmChanged(to reason: String?) {
-        for session in sessionsInOrder { session.alarmChanged() }
-    }
+    package func alarmChanged(to reason: String?) { for session in sessionsInOrder { session.alarmChanged() } }
 
     package func describe(_ snapshot: inout ConnectionSnapshot) {
         snapshot.channels = sessions.count
@@ -322,7 +317,6 @@ package final class AMQP10Connection: ProtocolAdapter {
         finish()
     }
 
-    /// Logs an error, sends it to the client and closes the connection.
     func fail(_ error: AMQP10Error, isOrderly: Bool = false) {
         if case .closed = state { return }
         gatewayConnection.log("connection closed: \(error.text)", level: .warning)

@@ -34,7 +34,6 @@ final class ConnectionTransactions {
     private var waitingDischarges: [OpenTransaction] = []
     private var isResuming = false
 
-    /// Forgets all transactions, because the connection ends.
     func end() {
         openTransactions = [:]
         waitingDischarges = []
@@ -200,7 +199,6 @@ final class ConnectionTransactions {
 }
 
 extension AMQP10Frame {
-    /// The transaction to which the frame adds a message or an outcome.
     var transactionID: Bytes? {
         switch self {
         case .transfer(let transfer, _, _): if case .transactional(let id, _)? = transfer.state { id } else { nil }

@@ -8,7 +8,6 @@ final class FrameWriter {
 
     private let gatewayConnection: GatewayConnection
     let output: ConnectionOutput
-    /// The largest frame that the client accepts.
     var frameLimit = AMQP10Frame.minimumMaximumSize
     /// Holds one encoded message, or the broker's properties of one.
     var scratch = ByteWriter()
@@ -40,7 +39,6 @@ final class FrameWriter {
         gatewayConnection.markDirty()
     }
 
-    /// Whether the client accepts a frame with this performative.
     func fits(_ performative: Performative) -> Bool {
         var frame = ByteWriter()
         frame.write(AMQP10Frame.performative(performative, channel: 0))

@@ -40,7 +40,6 @@ struct Handshake {
     private let gatewayConnection: GatewayConnection
     private let writer: FrameWriter
     private var state = State.firstHeader
-    /// The largest frame that the server accepts now.
     private(set) var frameLimit = Handshake.frameLimitBeforeOpen
     /// The highest channel number.
     private(set) var channelLimit: UInt16 = 0
@@ -107,10 +106,8 @@ struct Handshake {
         case (.saslResponse(let mechanism), .sasl(.response(let response))): return logIn(by: mechanism, response)
         case (.open, .performative(.open(let request), _)):
             let prefix = "vhost:"
-            let requestedVhost = request.hostname.flatMap {
-                $0.hasPrefix(prefix) ? String($0.dropFirst(prefix.count)) : nil
-            }
-            return .prepare(vhost: requestedVhost ?? configuration.amqp10.defaultVirtualHost, request)
+            let vhost = request.hostname.flatMap { $0.hasPrefix(prefix) ? String($0.dropFirst(prefix.count)) : nil }
+            return .prepare(vhost: vhost ?? configuration.amqp10.defaultVirtualHost, request)
         case (.open, .heartbeat): return .none
         case (.open, _): throw AMQP10Error(.illegalState, "the first frame must be 'open'")
         default: throw AMQP10Error(.illegalState, "unexpected frame during SASL")

@@ -37,7 +37,6 @@ final class Session: AdapterChannel {
     private var deferredFrames = Ring<(frame: Bytes, age: RequestArrival)>()
     private var deferredBytes = 0 { didSet { connection.gatewayConnection.heldInput.add(deferredBytes - oldValue) } }
     private var isReplaying = false
-    /// Whether the client's `end` is among the deferred frames.
     private(set) var hasDeferredEnd = false
 
     static func answer(_ begin: Performative.Begin, on channel: UInt16, _ options: AMQP10Options) -> Performative.Begin
@@ -156,7 +155,6 @@ final class Session: AdapterChannel {
         connection.gatewayConnection.markDirty()
     }
 
-    /// Executes the deferred frames.
     func unpause() {
         pausedSince = nil
         guard !isReplaying, !hasEnded else { return }

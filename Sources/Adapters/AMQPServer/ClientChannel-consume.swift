@@ -11,9 +11,7 @@ extension ClientChannel: Subscriber {
         }
         prefetch = UInt32(qos.prefetchCount)
         // As in RabbitMQ 4.3, a global prefetch count applies to each consumer, including the existing ones.
-        if qos.global {
-            for subscription in subscriptions.consumers { subscription.setPrefetch(prefetch) }
-        }
+        if qos.global { for subscription in subscriptions.consumers { subscription.setPrefetch(prefetch) } }
         send(.basicQosOk(BasicQosOk()))
     }
 

@@ -4,7 +4,6 @@ import QuorumQueue
 import Topology
 
 extension ClientChannel {
-    /// Resolves an empty queue name to the queue that was declared last on this channel.
     func resolveQueueName(_ name: String, method: MethodID) throws(AMQPError) -> String {
         guard gatewayChannel.access.normalizedName(queue: name).isEmpty else { return name }
         guard !lastDeclaredQueue.isEmpty else {

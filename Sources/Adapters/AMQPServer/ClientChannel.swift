@@ -84,8 +84,7 @@ final class ClientChannel {
             try receiveWhileClosing(type, payload)
             return
         }
-        deferredFrames.append(
-            DeferredFrame(type: type, payload: Bytes(copying: payload), age: gateway.currentArrival))
+        deferredFrames.append(DeferredFrame(type: type, payload: Bytes(copying: payload), age: gateway.currentArrival))
         deferredBytes += payload.count + FrameFormat.overhead
         if type == .method && MethodID.peek(payload) == ChannelClose.id { publisher.noteLeaving() }
     }
@@ -251,9 +250,7 @@ final class ClientChannel {
     // MARK: Ending
 
     /// Closes the channel or the connection, depending on the error's scope.
-    func report(_ error: AMQPError) {
-        if error.scope == .channel { fail(error) } else { connection.fail(error) }
-    }
+    func report(_ error: AMQPError) { if error.scope == .channel { fail(error) } else { connection.fail(error) } }
 
     func fail(_ error: AMQPError) {
         guard !isClosing && !hasEnded else { return }
@@ -270,7 +267,6 @@ final class ClientChannel {
         if isLeaving { connection.confirmClose(of: self) }
     }
 
-    /// Whether the client's `channel.close` is among the deferred frames.
     private var isClosedByClient: Bool {
         (0..<deferredFrames.count).contains { index in
             deferredFrames[index].type == .method

@@ -68,7 +68,6 @@ extension ClientConnection {
 
     private var hasWaitingPublisher: Bool { openChannels.contains { $0.publisher.isWaiting } }
 
-    /// Releases the resources of a connection whose socket is gone.
     private func release() {
         tearDown(to: .closed)
         gatewayConnection.disconnected()

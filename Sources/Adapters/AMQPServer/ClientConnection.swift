@@ -4,7 +4,6 @@ import Logging
 package import Primitives
 import Topology
 
-/// The AMQP 0-9-1 adapter of one client connection.
 package final class ClientConnection: ProtocolAdapter {
     package enum Stage: Sendable {
         /// Waiting for the protocol header.
@@ -220,9 +219,7 @@ package final class ClientConnection: ProtocolAdapter {
     }
 
     @inline(__always)
-    func markDirty() {
-        if !gatewayConnection.isDirty { gatewayConnection.markDirty() }
-    }
+    func markDirty() { if !gatewayConnection.isDirty { gatewayConnection.markDirty() } }
 
     // MARK: Calls from the gateway
 
@@ -234,9 +231,7 @@ package final class ClientConnection: ProtocolAdapter {
         confirming.removeAll(keepingCapacity: true)
     }
 
-    package func resume() {
-        for channel in openChannels { channel.replay() }
-    }
+    package func resume() { for channel in openChannels { channel.replay() } }
 
     package func writeHeartbeat() { output.bytes.writeHeartbeat() }
 

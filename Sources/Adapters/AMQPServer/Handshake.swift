@@ -10,7 +10,6 @@ package struct ConnectionTuning: Hashable, Sendable {
     package var heartbeat: UInt16
 }
 
-/// The capabilities that a client announces in its properties.
 package struct ClientCapabilities: Hashable, Sendable {
     /// The client wants a `connection.close` when its credentials are refused.
     package var authenticationFailureClose = false

@@ -22,7 +22,8 @@ enum Destination {
         let headerExcerpt = String(decoding: header.prefix(300), as: UTF8.self)
         let invalid = STOMPFailure(
             "Invalid destination",
-            "'\(headerExcerpt)' is not a valid destination for \(frame.command.name). Write a slash within a name as %2F."
+            "'\(headerExcerpt)' is not a valid destination for \(frame.command.name). "
+                + "Write a slash within a name as %2F."
         )
         let parts = header.split(separator: 47, omittingEmptySubsequences: false).map {
             String(validating: $0, as: UTF8.self)?.replacing("%2F", with: "/")
@@ -50,8 +51,8 @@ enum Destination {
         default:
             throw STOMPFailure(
                 "Unknown destination",
-                "'\(headerExcerpt)' is not a valid destination. Valid destination types are: /temp-queue, /exchange, /topic, "
-                    + "/queue, /amq/queue, /reply-queue/.")
+                "'\(headerExcerpt)' is not a valid destination. Valid destination types are: /temp-queue, /exchange, "
+                    + "/topic, /queue, /amq/queue, /reply-queue/.")
         }
     }
 
@@ -134,7 +135,6 @@ enum Destination {
 }
 
 extension STOMPFrame {
-    /// Whether a SUBSCRIBE or UNSUBSCRIBE is about a durable subscription.
     var isDurable: Bool {
         get throws(STOMPFailure) {
             if try flag("durable") == true { return true }

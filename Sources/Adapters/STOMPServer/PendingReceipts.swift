@@ -32,7 +32,6 @@ struct PendingReceipts: ~Copyable {
         start = 0
     }
 
-    /// Returns the receipt ID of one publish, if it has one.
     func id(of tag: UInt64) -> Bytes? {
         var offset = start
         for index in 0..<entries.count {

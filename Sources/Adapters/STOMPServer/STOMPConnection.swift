@@ -22,7 +22,6 @@ package final class STOMPConnection: ProtocolAdapter {
     private let input: SerialInput
     private let parser = STOMPParser()
     private var state = State.connecting
-    /// The `receipt` header of the frame whose operation is pending.
     private var pendingReceipt: Bytes?
     /// The negotiated interval of the client's heart-beats, in milliseconds.
     private var heartbeat: UInt64 = 0
@@ -168,11 +167,9 @@ package final class STOMPConnection: ProtocolAdapter {
             throw STOMPFailure("Version mismatch", "Supported versions are 1.0,1.1,1.2")
         }
         parser.version = version
-        let heartbeatFields = (frame.string("heart-beat") ?? "0,0").split(separator: ",").map {
-            UInt32($0.filter { $0 != " " })
-        }
-        guard heartbeatFields.count == 2, let clientSendInterval = heartbeatFields[0].map(UInt64.init),
-            let clientReceiveInterval = heartbeatFields[1].map(UInt64.init)
+        let fields = (frame.string("heart-beat") ?? "0,0").split(separator: ",").map { UInt32($0.filter { $0 != " " }) }
+        guard fields.count == 2, let clientSendInterval = fields[0].map(UInt64.init),
+            let clientReceiveInterval = fields[1].map(UInt64.init)
         else {
             throw .invalid("heart-beat", "two numbers of milliseconds, such as 10000,10000")
         }
@@ -269,9 +266,7 @@ package final class STOMPConnection: ProtocolAdapter {
 
     package func writeHeartbeat() { endFrame() }
 
-    package func flush() {
-        if case .open(let session) = state { session.processConfirms() }
-    }
+    package func flush() { if case .open(let session) = state { session.processConfirms() } }
 
     /// STOMP has no frame for this. The client notices only that it is not read.
     package func alarmChanged(to reason: String?) {}

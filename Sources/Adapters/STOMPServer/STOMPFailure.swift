@@ -4,7 +4,6 @@ import STOMP
 /// The contents of an ERROR frame. Clients compare `message`, so its values are RabbitMQ's.
 struct STOMPFailure: Error {
     var message: String
-    /// The frame's body.
     var detail: String
     var subscription: String?
 

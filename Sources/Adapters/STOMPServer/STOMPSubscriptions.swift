@@ -184,7 +184,6 @@ final class STOMPSubscriptions {
     }
 }
 
-/// Encodes the deliveries of one subscription as MESSAGE frames.
 private final class MessageWriter: Subscriber {
     private let connection: STOMPConnection
     private let id: String?

@@ -38,7 +38,6 @@ final class FrameOrder {
 
     /// The frames that run or wait, in the order of their arrival.
     private var tickets: [Ticket] = []
-    /// The number of tickets for each subject.
     private var ticketCounts: [Subject: Int] = [:]
     private var bytes = 0
     private var isAdvancing = false

@@ -2,7 +2,6 @@ import Gateway
 import Logging
 import StreamProtocol
 
-/// Sends the response to one request.
 struct Responder {
     let key: StreamKey
     let correlation: UInt32

@@ -6,9 +6,7 @@ import StreamProtocol
 
 /// Executes the frames from PeerProperties to Open, and later renewals of the client's credentials.
 final class StreamHandshake {
-    private enum Step {
-        case properties, login, tune, open, done
-    }
+    private enum Step { case properties, login, tune, open, done }
 
     /// The room for a frame's other fields when its size is limited only by the largest message.
     private static let frameOverhead = 64 << 10

@@ -20,9 +20,7 @@ public struct AMQPError: Error, Hashable, Sendable {
     public var method: MethodID
 
     /// Creates an error. `scope` defaults to the scope that the specification gives for `code`.
-    public init(
-        _ code: ReplyCode, _ text: String, method: MethodID = MethodID(rawValue: 0), scope: Scope? = nil
-    ) {
+    public init(_ code: ReplyCode, _ text: String, method: MethodID = MethodID(rawValue: 0), scope: Scope? = nil) {
         self.code = code
         self.scope = scope ?? (code.closesConnection ? .connection : .channel)
         self.text = text
@@ -40,8 +38,7 @@ public struct AMQPError: Error, Hashable, Sendable {
 
     /// The `channel.close` that reports this error.
     public var channelClose: ChannelClose {
-        ChannelClose(
-            replyCode: code.rawValue, replyText: replyText, classID: method.classID, methodID: method.methodID)
+        ChannelClose(replyCode: code.rawValue, replyText: replyText, classID: method.classID, methodID: method.methodID)
     }
 
     /// 501, as in RabbitMQ: arguments or properties cannot be decoded.

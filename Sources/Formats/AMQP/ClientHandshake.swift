@@ -33,7 +33,6 @@ package struct ClientHandshake: Sendable {
     package private(set) var frameMax = FrameFormat.minimumMaximumSize
     /// The negotiated heartbeat interval; 0 for none.
     package private(set) var heartbeatSeconds: UInt16 = 0
-    /// Whether the server understands ``LinkFrame``.
     package private(set) var supportsLinks = false
 
     package init(_ options: Options) { self.options = options }

@@ -11,9 +11,7 @@ public struct ContentHeader {
     ///
     /// - Throws: 501 if the payload is truncated, 505 for a class other than basic.
     @inlinable public init(payload: UnsafeRawBufferPointer) throws(AMQPError) {
-        guard payload.count >= 14 else {
-            throw AMQPError(.frameError, "content header of \(payload.count) bytes")
-        }
+        guard payload.count >= 14 else { throw AMQPError(.frameError, "content header of \(payload.count) bytes") }
         classID = UInt16(bigEndian: payload.loadUnaligned(as: UInt16.self))
         guard classID == 60 else {
             throw .unexpectedFrame("expected content header for class 60, got one for class \(classID) instead")

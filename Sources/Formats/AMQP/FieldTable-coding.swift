@@ -76,7 +76,6 @@ extension ByteReader {
         }
     }
 
-    /// Validates and skips one value.
     mutating func skipFieldValue(depth: Int) throws(DecodingFailure) {
         switch try read(UInt8.self) {
         case FieldTag.string, FieldTag.bytes: _ = try readLongBytes()
@@ -160,7 +159,6 @@ extension ByteWriter {
     }
 }
 
-/// The type tags of field values.
 enum FieldTag {
     static let bool = UInt8(ascii: "t")
     static let int8 = UInt8(ascii: "b")

@@ -63,7 +63,5 @@ public struct FieldTable: Hashable, Sendable {
 
 extension FieldTable: ExpressibleByDictionaryLiteral {
     /// The fields in the order they are written.
-    public init(dictionaryLiteral elements: (String, FieldValue)...) {
-        self.init(elements.map { Field($0.0, $0.1) })
-    }
+    public init(dictionaryLiteral elements: (String, FieldValue)...) { self.init(elements.map { Field($0.0, $0.1) }) }
 }

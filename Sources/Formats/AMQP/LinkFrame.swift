@@ -12,7 +12,6 @@ package enum LinkFrame: Hashable, Sendable {
     case origin(exchange: Bytes, key: Bytes)
     /// From a link of version 0.2.0, which waits for the answer. It has no other effect.
     case forget
-    /// The answer to `forget`.
     case forgotten
     /// Sent before `basic.consume-ok` to a link that has sent `streamArgument`: its consumer's start position.
     case start(StreamStart)
@@ -38,7 +37,6 @@ package enum LinkFrame: Hashable, Sendable {
 
     package var id: MethodID { MethodID(classID: LinkFrame.classID, methodID: methodID) }
 
-    /// Reads the payload of a method frame of this class.
     package init(payload: UnsafeRawBufferPointer) throws(AMQPError) {
         var reader = ByteReader(payload)
         do throws(DecodingFailure) {

@@ -109,9 +109,7 @@ extension Method {
         } catch {
             throw .syntax(error, in: id, name: "method \(id)")
         }
-        guard let decoded else {
-            throw AMQPError(.commandInvalid, "unknown method \(id)", method: id)
-        }
+        guard let decoded else { throw AMQPError(.commandInvalid, "unknown method \(id)", method: id) }
         self = decoded
     }
 

@@ -28,9 +28,7 @@ extension PropertyScan {
     }
 
     /// Appends the scanned properties with their `reply-to`, which must be present, replaced. The limit is 255 bytes.
-    public func write(
-        _ raw: UnsafeRawBufferPointer, replacingReplyTo queue: String, into writer: inout ByteWriter
-    ) {
+    public func write(_ raw: UnsafeRawBufferPointer, replacingReplyTo queue: String, into writer: inout ByteWriter) {
         precondition(flags.contains(.replyTo) && queue.utf8.count <= 255)
         writer.reserve(raw.count + queue.utf8.count)
         writer.write(UnsafeRawBufferPointer(rebasing: raw[..<(replyTo.lowerBound - 1)]))
@@ -74,9 +72,7 @@ extension PropertyScan {
         let start = writer.count
         writer.writeBigEndian(UInt32(0))
         let names = table.fields.map { Bytes($0.name) }
-        copyFields(of: raw, into: &writer) { name in
-            names.contains { $0.withUnsafeBytes { $0.elementsEqual(name) } }
-        }
+        copyFields(of: raw, into: &writer) { name in names.contains { $0.withUnsafeBytes { $0.elementsEqual(name) } } }
         writer.writeFields(table)
         writer.overwriteBigEndian(at: start, with: UInt32(writer.count - start - 4))
         let rest = flags.contains(.headers) ? headers.upperBound : headersPosition
@@ -107,9 +103,7 @@ extension PropertyScan {
             guard let found = try? reader.readShortBytes(), (try? reader.skipFieldValue(depth: 1)) != nil else {
                 return
             }
-            if !isReplaced(found) {
-                writer.write(UnsafeRawBufferPointer(rebasing: fields[start..<reader.offset]))
-            }
+            if !isReplaced(found) { writer.write(UnsafeRawBufferPointer(rebasing: fields[start..<reader.offset])) }
         }
     }
 }

@@ -135,7 +135,6 @@ public struct HeaderValue {
     /// Whether it is a byte array rather than a string.
     package var isByteArray: Bool { raw.first == FieldTag.bytes }
 
-    /// Whether it is a table or an array.
     package var isCompound: Bool { raw.first == FieldTag.table || raw.first == FieldTag.array }
 
     /// The decoded value; nil if the bytes are invalid.

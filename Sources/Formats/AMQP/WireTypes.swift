@@ -26,9 +26,7 @@ extension ByteReader {
     }
 
     /// A `longstr`, copied.
-    public mutating func readLongString() throws(DecodingFailure) -> Bytes {
-        Bytes(copying: try readLongBytes())
-    }
+    public mutating func readLongString() throws(DecodingFailure) -> Bytes { Bytes(copying: try readLongBytes()) }
 }
 
 extension ByteWriter {
@@ -39,7 +37,6 @@ extension ByteWriter {
         write(utf8: text)
     }
 
-    /// A `shortstr` of at most 255 bytes.
     mutating func writeShortBytes(_ bytes: UnsafeRawBufferPointer) {
         precondition(bytes.count <= 255)
         write(UInt8(bytes.count))
@@ -69,7 +66,6 @@ extension ByteWriter {
         write(utf8: text)
     }
 
-    /// Overwrites a big-endian word already written.
     mutating func overwriteBigEndian(at offset: Int, with value: UInt32) {
         overwrite(at: offset, with: value.byteSwapped)
     }

@@ -42,9 +42,7 @@ package enum MessageSection: UInt8, Sendable, CaseIterable {
 }
 
 /// The positions in the list of a `header` section.
-package enum HeaderField: Int, Sendable {
-    case durable, priority, ttl, firstAcquirer, deliveryCount
-}
+package enum HeaderField: Int, Sendable { case durable, priority, ttl, firstAcquirer, deliveryCount }
 
 /// A `header` section for a consumer.
 package struct MessageHeader {

@@ -87,7 +87,6 @@ extension ByteReader {
     }
 }
 
-/// Decodes one value, and keeps track of its limits.
 private struct ValueDecoder {
     private var valuesLeft = AMQP10Value.maximumCount
     private var zeroWidthElementsLeft = AMQP10Value.maximumZeroWidthCount

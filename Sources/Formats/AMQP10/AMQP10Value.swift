@@ -63,7 +63,6 @@ package enum AMQP10Value: Hashable, Sendable {
     }
 }
 
-/// The first byte of an encoded value.
 enum FormatCode: UInt8 {
     case described = 0x00
     case null = 0x40

@@ -4,7 +4,6 @@ package enum MQTTVersion: UInt8, CaseIterable, Sendable {
     case v311 = 4
     case v5 = 5
 
-    /// The protocol name that a CONNECT packet of this version carries.
     package var protocolName: String { self == .v31 ? "MQIsdp" : "MQTT" }
 }
 
@@ -91,9 +90,7 @@ package struct MQTTError: Error, Hashable, Sendable {
 /// The options byte of a subscription (section 3.8.3.1).
 package struct SubscriptionOptions: Hashable, Sendable {
     /// When a SUBSCRIBE packet is answered with retained messages.
-    package enum RetainHandling: UInt8, Sendable {
-        case always, ifNew, never
-    }
+    package enum RetainHandling: UInt8, Sendable { case always, ifNew, never }
 
     package var qos: QoS
     /// The client does not receive its own messages.

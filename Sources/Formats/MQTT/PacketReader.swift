@@ -14,7 +14,6 @@ struct PacketReader {
         return slice(from: offset - count)
     }
 
-    /// The bytes that have been read since `start`.
     func slice(from start: Int) -> UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: buffer[start..<offset]) }
 
     mutating func byte() throws(MQTTError) -> UInt8 { try bytes(1)[0] }

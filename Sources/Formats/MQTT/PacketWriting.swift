@@ -60,7 +60,6 @@ extension ByteWriter {
         writeWithLength(body)
     }
 
-    /// Writes what `content` writes, after its length as a variable byte integer.
     private mutating func writeWithLength(_ content: (inout ByteWriter) -> Void) {
         var inner = ByteWriter()
         content(&inner)
@@ -119,7 +118,6 @@ extension ByteWriter {
         }
     }
 
-    /// Writes a SUBACK or UNSUBACK packet.
     package mutating func writeSuback(
         _ type: PacketType, _ packetID: UInt16, _ codes: [ReasonCode], _ version: MQTTVersion
     ) {

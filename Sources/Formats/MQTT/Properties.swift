@@ -30,9 +30,7 @@ package enum Property: UInt8, CaseIterable, Sendable {
     case subscriptionIDsAvailable = 0x29
     case sharedSubscriptionsAvailable = 0x2A
 
-    enum ValueType {
-        case byte, uint16, uint32, varint, text, binary, pair
-    }
+    enum ValueType { case byte, uint16, uint32, varint, text, binary, pair }
 
     var valueType: ValueType {
         switch self {
@@ -101,9 +99,7 @@ package struct PropertyValue {
     fileprivate init(reading reader: inout PacketReader) throws(MQTTError) {
         let start = reader.offset
         let identifier = try reader.byte()
-        guard let property = Property(rawValue: identifier) else {
-            throw .malformed("unknown property \(identifier)")
-        }
+        guard let property = Property(rawValue: identifier) else { throw .malformed("unknown property \(identifier)") }
         self.property = property
         switch property.valueType {
         case .byte: integer = UInt32(try reader.byte())

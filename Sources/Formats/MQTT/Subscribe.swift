@@ -1,6 +1,5 @@
 package import Primitives
 
-/// A topic filter with its options.
 package struct MQTTSubscription: Hashable, Sendable {
     /// As the client sent it, including `$share/NAME/`.
     package var filter: Bytes
@@ -61,7 +60,6 @@ package struct Subscribe: Hashable, Sendable {
     }
 }
 
-/// A SUBACK or UNSUBACK packet.
 package struct Suback: Hashable, Sendable {
     package let packetID: UInt16
     /// One for each filter: the granted QoS, or an error.

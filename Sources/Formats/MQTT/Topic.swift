@@ -40,7 +40,6 @@ package enum Topic {
             ? nil : "a shared subscription must have the form $share/NAME/FILTER"
     }
 
-    /// Whether a valid filter is that of a shared subscription.
     package static func isShared(_ filter: Bytes) -> Bool { filter.withUnsafeBytes { $0.starts(with: sharePrefix) } }
 
     /// The part of a valid filter that topics are matched against: all of it, or what follows `$share/NAME/`.

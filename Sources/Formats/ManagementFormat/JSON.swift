@@ -1,4 +1,3 @@
-/// A JSON value of unknown shape.
 package enum JSON: Hashable, Sendable {
     case null
     case bool(Bool)
@@ -10,13 +9,9 @@ package enum JSON: Hashable, Sendable {
     case array([JSON])
     case object([String: JSON])
 
-    package subscript(_ key: String) -> JSON? {
-        if case .object(let members) = self { members[key] } else { nil }
-    }
+    package subscript(_ key: String) -> JSON? { if case .object(let members) = self { members[key] } else { nil } }
 
-    package var string: String? {
-        if case .string(let text) = self { text } else { nil }
-    }
+    package var string: String? { if case .string(let text) = self { text } else { nil } }
 
     package var integer: Int64? {
         switch self {
@@ -45,13 +40,9 @@ package enum JSON: Hashable, Sendable {
         }
     }
 
-    package var array: [JSON]? {
-        if case .array(let elements) = self { elements } else { nil }
-    }
+    package var array: [JSON]? { if case .array(let elements) = self { elements } else { nil } }
 
-    package var bool: Bool? {
-        if case .bool(let value) = self { value } else { nil }
-    }
+    package var bool: Bool? { if case .bool(let value) = self { value } else { nil } }
 
     /// The value for display: strings without quotes, arrays joined by commas, and null as an empty string.
     package var text: String {

@@ -32,7 +32,6 @@ package struct NodeStatus: APIObject {
     /// Whether the node counts as running, but did not report its statistics.
     package var isSilent: Bool { listing.running && process.cluster_links == nil }
 
-    /// The resources that have an alarm.
     package var alarms: [String] {
         (listing.mem_alarm == true ? ["memory"] : []) + (listing.disk_free_alarm == true ? ["disk"] : [])
     }
@@ -88,7 +87,6 @@ package struct NodeProcess: Codable, Sendable {
     package var sockets_total: UInt64?
     /// The number of threads, the runnable ones, and the limit.
     package var proc_used, run_queue, proc_total: Int?
-    /// Whether the node is in maintenance mode.
     package var being_drained: Bool?
     package var product_version: String?
     package var cluster_links: [PeerLinkView]?
@@ -116,7 +114,6 @@ package struct PeerLinkView: Codable, Sendable {
     /// The bytes received since the peer link was opened.
     package var recv_bytes: UInt64?
     package var send_bytes: UInt64?
-    /// Bytes that wait for the socket.
     package var pending_bytes: Int?
     /// The time since the peer was last heard from.
     package var silence_microseconds: UInt64?

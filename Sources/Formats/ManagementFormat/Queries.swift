@@ -2,7 +2,6 @@
 package enum Queries {
     /// The response must reflect the cluster's latest metadata, and not the node's possibly stale copy.
     package static let current = "current=true"
-    /// Whether an import of definitions skips unsupported items.
     package static let skipUnsupported = "skip-unsupported"
     /// Samples cover only the times that the metrics history has recorded, without leading zeros.
     package static let recordedSamples = "recorded_samples"

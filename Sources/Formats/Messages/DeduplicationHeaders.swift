@@ -6,7 +6,6 @@ import Primitives
 package struct DeduplicationHeaders {
     /// The `BLAKE2b` hash of the key's text.
     package let hash: (low: UInt64, high: UInt64)
-    /// Whether `x-cancel` is set.
     package private(set) var cancels = false
     /// `x-cache-ttl`, in milliseconds.
     package private(set) var cacheTTL: UInt64?

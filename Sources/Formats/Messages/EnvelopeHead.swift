@@ -71,7 +71,7 @@ public struct EnvelopeHead: ~Copyable {
 
     /// Removes a header from the finished head of a published message. Malformed properties are left unchanged.
     ///
-    /// - Parameter furtherKeys: the routing keys of that header that the message's dead letters still need.
+    /// - Parameter extraRoutingKeys: the routing keys of that header that the message's dead letters still need.
     public mutating func removeHeader(_ name: StaticString, keeping extraRoutingKeys: ExtraRoutingKeys?) {
         let parts = withParts { exchange, key, properties -> (Bytes, Bytes, Bytes)? in
             guard let scan = try? PropertyScan(properties) else { return nil }

@@ -5,9 +5,7 @@ package import Primitives
 /// Where a queue with `group-by` finds the key of a message. An AMQP 1.0 message has the key that it would have after
 /// a conversion to AMQP 0-9-1, so the protocol of a publisher makes no difference.
 package struct GroupKeySource: Hashable, Sendable {
-    private enum Location: Hashable, Sendable {
-        case routingKey, header, correlationID, messageID, type, userID, appID
-    }
+    private enum Location: Hashable, Sendable { case routingKey, header, correlationID, messageID, type, userID, appID }
 
     private let location: Location
     /// The header with the key. For a property, the header or annotation that stands in for it; empty if none does.
@@ -83,9 +81,7 @@ package struct GroupKeySource: Hashable, Sendable {
         try? MessageSection.forEach(in: message) { section, value, _ in
             switch section {
             case .properties where position != nil:
-                try? value.forEachItem { index, item in
-                    if index == position { property = GroupKey(item) }
-                }
+                try? value.forEachItem { index, item in if index == position { property = GroupKey(item) } }
             // Application properties follow the annotations, and take precedence as they do in a conversion.
             case .messageAnnotations where name.starts(with: "x-".utf8), .applicationProperties where !name.isEmpty:
                 try? value.forEachPair { key, item in

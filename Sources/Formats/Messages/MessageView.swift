@@ -40,11 +40,9 @@ public struct MessageView {
         var hasKeys = origin == Envelope.escape
         if hasKeys { origin = try reader.read() }
         if origin == Envelope.escape {
-            var lookaheadReader = reader
-            guard !lookaheadReader.isAtEnd, try lookaheadReader.read(UInt8.self) == MessageFormat.amqp10.rawValue else {
-                return nil
-            }
-            reader = lookaheadReader
+            var peeker = reader
+            guard !peeker.isAtEnd, try peeker.read(UInt8.self) == MessageFormat.amqp10.rawValue else { return nil }
+            reader = peeker
             format = .amqp10
             origin = try reader.read()
             hasKeys = origin == Envelope.escape
@@ -75,7 +73,6 @@ public struct MessageView {
         return amqp091Envelope().withUnsafeBytes { body((try? MessageView($0)) ?? self) }
     }
 
-    /// Converts a message in the format of AMQP 1.0.
     package func amqp091Envelope() -> Bytes {
         var converted = ByteWriter(capacity: properties.count + body.count + 128)
         MessageConversion.appendAMQP091Envelope(of: self, to: &converted)
@@ -103,9 +100,7 @@ public struct MessageView {
         let name = name.bytes
         guard hasHeaders, mayContain(shortString: name), let scan = try? PropertyScan(properties) else { return nil }
         var found: HeaderValue?
-        try? scan.forEachHeader(in: properties) { key, value in
-            if key.elementsEqual(name) { found = value }
-        }
+        try? scan.forEachHeader(in: properties) { key, value in if key.elementsEqual(name) { found = value } }
         return found
     }
 

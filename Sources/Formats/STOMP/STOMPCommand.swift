@@ -51,7 +51,6 @@ package enum STOMPCommand: CaseIterable, Sendable {
 extension UnsafeRawBufferPointer {
     package init(_ text: StaticString) { self.init(start: text.utf8Start, count: text.utf8CodeUnitCount) }
 
-    /// Compares the bytes with a literal.
     package func equals(_ text: StaticString) -> Bool {
         count == text.utf8CodeUnitCount && elementsEqual(UnsafeRawBufferPointer(text))
     }

@@ -88,9 +88,7 @@ package final class STOMPParser {
             begin()
         }
         let bytes = UnsafeRawBufferPointer(rebasing: buffer[offset...])
-        while bodyStart == nil {
-            guard try parseLine(bytes) else { return nil }
-        }
+        while bodyStart == nil { guard try parseLine(bytes) else { return nil } }
         guard let command, let start = bodyStart, let end = try bodyEnd(bytes, from: start) else { return nil }
         offset += end + 1
         scanOffset = 0

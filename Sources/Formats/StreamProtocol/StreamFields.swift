@@ -16,7 +16,6 @@ extension [StreamProperty] {
     package subscript(key: String) -> String? { last { $0.key == key }?.value }
 }
 
-/// Where a subscription starts.
 package enum StreamOffsetSpecification: Hashable, Sendable {
     case first
     case last
@@ -26,7 +25,6 @@ package enum StreamOffsetSpecification: Hashable, Sendable {
     case timestamp(Int64)
 }
 
-/// The versions of one command that a peer supports.
 package struct StreamCommandVersions: Hashable, Sendable {
     package var key: UInt16
     package var min: UInt16

@@ -14,7 +14,6 @@ package struct StreamFrame {
     package let version: UInt16
     package let content: UnsafeRawBufferPointer
 
-    /// The size of the whole frame, including its size field.
     package var size: Int { StreamFrame.headerSize + content.count }
 
     /// Returns the size of the whole frame that starts at `offset`, or nil if its size field is incomplete.
@@ -41,7 +40,6 @@ package struct StreamFrame {
 }
 
 extension ByteWriter {
-    /// Writes a frame. The closure writes its content.
     package mutating func writeStreamFrame(
         _ key: StreamKey, isResponse: Bool = false, version: UInt16 = 1, _ content: (inout ByteWriter) -> Void
     ) {

@@ -1,4 +1,3 @@
-/// The command of a frame.
 package enum StreamKey: UInt16, CaseIterable, Sendable {
     case declarePublisher = 1
     case publish, publishConfirm, publishError, queryPublisherSequence, deletePublisher

@@ -73,7 +73,6 @@ package struct StreamConfirmFrame {
 
     package var count: Int { ids.count / 8 }
 
-    /// A confirmed publishing ID.
     package subscript(index: Int) -> UInt64 {
         precondition(index >= 0 && index < count)
         return UInt64(bigEndian: ids.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self))

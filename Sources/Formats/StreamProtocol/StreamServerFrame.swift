@@ -2,7 +2,6 @@ package import Primitives
 
 /// A frame that a server sends. `StreamDeliverFrame` and `StreamConfirmFrame` read the other two types in place.
 package enum StreamServerFrame: Hashable, Sendable {
-    /// A message that was not stored.
     package struct PublishError: Hashable, Sendable {
         package var id: UInt64
         package var code: StreamCode

@@ -14,14 +14,12 @@ class AMQP10Link {
     /// The client's `attach`. Its termini and properties are dropped once it has been answered.
     private(set) var request: Performative.Attach
     let handle: UInt32
-    /// Whether the server has answered the client's `attach`.
     private(set) var isAttached = false
     private(set) var hasEnded = false
     /// When the pending operation began; nil if there is none.
     private var pendingSince: Instant?
     /// Distinguishes the pending operation from earlier ones that have timed out.
     private var operationSerial = 0
-    /// The exclusive queue that is deleted with the link.
     private var temporaryQueue: String?
 
     required init(_ request: Performative.Attach, in session: Session) {
@@ -117,7 +115,6 @@ class AMQP10Link {
             .unavailable("the queue or the metadata has no leader, or the leader did not respond in time"))
     }
 
-    /// Declares an exclusive queue that is deleted with the link, and passes its name on.
     func declareTemporaryQueue(arguments: FieldTable = [:], then next: @escaping (String) -> Void) {
         let queue = QueueRequest("", durable: false, exclusive: true, arguments: arguments)
         let declare = { [self] (_: Operations, answer: @escaping Operations.Answer<DeclaredQueue>) in
@@ -207,7 +204,6 @@ class AMQP10Link {
         return true
     }
 
-    /// Detaches the link on the server's behalf.
     func fail(_ error: AMQP10Error) {
         guard !hasEnded else { return }
         session.connection.gatewayConnection.log(

@@ -5,7 +5,6 @@ import Messages
 import Primitives
 import QuorumQueue
 
-/// A link on which the client consumes from a queue or a stream.
 class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
     private static let outcomes = ["accepted", "rejected", "released", "modified"].map { "amqp:\($0):list" }
 

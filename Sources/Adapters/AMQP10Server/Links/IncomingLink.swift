@@ -66,9 +66,7 @@ class IncomingLink: AMQP10Link {
         session.sendFlow(flow)
     }
 
-    override func receive(_ flow: Performative.Flow.Link, wantsEcho: Bool) {
-        if wantsEcho && isAttached { sendFlow() }
-    }
+    override func receive(_ flow: Performative.Flow.Link, wantsEcho: Bool) { if wantsEcho && isAttached { sendFlow() } }
 
     // MARK: Transfers
 

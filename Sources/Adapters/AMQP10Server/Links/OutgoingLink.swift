@@ -5,7 +5,6 @@ class OutgoingLink: AMQP10Link {
     private(set) var allowance = SendAllowance()
     /// Whether the client has asked the server to use its credit up.
     private(set) var drains = false
-    /// Whether the link is among those that wait for the session's window.
     var waitsForWindow = false
     /// A `flow` that waits for the `attach`, or for the rest of a message.
     private var deferredFlow: (isDrained: Bool, available: UInt32?)?
@@ -15,7 +14,6 @@ class OutgoingLink: AMQP10Link {
     /// Called when the session's window has opened again.
     func resume() {}
 
-    /// The properties of the link's `flow` frames.
     var flowProperties: [AMQP10Value.Pair] { [] }
 
     /// Attaches the link with the source that is in force, and acts on the credit that the client has granted so far.

@@ -36,7 +36,6 @@ final class RelayAddresses {
         }
     }
 
-    /// The queue that the most recent address names.
     private var queue: String? {
         lastAddress.flatMap { $0.address.route.exchange.isEmpty ? $0.address.route.key : nil }
     }

@@ -3,7 +3,6 @@ import Gateway
 import Logging
 import Primitives
 
-/// The property with which both links of a pair are attached.
 private let pairedProperties = [AMQP10Value.Pair(.symbol("paired"), .boolean(true))]
 
 /// The link on which the client receives the responses to the requests on the link of the same name.

@@ -13,7 +13,6 @@ final class Handshake {
     private let gatewayConnection: GatewayConnection
     private let options: MQTTOptions
     private let isIDAssigned: Bool
-    /// The session expiry interval that the client asked for.
     private let requestedExpiry: UInt32
     /// Whether the store is known to have a session of the same user for the client identifier.
     private var ownsStoredSession = false
@@ -82,7 +81,6 @@ final class Handshake {
         }
     }
 
-    /// Looks a name up in a global parameter that maps names to virtual hosts.
     private func mappedVirtualHost(_ parameter: String, _ name: String) -> String? {
         guard case .table(let table)? = topology.parameter(parameter)?.value, case .string(let vhost)? = table[name]
         else {

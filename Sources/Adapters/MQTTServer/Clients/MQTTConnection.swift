@@ -8,7 +8,6 @@ package import Primitives
 /// CONNECT packet, and an `MQTTSession` all later ones.
 package final class MQTTConnection: ProtocolAdapter {
     private enum State {
-        /// No CONNACK has been sent yet.
         case connecting
         case open
         case closed
@@ -35,7 +34,6 @@ package final class MQTTConnection: ProtocolAdapter {
     private var deadline = Instant.distantFuture
     /// When reading was suspended because the connection's messages are backed up.
     private var readingPausedAt: Instant?
-    /// When the latest input arrived.
     private(set) var inputAge: RequestArrival
 
     package init(_ gatewayConnection: GatewayConnection) {
@@ -204,7 +202,6 @@ package final class MQTTConnection: ProtocolAdapter {
 
     // MARK: Output
 
-    /// Writes a packet that answers one of the client's.
     func reply(_ write: (inout ByteWriter) -> Void) {
         guard state != .closed else { return }
         let start = output.bytes.count
@@ -300,9 +297,7 @@ package final class MQTTConnection: ProtocolAdapter {
     }
 
     /// Many clients send and close without waiting for an answer, so the packets that were read are still executed.
-    package func socketClosed() {
-        if state == .closed { gatewayConnection.disconnected() } else { resume() }
-    }
+    package func socketClosed() { if state == .closed { gatewayConnection.disconnected() } else { resume() } }
 }
 
 extension ReasonCode {

@@ -20,7 +20,6 @@ final class MQTTSession {
 
     private static let removalsPerTimeSlice = 2_048
 
-    /// The number of the session's connection.
     let id: UInt64
     let clientID: Bytes
     let stamp: UInt64  // Orders the connections of one client ID: the highest takes over.

@@ -29,9 +29,7 @@ final class Outbox: VolatileBacklog {
     }
 
     private struct InFlightDelivery {
-        enum Stage {
-            case awaitingPuback, awaitingPubrec, awaitingStore, awaitingPubcomp
-        }
+        enum Stage { case awaitingPuback, awaitingPubrec, awaitingStore, awaitingPubcomp }
 
         let number: UInt64
         var stage: Stage
@@ -93,7 +91,6 @@ final class Outbox: VolatileBacklog {
         session.isPaused || !unfetchedRetained.isEmpty || receivedThrough < retainedThrough
     }
 
-    /// Sends or queues a live message.
     func offer(_ message: MQTTMessage, _ header: PublishHeader) {
         let delivery = Delivery(message: message, header: header, arrival: host.gateway.now)
         if waiting.isEmpty && heldBehindRetained.isEmpty && !holdsLiveMessages && canSend(delivery) {
@@ -387,7 +384,6 @@ final class Outbox: VolatileBacklog {
 
     // MARK: Acknowledgements
 
-    /// Handles a PUBACK, PUBREC or PUBCOMP packet.
     func handle(_ packet: Acknowledgement) throws(MQTTError) {
         let id = packet.packetID
         guard let inFlightDelivery = inFlight[id] else {

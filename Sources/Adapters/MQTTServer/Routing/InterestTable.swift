@@ -2,7 +2,6 @@ import MQTT
 import MQTTStore
 import Primitives
 
-/// One subscription of a client of this gateway.
 struct LocalSubscription {
     let session: MQTTSession
     let options: SubscriptionOptions
@@ -12,7 +11,6 @@ struct LocalSubscription {
     fileprivate var interest: Interest { session.isPersistent && options.qos != .atMostOnce ? .transient : .all }
 }
 
-/// Where a message has subscribers.
 struct MessageTargets {
     /// The subscriptions of this gateway's clients, for each matching filter that has some.
     var local: [[LocalSubscription]] = []

@@ -318,9 +318,7 @@ final class MQTTStoreClient {
         attach(to: node)
     }
 
-    func peerLinkChanged(_ node: NodeID) {
-        if attachState.node == node || attachState.node == nil { findLeader() }
-    }
+    func peerLinkChanged(_ node: NodeID) { if attachState.node == node || attachState.node == nil { findLeader() } }
 
     func tick() {
         redirections = 0

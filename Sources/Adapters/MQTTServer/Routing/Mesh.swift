@@ -41,7 +41,6 @@ final class Mesh {
     private var isBarrierOpen = false
     private var waiters = Ring<(barrier: UInt64, done: () -> Void)>()
     private var isDirty = false
-    /// When a gateway last became unreachable.
     private var lastUnreachableAt: Instant?
 
     init(_ router: MQTTRouter, _ gateway: GatewayLoop) {
@@ -106,9 +105,7 @@ final class Mesh {
     }
 
     /// Called when an MQTT store has applied commands, which may release held acknowledgements.
-    func recheckHeldAcks() {
-        if peers.contains(where: { !$0.heldAcks.isEmpty }) { markDirty() }
-    }
+    func recheckHeldAcks() { if peers.contains(where: { !$0.heldAcks.isEmpty }) { markDirty() } }
 
     private func markDirty() {
         guard isActive && !isDirty else { return }

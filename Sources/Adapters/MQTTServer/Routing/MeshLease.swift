@@ -12,7 +12,6 @@ struct MeshLease {
     private var grantedUntil = Instant.zero
     /// The end of the lease that this gateway holds. It counts from the request, so it ends before the grantor's.
     private var heldUntil = Instant.zero
-    /// When this gateway began to need a lease.
     var neededSince: Instant
 
     init(now: Instant) { neededSince = now }

@@ -62,7 +62,6 @@ final class MeshPeer {
     var heldAcks = Ring<HeldAck>()
     /// Whether the peer's initial state has been processed.
     var isSynchronized = false
-    /// Whether the peer has ever announced a filter.
     var hasSubscribed = false
     /// The last position that was acknowledged to the peer.
     var acknowledged = MeshHeader.Position()

@@ -73,7 +73,6 @@ final class MeshProcesses {
         for node in nodes { processes[node]?.unannouncedConnections.remove(session.id) }
     }
 
-    /// Records the incarnation of a frame's sender, and classifies it.
     func classifySender(_ incarnation: Incarnation, of node: NodeID) -> Sender {
         let process = processes[node] ?? Process()
         guard let knownIncarnation = process.incarnation, knownIncarnation != incarnation else {
@@ -100,7 +99,6 @@ final class MeshProcesses {
             overlapsUntil: processes[node]?.overlapsUntil ?? .zero)
     }
 
-    /// Checks whether a node's process has ended or has been replaced.
     func checkForEnd(_ node: NodeID) {
         guard gateway.node.hasEnded(node) || processes[node] != nil else { return }
         var process = processes[node] ?? Process()

@@ -40,7 +40,7 @@ final class MeshRelay {
 
     /// - Parameters:
     ///   - payload: begins with its `GatewayPayload`.
-    ///   - searches: try all other nodes if the receiver is down and no relay is known.
+    ///   - triesAllRelays: try all other nodes if the receiver is down and no relay is known.
     func send(_ payload: Bytes, to gatewayID: GatewayID, triesAllRelays: Bool) {
         if let relay = relay(to: gatewayID.node) { return send(payload, to: gatewayID, through: relay) }
         gateway.node.sendToGateway(gatewayID, payload)

@@ -29,9 +29,7 @@ final class TimeSliceScheduler {
     func charge(bytes: Int) { workDone += 1 + bytes / 256 }
 
     /// Starts a time slice at the end of a tick, unless the budget is spent and waiters are scheduled to renew it.
-    func renew() {
-        if !isScheduled || !isSpent { workDone = 0 }
-    }
+    func renew() { if !isScheduled || !isSpent { workDone = 0 } }
 
     /// Calls `resume` in a later time slice in which `isReady` holds.
     func wait(until isReady: @escaping () -> Bool = { true }, _ resume: @escaping () -> Void) {

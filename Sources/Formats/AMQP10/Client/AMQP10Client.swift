@@ -10,7 +10,6 @@ package final class AMQP10Client {
     package let configuration: AMQP10ClientConfiguration
     /// The links, and everything that is sent on them. It is usable from the event `opened` on.
     package let session: AMQP10ClientSession
-    /// The server's `open`.
     package private(set) var server: Performative.Open?
 
     private var phase = Phase.saslHeader
@@ -64,9 +63,7 @@ package final class AMQP10Client {
     // MARK: Input
 
     /// Consumes `input` up to the next event. The owner calls it until it returns nil, and then flushes the client.
-    package func nextEvent(
-        from input: inout UnsafeRawBufferPointer
-    ) throws(AMQP10ClientFailure) -> AMQP10ClientEvent? {
+    package func nextEvent(from input: inout UnsafeRawBufferPointer) throws(AMQP10ClientFailure) -> AMQP10ClientEvent? {
         session.releaseLastMessage()
         do throws(AMQP10ClientFailure) {
             while phase != .closed && !input.isEmpty {

@@ -2,7 +2,6 @@ import Primitives
 
 package struct AMQP10ClientConfiguration: Sendable {
     package enum Authentication: Hashable, Sendable {
-        /// The connection has no SASL layer.
         case withoutSASL
         case anonymous
         case plain(user: String, password: String)
@@ -23,13 +22,11 @@ package struct AMQP10ClientConfiguration: Sendable {
     package var authentication: Authentication
     /// Warren and RabbitMQ take `vhost:NAME` as the virtual host.
     package var hostname: String?
-    /// The properties of the `open` frame.
     package var properties: [AMQP10Value.Pair] = []
     /// In milliseconds; 0 for none. The server is asked to send a frame at least this often.
     package var idleTimeout: UInt32 = 0
     /// The largest frame that the client receives or sends. It must be at least 512.
     package var maximumFrameSize: UInt32 = 1 << 17
-    /// The largest message that the client receives.
     package var maximumMessageSize = 1 << 30
     /// The transfer frames that the server may send ahead of the client.
     package var incomingWindow: UInt32 = 1 << 16

@@ -1,6 +1,5 @@
 import Primitives
 
-/// A sender or a receiver of an ``AMQP10Client``.
 package final class AMQP10ClientLink {
     package enum State: Sendable { case attaching, attached, detaching, detached }
 
@@ -93,7 +92,6 @@ extension Performative.Attach {
         return request
     }
 
-    /// A request for a receiver. The client chooses the handle.
     package static func receiver(name: String, from address: String?, mode: SenderSettleMode = .unsettled) -> Self {
         var request = Self(name: name, handle: 0, role: .receiver)
         request.source = SourceTerminus(Terminus(address: address))

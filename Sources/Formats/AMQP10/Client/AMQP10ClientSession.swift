@@ -80,9 +80,7 @@ package final class AMQP10ClientSession {
     }
 
     /// Starts to close a link. The event `detached` follows, and messages that arrive before it are discarded.
-    package func detach(_ link: AMQP10ClientLink, _ error: AMQP10Error? = nil) {
-        detach(link, isClosed: true, error)
-    }
+    package func detach(_ link: AMQP10ClientLink, _ error: AMQP10Error? = nil) { detach(link, isClosed: true, error) }
 
     private func detach(_ link: AMQP10ClientLink, isClosed: Bool, _ error: AMQP10Error?) {
         guard link.state == .attaching || link.state == .attached else { return }
@@ -274,10 +272,8 @@ package final class AMQP10ClientSession {
         guard !links.contains(where: { $0?.serverHandle == answer.handle }) else {
             throw .violation("amqp:session:handle-in-use", "the server used the handle \(answer.handle) twice")
         }
-        let requestedLink = links.first {
-            $0?.name == answer.name && $0?.role != answer.role && $0?.serverHandle == nil
-        }
-        guard let link = requestedLink ?? nil else {
+        let match = links.first { $0?.name == answer.name && $0?.role != answer.role && $0?.serverHandle == nil }
+        guard let link = match ?? nil else {
             throw .violation("amqp:not-allowed", "the server attached a link that the client did not ask for")
         }
         link.answer = answer

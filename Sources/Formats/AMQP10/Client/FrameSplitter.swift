@@ -6,7 +6,6 @@ import Primitives
 struct FrameSplitter: ~Copyable {
     private var buffer = ByteWriter()
 
-    /// The number of buffered bytes of an incomplete frame.
     var partialByteCount: Int { buffer.count }
 
     mutating func header(from input: inout UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {

@@ -17,7 +17,6 @@ package enum FilterField: Sendable {
     /// The priority of a message whose header has none.
     package static let defaultPriority = AMQP10Value.ubyte(4)
 
-    /// The property with a name such as `reply-to`.
     static func findProperty(_ name: String) -> PropertyField? {
         propertyNames.firstIndex(of: name).flatMap { PropertyField(rawValue: $0) }
     }

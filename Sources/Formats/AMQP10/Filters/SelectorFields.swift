@@ -1,6 +1,5 @@
 package import Primitives
 
-/// The fields that JMS defines, by their names in a selector.
 package enum JMSHeader: String, Sendable {
     case deliveryMode = "JMSDeliveryMode"
     case priority = "JMSPriority"
@@ -21,7 +20,6 @@ package enum JMSHeader: String, Sendable {
 
 /// The fields of one AMQP 1.0 message, as a JMS consumer sees them. Each is decoded when the first selector reads it.
 package final class SelectorFields {
-    /// The step cost of skipping one application property.
     private static let stepsPerProperty = 8
 
     private var header: EncodedValue?

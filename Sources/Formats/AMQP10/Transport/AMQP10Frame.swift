@@ -26,9 +26,7 @@ package enum AMQP10Frame {
     case performative(Performative, channel: UInt16)
     case transfer(Transfer, payload: UnsafeRawBufferPointer, channel: UInt16)
 
-    fileprivate enum FrameType: UInt8 {
-        case amqp, sasl
-    }
+    fileprivate enum FrameType: UInt8 { case amqp, sasl }
 
     package static let headerSize = 8
     /// The frame size that every peer accepts.

@@ -1,6 +1,5 @@
 import Primitives
 
-/// Which end of a link a peer is.
 package enum AMQP10Role: Hashable, Sendable {
     case sender, receiver
 
@@ -12,16 +11,11 @@ package enum AMQP10Role: Hashable, Sendable {
 }
 
 /// Whether a sender settles its deliveries before it sends them.
-package enum SenderSettleMode: UInt8, Sendable {
-    case unsettled, settled, mixed
-}
+package enum SenderSettleMode: UInt8, Sendable { case unsettled, settled, mixed }
 
 /// Whether a receiver settles a delivery with its outcome, or only after the sender has.
-package enum ReceiverSettleMode: UInt8, Sendable {
-    case first, second
-}
+package enum ReceiverSettleMode: UInt8, Sendable { case first, second }
 
-/// The source or the target of a link.
 package struct Terminus: Hashable, Sendable {
     package var address: String?
     /// What survives a restart: 0 nothing, 1 the terminus configuration, 2 also its unsettled deliveries.
@@ -90,7 +84,6 @@ package struct SourceTerminus: Hashable, Sendable {
 
 package enum TargetTerminus: Hashable, Sendable {
     case node(Terminus)
-    /// The link controls transactions.
     case coordinator(capabilities: [String])
 
     fileprivate init(_ fields: inout FieldReader) throws(DecodingFailure) {

@@ -99,7 +99,6 @@ struct FieldReader {
         return text
     }
 
-    /// Reads a field that may have one symbol or several.
     mutating func symbols(_ field: StaticString) throws(DecodingFailure) -> [String] {
         let items: [AMQP10Value] =
             switch try value() {
@@ -151,7 +150,6 @@ struct FieldWriter: ~Copyable {
 
     fileprivate init(_ writer: consuming ByteWriter) { self.writer = writer }
 
-    /// Writes a field with `write`, unless `value` is nil.
     mutating func field<Value>(_ value: Value?, _ write: (inout ByteWriter, Value) -> Void) {
         guard let value else {
             pendingNulls += 1

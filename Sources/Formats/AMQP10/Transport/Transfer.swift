@@ -68,7 +68,6 @@ package enum DeliveryState: Hashable, Sendable {
     case rejected(AMQP10Error?)
     case released
     case modified(hasFailed: Bool, isUndeliverableHere: Bool, annotations: [AMQP10Value.Pair])
-    /// The answer to the declaration of a transaction.
     case declared(transaction: Bytes)
     /// The delivery belongs to a transaction. The outcome takes effect when that is committed.
     indirect case transactional(transaction: Bytes, outcome: DeliveryState?)
@@ -167,7 +166,6 @@ extension Performative {
     }
 }
 
-/// The body of a message to a transaction coordinator.
 package enum TransactionControl: Hashable, Sendable {
     /// - Parameter isGlobal: it names a distributed transaction.
     case declare(isGlobal: Bool)

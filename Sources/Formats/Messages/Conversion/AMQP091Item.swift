@@ -1,7 +1,6 @@
 import AMQP
 import Primitives
 
-/// A property or a header of an AMQP 0-9-1 message.
 struct AMQP091Item: MessageItem {
     private static let stringProperties: [PropertyFlags] = [
         .contentType, .contentEncoding, .correlationID, .replyTo, .expiration, .messageID, .type, .userID, .appID,

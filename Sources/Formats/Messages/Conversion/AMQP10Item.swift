@@ -89,7 +89,6 @@ struct AMQP10Item: MessageItem {
     }
 }
 
-/// Items, sorted into the sections of a message.
 struct AMQP10Sections {
     private var items: [AMQP10Item.Location: [AMQP10Item]] = [:]
 

@@ -71,7 +71,6 @@ enum BodyLayout: Equatable {
         }
     }
 
-    /// Appends the sections for a body that matches this layout.
     func appendSections(of body: UnsafeRawBufferPointer, to writer: inout ByteWriter) {
         switch self {
         case .data, .binary:

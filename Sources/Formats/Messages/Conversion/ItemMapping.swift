@@ -154,7 +154,6 @@ struct ItemMapping {
 }
 
 extension AMQP10Value {
-    /// The bytes of a string, a symbol or a binary value.
     var textOrBinary: Bytes? {
         if case .binary(let bytes) = self { return bytes }
         return text.map { Bytes($0) }

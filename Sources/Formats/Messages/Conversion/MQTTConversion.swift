@@ -129,10 +129,8 @@ package enum MQTTConversion {
         for field in headers.fields where !conversionHeaders.contains(field.name) {
             addUserProperty(field.name, field.value.userPropertyText)
         }
-        if case .array(let extraUserProperties)? = headers[userPropertiesHeader] {
-            for pair in 0..<extraUserProperties.count / 2 {
-                addUserProperty(extraUserProperties[2 * pair].text, extraUserProperties[2 * pair + 1].text)
-            }
+        if case .array(let texts)? = headers[userPropertiesHeader] {
+            for pair in 0..<texts.count / 2 { addUserProperty(texts[2 * pair].text, texts[2 * pair + 1].text) }
         }
         return writer.take()
     }

@@ -54,7 +54,6 @@ package enum MessageConversion {
         return nil
     }
 
-    /// The message annotations for the `x-` headers among the broker's properties.
     package static func annotations(ofBrokerHeaders properties: UnsafeRawBufferPointer) -> [AMQP10Value.Pair] {
         let headers = try? PropertyScan(properties).headerTable(in: properties)
         return (headers?.fields ?? []).filter { $0.name.utf8.starts(with: "x-".utf8) }.map { field in

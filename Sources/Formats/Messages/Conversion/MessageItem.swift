@@ -93,7 +93,6 @@ extension Bytes {
 }
 
 extension FieldValue {
-    /// The bytes of a long string or a byte array.
     var rawBytes: Bytes? {
         if case .bytes(let bytes) = self { return bytes }
         return longString

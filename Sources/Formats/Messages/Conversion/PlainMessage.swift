@@ -194,7 +194,6 @@ extension ByteWriter {
         if let bytes { writeAMQP10(symbol: bytes) } else { writeAMQP10(.null) }
     }
 
-    /// Appends a message ID or a correlation ID.
     fileprivate mutating func writeIdentifier(_ bytes: UnsafeRawBufferPointer?) {
         guard let bytes else { return writeAMQP10(.null) }
         if let uuid = AMQP10Value.Bits128(urn: bytes) { writeAMQP10(.uuid(uuid)) } else { writeAMQP10(string: bytes) }
