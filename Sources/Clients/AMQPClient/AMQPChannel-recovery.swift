@@ -57,7 +57,6 @@ extension AMQPChannel {
         call(method, expecting: MethodID(rawValue: method.id.rawValue + 1)) { result, _ in completion(result) }
     }
 
-    /// Converts the server's delivery tag to the application's.
     func recordDeliveryTag(_ tag: UInt64) -> UInt64 {
         lastDeliveryTag = tag &+ deliveryOffset
         return lastDeliveryTag

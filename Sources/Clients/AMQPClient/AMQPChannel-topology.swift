@@ -131,7 +131,6 @@ extension AMQPChannel {
 }
 
 extension ClientError {
-    /// The error for a reply that does not match the request.
     static func unexpected(_ method: Method) -> ClientError {
         .protocolViolation(AMQPError(.commandInvalid, "unexpected \(method.name)", method: method.id))
     }

@@ -14,7 +14,6 @@ package struct ConfirmWindow: Sendable {
 
     package init() {}
 
-    /// Returns the sequence number for a new publish.
     package mutating func next() -> UInt64 {
         lastSequence += 1
         outstanding += 1

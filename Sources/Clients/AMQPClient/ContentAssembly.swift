@@ -4,16 +4,13 @@ import Primitives
 /// Reassembles a message whose frames did not arrive together, by copying its method, properties and body.
 struct ContentAssembly {
     private var progress = ContentProgress()
-    /// Payload of the method frame.
     private(set) var method = Bytes()
     /// Property flags and list.
     private(set) var properties = Bytes()
     private var body: [UInt8] = []
 
-    /// Whether no message is being assembled.
     var isIdle: Bool { progress.isIdle }
 
-    /// Starts a message with its method frame.
     mutating func begin(method payload: UnsafeRawBufferPointer) throws(AMQPError) {
         try progress.method(hasContent: true)
         method = Bytes(copying: payload)

@@ -15,7 +15,6 @@ package struct Declarations {
             + exchangeBindings.map(Method.exchangeBind) + queueBindings.map(Method.queueBind)
     }
 
-    /// Records a method that the server has confirmed.
     package mutating func record(_ method: Method) {
         switch method {
         case .exchangeDeclare(let declare) where !declare.passive: exchanges[declare.exchange] = declare

@@ -18,7 +18,6 @@ public final class RecoveringConnection: @unchecked Sendable {
         case blocked(String?)
     }
 
-    /// A call that waits for the next connection.
     private final class Waiter: @unchecked Sendable {
         var resume: ((ClientError?) -> Void)?
         var timeout: Scheduled<Void>?
@@ -30,7 +29,6 @@ public final class RecoveringConnection: @unchecked Sendable {
 
     /// The event loop on which the connection and its channels run.
     public let eventLoop: any EventLoop
-    /// The current connection or connection attempt.
     package private(set) var current: AMQPConnection?
     package private(set) var isClosed = false
     package var onEvent: (Event) -> Void = { _ in }
@@ -40,7 +38,6 @@ public final class RecoveringConnection: @unchecked Sendable {
     private let retryDelayRange: ClosedRange<Int64>
     private var address = 0
     private var retryDelay: Int64
-    /// The number of failures since the connection was last ready.
     private var failureCount = 0
     private var queueLockedSince: NIODeadline?
     private var retryTimer: Scheduled<Void>?
@@ -116,7 +113,6 @@ public final class RecoveringConnection: @unchecked Sendable {
 
     // MARK: Connecting
 
-    /// Starts a connection attempt at the current address.
     package func start() {
         guard !isClosed else { return }
         let connection = AMQPConnection(settings: addresses[address], eventLoop: eventLoop)

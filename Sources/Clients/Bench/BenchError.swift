@@ -1,7 +1,6 @@
 /// Why a measurement could not run. Violations by the broker are not errors; they appear in the reports.
 package enum BenchError: Error, Hashable, Sendable {
     case invalidOption(String)
-    /// Declaring, connecting or the other preparations failed.
     case setupFailed(String)
     /// A command given as an option failed; its output is in the text.
     case commandFailed(String)

@@ -83,7 +83,6 @@ extension ComparisonReport {
 
     private var throughput: [Chart] { chart("Throughput", .confirmed, unit: "confirmed messages/s") }
 
-    /// The throughput of each load as an SVG document.
     package var svg: String { Chart.document(heading: ([result] + buildRemarks).joined(separator: " "), throughput) }
 
     package func html(_ environment: RunEnvironment) -> String {

@@ -69,9 +69,7 @@ package struct ComparisonRow: Sendable {
     func ratio(_ metric: Metric) -> Double? {
         guard reports.count == 2, let firstMedian = median(metric, of: 0), let secondMedian = median(metric, of: 1),
             secondMedian > 0
-        else {
-            return nil
-        }
+        else { return nil }
         return firstMedian / secondMedian
     }
 }

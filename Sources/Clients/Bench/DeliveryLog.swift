@@ -11,7 +11,6 @@ package struct DeliveryLog: Sendable {
     /// The number of unflagged duplicates, by sequence number; usually empty.
     package private(set) var repeatedUnflagged: [UInt64: UInt64] = [:]
     package private(set) var count: UInt64 = 0
-    /// The number of deliveries with the redelivered flag.
     package private(set) var flaggedCount: UInt64 = 0
     /// Unflagged first deliveries that arrived after a later message on the same subscription.
     package private(set) var late: [UInt64] = []

@@ -4,7 +4,6 @@ package import Primitives
 package struct GapMeter: Hashable, Sendable {
     package struct Gap: Hashable, Sendable {
         package var length = Interval.zero
-        /// The time of the event that started the gap.
         package var began = Instant.zero
 
         package init() {}
@@ -16,7 +15,6 @@ package struct GapMeter: Hashable, Sendable {
     }
 
     package private(set) var last: Instant?
-    /// The longest gap of the current phase.
     package private(set) var longest = Gap()
 
     package init() {}

@@ -11,7 +11,6 @@ package struct Integrity: Hashable, Sendable {
     package var deliveries: UInt64 = 0
     /// Messages confirmed and never delivered: the broker lost them.
     package var lost: UInt64 = 0
-    /// The sequence number of the first lost message.
     package var firstLost: UInt64?
     package var duplicatesFlagged: UInt64 = 0
     /// Duplicates without the redelivered flag. The publisher's resends may explain some of them.

@@ -49,7 +49,6 @@ package struct LatencySummary: Hashable, Sendable {
         return all.filter { count >= $0.2 }.map { ($0.0, $0.1) }
     }
 
-    /// The supported percentiles as bars.
     package func chart(_ caption: String, width: Int) -> Chart {
         let bars = supported.map {
             Chart.Bar($0.name, [Chart.Segment("", .blue, $0.value.inMilliseconds)], note: $0.value.phrase)

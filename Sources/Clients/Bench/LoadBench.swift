@@ -33,7 +33,6 @@ package struct LoadBench: Sendable {
 }
 
 private final class LoadRun: @unchecked Sendable {
-    /// A snapshot of the publishers' and consumers' counters.
     private struct Counts: Sendable {
         var published: UInt64 = 0
         var confirmed: UInt64 = 0
@@ -69,8 +68,7 @@ private final class LoadRun: @unchecked Sendable {
         run = .random(in: 0...body.highestRun)
         let prefix = "bench-\(String(run, radix: 16))"
         queues = (0..<options.queues).map { "\(prefix)-\($0)" }
-        consumerCounters = ConsumerCounters(
-            run: run, body: body, publishers: options.publishers)
+        consumerCounters = ConsumerCounters(run: run, body: body, publishers: options.publishers)
         report = LoadReport(options: options)
         consumerCounters.keys = options.keys
     }
@@ -219,7 +217,6 @@ private final class LoadRun: @unchecked Sendable {
         }
     }
 
-    /// Publishes a backlog, then consumes it.
     private func fillAndDrain() async throws {
         let before = ProcessUsage.total(options.processes)
         let began = Instant.now()

@@ -144,7 +144,6 @@ final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
         processed(delivery.deliveryTag)
     }
 
-    /// Fetches one message after the other, until the queue is empty.
     private func fetch(from queue: String, subscription: Int) {
         channel.get(queue, noAck: noAck) { result in
             if case .failure(let error) = result { return self.fail("\(error)") }

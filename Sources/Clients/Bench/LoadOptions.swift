@@ -34,7 +34,6 @@ package struct LoadOptions: Hashable, Sendable {
     package var consumers = 1
     /// The body size in bytes; at least 16.
     package var bodySize = 1024
-    /// Whether messages have `delivery_mode` 2.
     package var isPersistent = true
     /// The maximum number of unconfirmed messages per publisher; 0 turns confirms off.
     package var confirmWindow = 100
@@ -53,7 +52,6 @@ package struct LoadOptions: Hashable, Sendable {
     package var usesGet = false
     /// Only declares the queues sequentially, and samples the servers' memory before and 30 seconds afterwards.
     package var declaresOnly = false
-    /// The duration of the measurement.
     package var seconds = 10.0
     /// The warm-up in seconds. It is excluded from rates, latencies and CPU, but not from the integrity counts.
     package var warmup = 2.0

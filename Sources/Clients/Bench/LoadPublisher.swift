@@ -40,7 +40,6 @@ final class LoadPublisher: @unchecked Sendable {
     /// Nanoseconds between due times; 0 in closed loop.
     private let interval: Double
     private let scheduleOffset: Double
-    /// The total number of messages to publish.
     private let limit: UInt64
 
     private(set) var log = PublishLog()
@@ -74,7 +73,6 @@ final class LoadPublisher: @unchecked Sendable {
 
     deinit { buffer.deallocate() }
 
-    /// Whether publishing has ended and no confirm is outstanding.
     var isDone: Bool { (counters.isStopped || log.count == limit) && outstanding == 0 }
 
     func begin() {

@@ -42,7 +42,6 @@ extension LoadReport {
         return lines.joined(separator: "\n")
     }
 
-    /// Rows of a name and a value with its unit.
     private var metricRows: [[String]] {
         var rows: [[String]] = []
         func add(_ name: String, _ value: String?) { if let value { rows.append([name, value]) } }

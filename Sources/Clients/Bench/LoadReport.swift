@@ -40,7 +40,6 @@ package struct LoadReport: Sendable {
     /// The message counts, including the warm-up. Losses are counted only if there are consumers.
     package var integrity = Integrity()
     package var nacked: UInt64 = 0
-    /// The number of `connection.blocked` notifications.
     package var blockedCount = 0
     /// Why the run ended early.
     package var failure: String?

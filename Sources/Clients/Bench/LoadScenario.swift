@@ -1,7 +1,6 @@
 package struct LoadScenario: Sendable {
     /// A one-word name for the command line.
     package let name: String
-    /// The description in tables.
     package let title: String
     private let configure: @Sendable (inout LoadOptions) -> Void
 

@@ -42,7 +42,6 @@ package struct MessageBody: Sendable {
     /// The body size in bytes.
     package let size: Int
 
-    /// The highest run ID that fits into the stamp.
     package var highestRun: UInt32 { isShort ? UInt32(UInt16.max) : .max }
     private var isShort: Bool { size < Self.fullSize }
     private var stampSize: Int { isShort ? Self.minimumSize : Self.fullSize }
@@ -59,7 +58,6 @@ package struct MessageBody: Sendable {
         return buffer
     }
 
-    /// Writes a stamp and its filler into a buffer from `makeBuffer`.
     package func stamp(_ stamp: MessageStamp, into buffer: UnsafeMutableRawBufferPointer) {
         precondition(buffer.count == size)
         if isShort { return stampShort(stamp, into: buffer) }
@@ -101,8 +99,7 @@ package struct MessageBody: Sendable {
             run: UInt32(littleEndian: body.loadUnaligned(fromByteOffset: 0, as: UInt32.self)),
             publisher: UInt32(littleEndian: body.loadUnaligned(fromByteOffset: 4, as: UInt32.self)),
             sequence: UInt64(littleEndian: body.loadUnaligned(fromByteOffset: 8, as: UInt64.self)),
-            time: Instant(
-                nanoseconds: UInt64(littleEndian: body.loadUnaligned(fromByteOffset: 16, as: UInt64.self))))
+            time: Instant(nanoseconds: UInt64(littleEndian: body.loadUnaligned(fromByteOffset: 16, as: UInt64.self))))
         return hasFiller(body, from: fillerPosition(of: stamp)) ? stamp : nil
     }
 

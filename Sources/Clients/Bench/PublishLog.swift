@@ -15,7 +15,6 @@ package struct PublishLog: Sendable {
 
     package init() {}
 
-    /// Numbers a message that is sent for the first time.
     package mutating func publish() -> UInt64 {
         defer { count += 1 }
         return count

@@ -43,12 +43,10 @@ package struct QueueSet: Sendable {
             through: 0, on: eventLoop)
     }
 
-    /// Declares the queues assigned to one address.
     private func declare(through index: Int, on eventLoop: any EventLoop) async throws -> ServerIdentity {
         let commonArguments: FieldTable = type.isEmpty ? [:] : ["x-queue-type": .string(type)]
         do {
-            let connection = try await AMQPConnection.connect(
-                addresses[index].named("declare"), on: eventLoop)
+            let connection = try await AMQPConnection.connect(addresses[index].named("declare"), on: eventLoop)
             let channel = try await connection.openChannel()
             for position in stride(from: index, to: names.count, by: addresses.count) {
                 try Task.checkCancellation()

@@ -14,7 +14,6 @@ extension JSON {
 }
 
 extension Double {
-    /// The value rounded to `digits` decimal places.
     package func fixed(_ digits: Int) -> String {
         guard isFinite, magnitude < 1e15 else { return "\(self)" }
         var scale: Int64 = 1

@@ -25,7 +25,6 @@ package struct ServerIdentity: Sendable {
 
     package var isRabbitMQ: Bool { name.hasPrefix("RabbitMQ") }
 
-    /// The name with the kind of build, such as `Warren 0.2.0 (quick build)`.
     package var text: String { build.map { "\(name) (\($0) build)" } ?? name }
 
     package var isSlowBuild: Bool { [.demo, .debug].contains(build.flatMap(BuildKind.init)) }

@@ -48,6 +48,5 @@ extension String {
 }
 
 extension Double {
-    /// A number of seconds with its unit.
     var withUnit: String { self < 1 ? "\((Swift.max(0, self) * 1_000).fixed(0)) ms" : "\(fixed(1)) s" }
 }

@@ -17,9 +17,7 @@ package struct FaultSequence: Sendable {
     private let calm: Double?
     private let aims: Bool
     private var plan: FaultPlan
-    /// When a node fault last hit each client.
     private var lastHitTimes: [String: Double] = [:]
-    /// The clients that a `down` fault has already hit.
     private var hitByDown: Set<String> = []
     private var isFirstFault = true
     private var hasRepeatedLoss = false

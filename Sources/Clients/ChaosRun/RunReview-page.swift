@@ -4,7 +4,6 @@ import LocalCluster
 import Primitives
 
 extension RunReview {
-    /// The messages that are known to be lost.
     private var lost: Int {
         clients.sum { client in
             let kinds = Set(client.findings.map(\.kind))

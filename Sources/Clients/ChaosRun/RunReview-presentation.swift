@@ -80,7 +80,6 @@ extension RunReview {
         return (lines + ["", ""]).joined(separator: "\n")
     }
 
-    /// - Parameter repetition: the command that repeats the run.
     package func json(seed: UInt64, exitCode: Int32, repetition: String) -> JSON {
         func milliseconds(_ seconds: Double?) -> JSON { seconds.map { .rounded($0 * 1_000) } ?? .null }
         let indices = Dictionary(uniqueKeysWithValues: zip(run.faults.map(\.id), 0...))

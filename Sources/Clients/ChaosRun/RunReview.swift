@@ -5,7 +5,6 @@ import Primitives
 
 /// The result of a run: its faults, and the review of each client.
 package struct RunReview: Sendable {
-    /// How the user's command ended.
     package enum Outcome: Equatable, Sendable {
         case exited(Int32)
         /// The command exited after this program had received a signal.
@@ -27,7 +26,6 @@ package struct RunReview: Sendable {
     package let outcome: Outcome
     let run: RunEvidence
     let clients: [ClientReview]
-    /// The findings that cannot be attributed to one client.
     let otherFindings: [Finding]
     let accounts: [QueueAccount]
     /// The affected connections, by fault ID.
@@ -46,8 +44,7 @@ package struct RunReview: Sendable {
         let evidence =
             "The nodes dropped \(dropped.counted("message")) that matched no queue: dead letters, or "
             + "messages from closed channels of \(candidates.count > 5 ? "any client" : candidates.listed("or"))."
-        let isUnexplained =
-            dropped > 0 && !isAttributed && !ignored.contains(.unroutable)
+        let isUnexplained = dropped > 0 && !isAttributed && !ignored.contains(.unroutable)
         otherFindings = isUnexplained ? [Finding(kind: .unroutable, causedHarm: true, evidence: evidence)] : []
     }
 
@@ -65,7 +62,6 @@ package struct RunReview: Sendable {
             + (run.earlyEndReason.map { ["The rest of the run: \($0)."] } ?? [])
     }
 
-    /// The reasons to fail a run whose command has passed.
     package func failureReasons(isStrict: Bool, minimumFaults: Int?) -> [String] {
         var reasons: [String] = []
         if case let minimum = minimumFaults ?? (isStrict ? 1 : 0), hits.count < minimum {

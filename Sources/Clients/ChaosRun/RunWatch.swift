@@ -25,7 +25,6 @@ package struct RunEvidence: Sendable {
     var crashedNodes: [Int] = []
     /// What could not be observed.
     var gaps: Set<String> = []
-    /// Why the faults or the observation ended early.
     var earlyEndReason: String?
 }
 
@@ -136,8 +135,7 @@ package actor RunWatch {
 
     /// The names of the clients that may know only one address.
     func clientsOfOneNode() -> Set<String> {
-        let clients = Dictionary(
-            grouping: (journal.closed.suffix(1_000) + journal.open).map(withIdentity), by: \.name)
+        let clients = Dictionary(grouping: (journal.closed.suffix(1_000) + journal.open).map(withIdentity), by: \.name)
         return Set(clients.filter { Set($0.value.map(\.node)).count == 1 }.keys)
     }
 

@@ -23,14 +23,12 @@ package struct AMQPObserver {
         /// Keys of `ClientActivity.subscriptions`.
         var queuesWithUnacked: Set<String> = []
         var consumers: [String: Consumer] = [:]
-        /// The consumers that wait for `basic.consume-ok`.
         var pendingConsumers: [Consumer] = []
         var lastGet: Consumer?
         /// The queue that an empty name stands for.
         var lastDeclared = ""
     }
 
-    /// The maximum number of queue names that are remembered.
     private static let queueLimit = 10_000
     private static let directReplyQueue = "amq.rabbitmq.reply-to"
 
@@ -50,7 +48,6 @@ package struct AMQPObserver {
     private var hasSentClose = false
     private var isShuttingDown = false
     private var hasAskedForConfirm = false
-    /// A hash of the client's name.
     private var client = 0
 
     init(ledger: MessageLedger?, connection: Int) {
@@ -172,7 +169,6 @@ package struct AMQPObserver {
         }
     }
 
-    /// Reports a method from the node to the ledger.
     private func reportToLedger(_ method: Method, on channel: Channel, in ledger: MessageLedger, at now: Double) {
         func deliver(to consumer: Consumer?, exchange: String, key: String) {
             let route = ledger.route(in: activity.virtualHost, exchange: exchange, key: key)
@@ -197,7 +193,6 @@ package struct AMQPObserver {
         }
     }
 
-    /// Handles a content header or a body frame.
     mutating func content(_ frame: Frame, _ payload: UnsafeRawBufferPointer, isFromClient: Bool, isLost: Bool) {
         guard let ledger, let channel = channels[frame.channel] else { return }
         guard isFromClient else { return channel.messages.nodeSent(frame.type, payload, to: ledger) }
@@ -210,7 +205,7 @@ package struct AMQPObserver {
 
     /// Call when the connection has ended.
     ///
-    /// - Parameter isExcused: the client was killed on purpose, so it could not resend.
+    /// - Parameter wasKilledOnPurpose: the client was killed on purpose, so it could not resend.
     mutating func end(wasKilledOnPurpose: Bool, at now: Double) {
         for (number, channel) in channels {
             if let ledger, wasKilledOnPurpose { channel.messages.rollBack(to: ledger) }

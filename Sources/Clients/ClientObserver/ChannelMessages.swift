@@ -6,7 +6,6 @@ struct ChannelMessages {
     /// The number of publishes so far that expect a confirm or a commit.
     private var count: UInt64 = 0
     private var unanswered = UnsettledTags<MessageLedger.Publish>()
-    /// The number of the last publish that the commit in progress covers.
     private var lastPublishInCommit: UInt64 = 0
     private var currentPublish: (publish: MessageLedger.Publish, reader: ContentReader, expectsAnswer: Bool)?
     private var currentDelivery: ContentReader?

@@ -1,6 +1,5 @@
 /// The activity of a client on one connection. Unless `isDecoded` is set, only the opening time is known.
 package struct ClientActivity: Codable, Equatable, Sendable {
-    /// The consumers of one queue.
     package struct Subscription: Codable, Equatable, Sendable {
         package var lastStarted = 0.0
         package var active = 0
@@ -30,7 +29,6 @@ package struct ClientActivity: Codable, Equatable, Sendable {
     package var lastMessage: Double?
     package var subscriptions: [String: Subscription] = [:]
 
-    /// Whether the client has used Celery's exchanges or sent a Celery task.
     package var isCelery = false
     package var virtualHost = "/"
     /// Client-named exclusive and auto-delete queues from which the client consumed with manual acks.

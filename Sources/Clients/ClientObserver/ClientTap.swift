@@ -7,7 +7,6 @@ package struct ClientTap {
 
     /// The sender whose data is dropped, from its next message on.
     package var droppedSender: Sender?
-    /// Whether the dropping starts only at an acknowledgement.
     package var awaitsAcknowledgement = false
     package private(set) var isDropping = false
     /// Whether the client's data is held back from its next publish on. To release it, clear this and read no bytes.
@@ -68,7 +67,7 @@ package struct ClientTap {
         if activity.isDecoded { _ = read(bytes, from: .client, at: now) }
     }
 
-    /// - Parameter isExcused: the client was killed on purpose, so it could not resend.
+    /// - Parameter wasKilledOnPurpose: the client was killed on purpose, so it could not resend.
     package mutating func end(wasKilledOnPurpose: Bool = false, at now: Double) {
         discard([], at: now)
         observer.end(wasKilledOnPurpose: wasKilledOnPurpose, at: now)

@@ -11,7 +11,6 @@ package final class MessageLedger {
         let route: Int
         /// Nil if the connection ended in the middle of the message.
         var fingerprint: Fingerprint?
-        /// Whether the application, and not its library, has chosen the ID.
         let applicationChoosesIDs: Bool
         var isDiscarded: Bool
 

@@ -12,7 +12,6 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     private(set) var channel: AMQPChannel?
 
     private(set) var losses = 0
-    /// A protocol violation by the broker.
     private(set) var violation: String?
     private(set) var repeatedConfirms: UInt64 = 0
     private(set) var lastError: String?
@@ -24,9 +23,7 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     var onTick: (() -> Void)?
 
     var isClosed: Bool { connection.isClosed }
-    /// The port of the current connection, once it has a channel.
     var port: Int? { channel?.connection.settings.port }
-    /// The broker at the other end of the current connection.
     var server: ServerIdentity? { connection.current.map { ServerIdentity($0.serverProperties) } }
 
     init(addresses: [ClientSettings], retryMilliseconds delay: Int64, eventLoop: any EventLoop) {

@@ -8,7 +8,6 @@ import Primitives
 package struct ChildCommand: Sendable {
     /// The exit status, or 128 plus the signal number if the command was killed.
     package let status: Int32
-    /// Standard output and standard error.
     package let output: String
 
     private static let maximumOutput = 1 << 20
@@ -50,7 +49,6 @@ package struct ChildCommand: Sendable {
         }
     }
 
-    /// The last non-empty line, for error messages.
     package var lastLine: String {
         output.split(separator: "\n").last.map(String.init) ?? "the command printed nothing"
     }

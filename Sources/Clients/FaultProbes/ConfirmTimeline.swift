@@ -14,7 +14,6 @@ package struct ConfirmTimeline: Sendable {
 
     package init(start: Instant) { self.start = start }
 
-    /// Records a confirm that arrived `latency` after its send.
     package mutating func record(_ latency: Interval, at now: Instant) {
         latencies.record(latency)
         let index = extend(to: now)
@@ -40,7 +39,6 @@ package struct ConfirmTimeline: Sendable {
         width = width * 2
     }
 
-    /// Confirms per second, by seconds since the start.
     package var rates: [(x: Double, y: Double)] {
         buckets.enumerated().map { (time(of: $0.offset), Double($0.element.count) / width.inSeconds) }
     }

@@ -7,7 +7,6 @@ protocol ProbeClient: AnyObject, Sendable {
     var isClosed: Bool { get }
     var losses: Int { get }
     var lastError: String? { get }
-    /// The first protocol violation by the broker.
     var violation: String? { get }
     var repeatedConfirms: UInt64 { get }
 

@@ -119,7 +119,6 @@ package struct Cluster: Sendable {
         return home + "/.local/state/warren/cluster"
     }
 
-    /// The variables with which another process finds this cluster.
     package var variables: [String: String] {
         ["WARREN_CLUSTER_DIR": directory, "WARREN_PORT_OFFSET": "\(ports.offset)"]
     }
@@ -197,13 +196,11 @@ package struct Cluster: Sendable {
         "the cluster has nodes " + members.map { "\($0.number)" }.joined(separator: " ")
     }
 
-    /// The process that publishes and consumes for `warren local load`.
     package var load: BackgroundProcess { BackgroundProcess(name: "the load", stem: directory + "/load") }
     /// The file in which the load process keeps its counts.
     package var loadTotals: String { directory + "/load.json" }
     /// The state that the load process saves when it stops, so that the next one can continue its checks.
     package var loadCheckpoint: String { directory + "/load.checkpoint" }
-    /// The process that serves the page of `warren local ui`.
     package var ui: BackgroundProcess { BackgroundProcess(name: "the UI", stem: directory + "/ui") }
     package var report: String { directory + "/failover-report.html" }
 }

@@ -61,7 +61,6 @@ package struct Ports: Sendable {
     /// A port that acts as a lock: listening on it reserves the offset for a cluster that may not be running yet.
     private var lockPort: Int { self[.peer, 0] }
 
-    /// Whether node 1's HTTP port is in use.
     package var isServing: Bool { LoopbackSocket.isTaken(host: 1, port: self[.http, 1]) }
 
     private func areFree(nodes: Int) -> Bool {
@@ -73,7 +72,7 @@ package struct Ports: Sendable {
 
     /// Finds an offset whose ports are all free, and lie outside the range that the kernel gives to clients.
     ///
-    /// - Parameter keepsClaim: no other process chooses the same offset for as long as this one runs.
+    /// - Parameter keepsLock: no other process chooses the same offset for as long as this one runs.
     package static func findFree(nodes: Int, keepsLock: Bool) -> Ports? {
         for ports in stride(from: 100, through: 3_800, by: 100).map(Ports.init) {
             guard let lockPort = LoopbackSocket.listen(host: 1, port: ports.lockPort) else { continue }

@@ -50,8 +50,8 @@ extension ClusterReport {
             return "Fault tolerance: none. The next node failure can make queues unavailable."
         }
         let scope = page.queues.count < leaders.count ? "a queue on this page" : "a queue"
-        return
-            "Fault tolerance: \(toleratedFailures) \(toleratedFailures == 1 ? "node" : "nodes") can fail without making \(scope) unavailable."
+        return "Fault tolerance: \(toleratedFailures) \(toleratedFailures == 1 ? "node" : "nodes") "
+            + "can fail without making \(scope) unavailable."
     }
 
     private var readinessNotes: [String] {

@@ -2,7 +2,6 @@ package import ManagementFormat
 
 /// What `warren status` shows: nodes, leaders and queues as one node sees them, and whether the cluster is healthy.
 package struct ClusterReport: Sendable {
-    /// The overview and the nodes as the node sent them, for JSON output.
     private let rawResponses: (overview: JSON, nodes: [JSON])
     let overview: ClusterOverview
     let view: ClusterView
@@ -16,7 +15,6 @@ package struct ClusterReport: Sendable {
     private(set) var incompleteReplicas: [JSON] = []
     /// Parked messages are an application's problem, so they do not change the verdict.
     private(set) var parkedQueues: JSON?
-    /// The queues that would not survive the loss of a zone.
     private(set) var zoneCriticalQueues: JSON?
     /// The zones without which the metadata's voters have no majority.
     private(set) var metadataCriticalZones: [String] = []

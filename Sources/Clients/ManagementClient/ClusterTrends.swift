@@ -4,7 +4,6 @@ import ManagementFormat
 enum ClusterTrends {
     private static let step = 15
 
-    /// The query parameters for `/api/overview`.
     static var query: String { Sparkline.query("lengths", step: step) + "&" + Sparkline.query("msg_rates", step: step) }
 
     /// Returns nil if the node keeps no metrics history, or has too few samples for a rate.

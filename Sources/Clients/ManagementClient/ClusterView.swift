@@ -5,7 +5,6 @@ import ManagementFormat
 /// A node cannot tell a peer that is down from one behind a network partition, so everything that is derived from its
 /// answers is only as good as its own connectivity.
 struct ClusterView: Sendable {
-    /// The name of the node that answered.
     let observer: String
     let nodes: [NodeStatus]
     let names: NodeNames

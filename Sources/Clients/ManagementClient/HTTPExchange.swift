@@ -60,7 +60,6 @@ struct HTTPExchange: Sendable {
 enum HTTPExchangeFailure: Error, CustomStringConvertible {
     /// The connection was refused or timed out.
     case notAccepted(String)
-    /// The request was never sent.
     case notSent(String)
     case silent(TimeAmount)
     case closed

@@ -27,7 +27,6 @@ struct HedgedRequest: Sendable {
         case silent
     }
 
-    /// The delay before `onSilence` is called.
     private static let silenceDelay = Duration.seconds(5)
 
     func run(_ nodes: [NodeAddress]) async -> Outcome {

@@ -28,7 +28,6 @@ package enum LinkListing {
         return table.text
     }
 
-    /// One shovel, with a row for each part of its status and each key of its definition.
     package static func shovel(_ status: JSON, definition: JSON) -> String {
         var table = TextTable(["name", status.text("name").printable])
         table.append(["vhost", status.text("vhost")])

@@ -52,7 +52,6 @@ package enum MQTTListing {
         return table.text
     }
 
-    /// One session, followed by its subscriptions.
     package static func session(_ session: JSON, _ clock: LocalClock) -> String {
         var table = TextTable(["filter", "qos", "no_local", "retain_as_published", "identifier"])
         for subscription in session["subscriptions"]?.array ?? [] {

@@ -8,7 +8,6 @@ extension ManagementClient {
     /// Longer than a node waits for its peers or for an election.
     private static let reachabilityTimeout = Duration.seconds(2)
 
-    /// One node's view of its own connectivity.
     private struct NodeReachability: Sendable {
         var address: NodeAddress
         var isInMajority = false

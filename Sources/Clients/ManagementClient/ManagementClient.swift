@@ -108,12 +108,10 @@ package actor ManagementClient {
         }
     }
 
-    /// Returns the raw response body.
     package func getData(_ path: [String], query: String = "") async throws(ManagementFailure) -> [UInt8] {
         try await sendRequest(.GET, path, query: query, .none)
     }
 
-    /// Returns the node's metrics in Prometheus's text format.
     package func metrics() async throws(ManagementFailure) -> String {
         let exchange = HTTPExchange(method: .GET, path: "/metrics", headers: [:], body: ByteBuffer())
         return String(decoding: try await run(exchange, .none), as: UTF8.self)

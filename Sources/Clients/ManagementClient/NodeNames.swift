@@ -12,7 +12,6 @@ package struct NodeNames: Sendable {
 
     package subscript(name: String) -> String { (shortNames[name] ?? name).printable }
 
-    /// Joins the names, as in "a, b and c".
     package func list(_ names: [String], _ conjunction: String = "and") -> String {
         names.map { self[$0] }.listed(conjunction)
     }

@@ -2,7 +2,6 @@ import Foundation
 package import ManagementFormat
 
 package enum ObjectListing {
-    /// A row for each object, with a column for each of `members`.
     package static func table(_ objects: [JSON], _ members: [String]) -> String {
         var table = TextTable(members)
         // These fields of a consumer are objects. Their cells show only the name.

@@ -19,7 +19,6 @@ package struct QueueFindings: Sendable {
             status: 501, reason: "this node runs an older release that cannot diagnose queues; ask an upgraded node")
     }
 
-    /// Whether a finding has a cause that can leave dead letters in the queue.
     package var concernsDeadLetters: Bool {
         let causes = ["poison_message", "group_parked", "dead_letters_wait"]
         return (json["findings"]?.array ?? []).contains { causes.contains($0["cause"]?.text ?? "") }

@@ -5,7 +5,6 @@ struct QueueLeaders: Sendable {
     let count: Int
     /// The number of led queues, by node name.
     let leads: [String: Int]
-    /// The replicated queues that have no running leader.
     let leaderless: [String]
 
     init(queues: [QueueSummary], nodes: [NodeStatus]) {

@@ -33,7 +33,6 @@ package enum QueueListing {
         return parts.isEmpty ? nil : parts.joined(separator: ", ")
     }
 
-    /// A row for each member of one object.
     package static func details(_ object: JSON) -> String {
         var table = TextTable(["field", "value"])
         guard case .object(let members) = object else { return table.text }

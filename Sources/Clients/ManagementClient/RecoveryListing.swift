@@ -73,10 +73,8 @@ package struct RecoveryListing: Sendable {
     package var verdict: String {
         let laggingGroups = rows.filter { $0["caught_up"]?.bool != true }
         guard !laggingGroups.isEmpty else { return "everything found is applied" }
-        let firstNames = laggingGroups.prefix(10).map {
-            $0["vhost"]?.string == "" ? "(metadata)" : $0["name"]?.text ?? ""
-        }
-        return "\(laggingGroups.count) still catching up: " + firstNames.joined(separator: ", ")
+        let names = laggingGroups.prefix(10).map { $0["vhost"]?.string == "" ? "(metadata)" : $0["name"]?.text ?? "" }
+        return "\(laggingGroups.count) still catching up: " + names.joined(separator: ", ")
             + (laggingGroups.count > 10 ? ", …" : "")
     }
 }

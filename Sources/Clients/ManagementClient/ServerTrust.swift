@@ -1,7 +1,6 @@
 package import Primitives
 
 package enum ServerTrust: Hashable, Sendable {
-    /// Accepts certificates signed by a CA that the system trusts.
     case system
     /// Accepts certificates signed by a CA in a PEM file.
     case authorities(file: String)

@@ -2,7 +2,6 @@ package import ManagementFormat
 
 /// Streams and their messages as `warren stream` prints them.
 package enum StreamListing {
-    /// A row for each stream of `/api/queues`.
     package static func table(_ streams: [QueueSummary], _ clock: LocalClock) -> String {
         var table = TextTable([
             "stream", "vhost", "leader", "online", "messages", "first_offset", "oldest", "disk_bytes", "consumers",

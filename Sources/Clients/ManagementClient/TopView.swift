@@ -51,7 +51,6 @@ package struct TopView: Sendable {
     /// The trends are hidden if they would leave fewer rows than this for queues.
     private static let minimumRows = 8
 
-    /// The lines above the queue table.
     private func headerLines(_ report: ClusterReport, height: Int) -> [Line] {
         let blank = [Line(text: "")]
         let caveat: [Line] = report.caveat.map { [Line(text: $0)] } ?? []
@@ -105,7 +104,6 @@ package struct TopView: Sendable {
         }
     }
 
-    /// The key help, with the current page number.
     package func keys(height: Int) -> String {
         let last = pages(height: height)
         let pageHelp = last > 1 ? "   n p page \(pageRequest(height: height).number) of \(last)   g G first, last" : ""

@@ -15,7 +15,6 @@ final class AMQP10LoadClient: ClientSocket, PublisherConnection, @unchecked Send
     private let client: AMQP10Client
     /// Indexed by handle, which follows the order of the `attach` calls.
     private var links: [AMQP10ClientLink] = []
-    /// The sections of the message that is being sent.
     private var message = ByteWriter()
     private var sentCount: UInt64 = 0
     private var heartbeats: RepeatedTask?

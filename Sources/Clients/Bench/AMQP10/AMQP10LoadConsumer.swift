@@ -16,7 +16,6 @@ final class AMQP10LoadConsumer: LoadConsumer, @unchecked Sendable {
     private let credit: UInt32
     /// The number of the first link among the subscriptions of all consumers.
     private var firstSubscription = 0
-    /// The links that have used credit since it was last granted.
     private var linksNeedingCredit: [Int] = []
     /// The messages that are not accepted yet. Delivery IDs are consecutive over all links of a session.
     private var unaccepted: (first: UInt32, last: UInt32)?

@@ -20,9 +20,7 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
 
     /// Called exactly once for each QoS 2 message, and for every delivery with a lower QoS.
     package var onMessage: ((Publish) -> Void)?
-    /// The broker's first protocol violation.
     package private(set) var violation: String?
-    /// The topic for each route of a publisher.
     var topics: [Bytes] = []
 
     private var request: Connect

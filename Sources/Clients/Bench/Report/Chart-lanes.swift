@@ -66,7 +66,6 @@ extension Chart {
         }
     }
 
-    /// - Returns: the lane's lower edge.
     private mutating func draw(_ lane: Lane, x axis: BrokenAxis, top: Double) -> Double {
         rule(x1: 0, y1: top, x2: Double(width), y2: top, colour: .grey)
         var y = top + 2

@@ -2,9 +2,7 @@ import Primitives
 
 /// A chart as SVG. It uses no style sheet, so it looks the same inside a page and as a file.
 package struct Chart: Sendable {
-    /// The width of a chart that spans the page.
     package static let wide = 1_040
-    /// The width of a chart that shares its row with another.
     package static let narrow = 510
     /// The width of the second drawing, which a small screen shows instead of shrinking the text.
     private static let phone = 350
@@ -139,7 +137,6 @@ struct Axis {
         self.end = end
     }
 
-    /// The coordinate of a value, kept within the axis.
     func position(_ value: Double) -> Double {
         start + (min(max(value, low), high) - low) / (high - low) * (end - start)
     }

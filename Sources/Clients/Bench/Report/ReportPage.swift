@@ -30,7 +30,6 @@ package struct ReportPage: Sendable {
         body.add("</div>\n")
     }
 
-    /// Begins a section, which ends with the next one.
     package mutating func section(_ heading: String, isOpen: Bool = false) {
         if isInSection { body.add("</details>\n") }
         isInSection = true

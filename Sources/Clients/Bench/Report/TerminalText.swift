@@ -38,7 +38,6 @@ package enum TerminalText {
 }
 
 extension BinaryInteger {
-    /// The number with commas between thousands.
     package var withCommas: String {
         var text = ""
         for (position, digit) in String(magnitude).reversed().enumerated() {
@@ -54,7 +53,6 @@ extension BinaryInteger {
 }
 
 extension Double {
-    /// Rounded to a whole number, with commas between thousands.
     package var withCommas: String { Int64(exactly: rounded())?.withCommas ?? fixed(0) }
 }
 

@@ -87,7 +87,6 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
 
     // MARK: Requests
 
-    /// Connects and logs in.
     package func open(then next: @escaping () -> Void) {
         let timeout = TimeAmount.milliseconds(settings.connectTimeoutMilliseconds)
         let timer = eventLoop.scheduleTask(in: timeout * 2) { self.end("timed out waiting for the handshake") }

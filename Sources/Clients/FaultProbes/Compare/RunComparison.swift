@@ -11,7 +11,6 @@ package struct RunComparison: Sendable {
     /// - Parameter runs: at least one.
     package init(_ runs: [SavedRun]) { self.runs = runs }
 
-    /// Each condition, with its value in each run.
     private var conditions: [(name: String, values: [String], differs: Bool)] {
         var seen: Set<String> = []
         return runs.flatMap(\.conditions).map(\.name).filter { seen.insert($0).inserted }.compactMap { name in
@@ -21,7 +20,6 @@ package struct RunComparison: Sendable {
         }
     }
 
-    /// The effects of each fault, the worst faults first.
     private var effects: [(fault: String, run: String, time: Double?)] {
         let all = runs.flatMap { run in run.effects.map { (fault: $0.fault, run: run.name, time: $0.time) } }
         let longestByFault = Dictionary(all.map { ($0.fault, $0.time ?? .infinity) }, uniquingKeysWith: max)

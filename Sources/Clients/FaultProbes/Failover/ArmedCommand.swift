@@ -12,7 +12,6 @@ package final class ArmedCommand: @unchecked Sendable {
     private let child: pid_t
     /// The pipe to the command's standard input; -1 once closed.
     private var input: Int32
-    /// The pipe from the command's standard output.
     private let output: Int32
     private var received: [UInt8] = []
     private var isAtEOF = false
@@ -94,7 +93,6 @@ package final class ArmedCommand: @unchecked Sendable {
         }
     }
 
-    /// Reads the available output, waiting up to `milliseconds` for it.
     private func readOutput(milliseconds: Int32) -> Bool {
         var descriptor = pollfd(fd: output, events: Int16(POLLIN), revents: 0)
         guard poll(&descriptor, 1, milliseconds) > 0 else { return false }

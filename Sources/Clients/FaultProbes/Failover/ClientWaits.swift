@@ -14,7 +14,6 @@ package struct ClientWaits: Sendable {
         case connect
         /// Deleting a replicated queue and declaring it again.
         case declare
-        /// Adding a new binding.
         case bind
         /// Repeating an existing binding, as a client does when it reconnects.
         case rebind
@@ -27,7 +26,6 @@ package struct ClientWaits: Sendable {
     /// Nil if no wait of this kind was recorded.
     package subscript(kind: Kind) -> Interval? { longest[kind] }
 
-    /// The longer of the waits for a confirm and for a delivery.
     package var forMessage: Interval { max(self[.confirm] ?? .zero, self[.delivery] ?? .zero) }
 
     package mutating func record(_ wait: Interval, for kind: Kind) { longest[kind] = max(longest[kind] ?? .zero, wait) }

@@ -1,7 +1,6 @@
 package struct QueueLeader: Hashable, Sendable {
     /// The node's number, from 1.
     package let node: Int
-    /// The ID of the node's process on this machine.
     package let process: Int32
 
     package init(node: Int, process: Int32) {

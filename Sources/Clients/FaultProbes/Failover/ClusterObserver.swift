@@ -3,7 +3,6 @@ package import ManagementFormat
 /// A failure detector or election event from a node's journal.
 package struct BrokerEvent: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
-        /// The reporting node suspects that `node` is down.
         case suspected(node: String, reason: String)
         /// The reporting node requested votes.
         case campaigned(queue: String)
@@ -27,7 +26,6 @@ package struct BrokerEvent: Hashable, Sendable {
 
 /// One node's response to a request for its events.
 package struct NodeEvents: Sendable {
-    /// The node's name, as it appears in events.
     package var node: String
     package var lastSequence: UInt64
     /// The number of queues with a replica on this node that have lost their leader and know no new one.

@@ -10,9 +10,7 @@ struct DeclarationProbe: Sendable {
     enum Request: Sendable {
         /// Opens a connection and repeats a binding of this queue, as a reconnecting client does.
         case reconnect(queue: String)
-        /// Deletes this queue and declares it again.
         case declare(queue: String)
-        /// Adds a binding to this queue and removes it.
         case bind(queue: String)
     }
 

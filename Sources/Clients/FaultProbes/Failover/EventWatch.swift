@@ -40,7 +40,6 @@ actor EventWatch {
         return false
     }
 
-    /// Returns the stages of the queue's failover, from the events since `begin`.
     func stages(of queue: String, fault: UInt64) async throws -> FailoverStages {
         var responses: [NodeEvents] = []
         for node in survivors { responses.append(try await fetchEvents(node, after: lastSequences[node] ?? 0)) }

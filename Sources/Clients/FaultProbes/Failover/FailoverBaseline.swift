@@ -12,7 +12,6 @@ package struct FailoverBaseline: Decodable, Sendable {
         package var p99: Double
     }
 
-    /// The metrics that are compared.
     package struct Summary: Decodable, Sendable {
         /// Nil if no trial recovered.
         package var unavailability_ms: Percentiles?
@@ -28,7 +27,6 @@ package struct FailoverBaseline: Decodable, Sendable {
 
     /// A file written by `--json`: a single run, or several under `runs`.
     package struct File: Decodable, Sendable {
-        /// The runs of the cluster under test.
         package let runs: [FailoverBaseline]
 
         private enum Key: String, CodingKey { case runs }
@@ -94,7 +92,6 @@ package struct FailoverComparison: Sendable {
     /// in short times. The 99th percentile, or the worst of a few trials, gets twice the percentage and four times the
     /// floor.
     package struct Tolerance: Hashable, Sendable {
-        /// A percentage of the baseline's value.
         package var percent: Double
         /// Milliseconds.
         package var floor: Double
@@ -105,7 +102,6 @@ package struct FailoverComparison: Sendable {
         }
     }
 
-    /// One metric of both runs.
     struct Line: Hashable, Sendable {
         let name: String
         let before: Double

@@ -11,7 +11,6 @@ final class FailoverConsumer: @unchecked Sendable {
     let client: any ProbeClient
 
     private(set) var isReady = false
-    /// The time of the last delivery, or of the start of the subscription.
     private var lastDeliveryTime = Instant.zero
     private(set) var connections = 0
 

@@ -32,7 +32,6 @@ package enum FailoverFault: String, CaseIterable, Sendable {
         }
     }
 
-    /// Describes the fault and the real failure that it simulates.
     var explanation: String {
         switch self {
         case .kill: "The leader's process is killed with SIGKILL, as in a crash. Its connections close at once."
@@ -45,7 +44,6 @@ package enum FailoverFault: String, CaseIterable, Sendable {
         }
     }
 
-    /// Whether the node's process exits and has to be restarted.
     var endsProcess: Bool { self == .kill || self == .stop || self == .zone || self == .power }
 
     /// Whether the fault is injected by a command instead of a signal.
@@ -96,7 +94,6 @@ package struct FailoverOptions: Sendable {
     /// Whether two clusters are measured. Reports then use the longest outage, which needs no observer.
     package var isInComparison = false
 
-    /// The time between messages.
     package var interval = Interval.milliseconds(1)
     /// The body size in bytes; at least 32.
     package var bodySize = 64
@@ -116,7 +113,6 @@ package struct FailoverOptions: Sendable {
     package var hold = 0.0
     /// Clients on the leader move to the next address if they receive nothing for this long while messages are due.
     package var silenceTimeout = 1.0
-    /// How long traffic runs after the node has restarted.
     package var afterRestart = 2.0
     /// The trial is abandoned after an outage of this length.
     package var maximumOutage = 60.0
@@ -139,7 +135,6 @@ package struct FailoverOptions: Sendable {
 
     var backlogCount: Int { backlog ?? min(1_000, max(2, (4 << 20) / bodySize)) }
 
-    /// The nodes that the fault hits if this node leads the queue.
     func faultedNodes(leader: Int) -> [Int] {
         fault == .zone ? zones.indices.filter { zones[$0] == zones[leader - 1] }.map { $0 + 1 } : [leader]
     }
@@ -150,10 +145,8 @@ package struct FailoverOptions: Sendable {
         return addresses.indices.map { (leader + $0) % addresses.count + 1 }.filter { !faultedNodes.contains($0) }
     }
 
-    /// The name of a command-line option for this cluster.
     func flag(_ name: String) -> String { (isCompared ? "--compare-" : "--") + name }
 
-    /// The addresses that the publisher and the consumer use.
     var clientAddresses: [ClientSettings] {
         target == .mqtt ? mqttAddresses : target == .streamProtocol ? streamAddresses : addresses
     }
@@ -161,7 +154,6 @@ package struct FailoverOptions: Sendable {
     /// The name of this series of trials in reports: the fault, and the target unless it is a queue.
     var title: String { fault.rawValue + (target == .queue ? "" : " (\(target.rawValue))") }
 
-    /// The conditions of the trials in one sentence.
     var conditions: String {
         let rate = 1 / interval.inSeconds
         let syncs = syncTime > .zero ? ["syncs that take \(syncTime.phrase) longer"] : []

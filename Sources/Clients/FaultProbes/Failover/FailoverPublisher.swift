@@ -143,7 +143,6 @@ final class FailoverPublisher: @unchecked Sendable {
         send()
     }
 
-    /// Starts the schedule, with the first message due now.
     func startTraffic() {
         precondition(!isStarted)
         isStarted = true

@@ -7,7 +7,6 @@ package struct FailoverReport: Sendable {
     package var trials: [FailoverTrialReport] = []
     /// The nodes' values of `cluster.failure_timeout` in milliseconds.
     package var failureTimeouts: Set<Int64> = []
-    /// Whether the last trial failed to restart its node.
     var leftNodeDown = false
     /// Whether a signal ended the run before its last trial.
     package var isInterrupted = false

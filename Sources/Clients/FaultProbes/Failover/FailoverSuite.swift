@@ -17,7 +17,6 @@ package struct FailoverSuite: Sendable {
     package var hold: Double?
     /// Whether a fault that cannot be injected is skipped instead of failing the run.
     package var skipsUnavailable = false
-    /// The runs of `--baseline`.
     package var baselines: [FailoverBaseline]?
     package var tolerance = FailoverComparison.Tolerance()
 
@@ -26,7 +25,6 @@ package struct FailoverSuite: Sendable {
         self.cluster = cluster
     }
 
-    /// The options of every series of trials, in order.
     private var series: [FailoverOptions] {
         var series: [FailoverOptions] = []
         for fault in faults {

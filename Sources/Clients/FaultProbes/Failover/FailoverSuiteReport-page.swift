@@ -47,8 +47,7 @@ extension FailoverSuiteReport {
     package var svg: String {
         var charts = runs.count > 1 ? [summaryChart] : []
         for run in runs {
-            charts += distribution(
-                of: run, prefix: "\(run.options.title), \(broker(run)). ", width: Chart.wide)
+            charts += distribution(of: run, prefix: "\(run.options.title), \(broker(run)). ", width: Chart.wide)
         }
         return Chart.document(heading: [result, buildRemark].compactMap(\.self).joined(separator: " "), charts)
     }

@@ -22,7 +22,6 @@ package struct FailoverSuiteReport: Sendable {
     /// One report for each fault and cluster, in the order in which they were measured.
     package var runs: [FailoverReport]
     package var skipped: [SkippedFault] = []
-    /// The error that ended the run early.
     package var failure: BenchError?
     /// Whether only one fault on one cluster was requested. The JSON document then has no `runs` array.
     package var isSingle = false
@@ -30,7 +29,6 @@ package struct FailoverSuiteReport: Sendable {
     package var maximumRatio: Double?
     /// One comparison for each series that is also in the `--baseline` file.
     package var comparisons: [FailoverComparison] = []
-    /// Whether a signal ended the run.
     package var isInterrupted = false
 
     package init(runs: [FailoverReport]) { self.runs = runs }
@@ -64,7 +62,6 @@ package struct FailoverSuiteReport: Sendable {
         }
     }
 
-    /// Returns a run's remarks, with the comparison of a stream with the queue.
     func remarks(on run: FailoverReport) -> [String] {
         (ratioToQueue(run).map { ["The median is \($0.fixed(2)) times the queue's."] } ?? []) + run.remarks
     }
@@ -89,7 +86,6 @@ package struct FailoverSuiteReport: Sendable {
         return report
     }
 
-    /// The verdict in one sentence.
     package var result: String {
         var failures = runs.filter { !$0.violations.isEmpty }.map {
             "the \($0.options.title) trials on \(broker($0)) ended with \($0.violations.listed())"

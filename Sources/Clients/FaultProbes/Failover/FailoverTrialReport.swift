@@ -3,7 +3,6 @@ import ManagementFormat
 package import Primitives
 
 package struct FailoverTrialReport: Sendable {
-    /// The restart of the node that had the fault.
     struct Restart {
         /// How long the node took to serve again.
         var duration = Interval.zero
@@ -44,7 +43,6 @@ package struct FailoverTrialReport: Sendable {
     package var target = FailoverTarget.queue
     package var server = ServerIdentity()
     package var fault = FailoverFault.kill
-    /// The leader's node number.
     package var leader = 0
     package var process: Int32 = 0
     /// From the fault until the first confirm of a message sent after it; nil if there was none.
@@ -78,7 +76,6 @@ package struct FailoverTrialReport: Sendable {
     package var confirmGapBefore = Interval.zero
     /// The confirm latencies before the fault, counted from each message's scheduled send time.
     package var latenciesBefore = LatencySummary()
-    /// The highest confirm latency of the whole trial.
     package var worstConfirm = Interval.zero
     var restart = Restart()
     package var integrity = Integrity()
@@ -175,7 +172,6 @@ package struct FailoverTrialReport: Sendable {
     ]
     private static let widths = [9, 7, 13, 9, 9, 9, 10, 7, 9]
 
-    /// The trial's cells under `columns`.
     func cells(of total: Int) -> [String] {
         let stages = outageStages?.all.map(\.length.phrase) ?? ["–", "–", "–"]
         let start = ["\(number)/\(total)", "node \(leader)", unavailability?.phrase ?? "throughout"]
@@ -195,7 +191,6 @@ package struct FailoverTrialReport: Sendable {
         return TerminalText.row(cells, widths: Self.briefWidths, labels: 1)
     }
 
-    /// The lines above the first trial in a terminal.
     package var heading: String {
         TerminalText.wrap(
             "Fault \(fault.rawValue) on \(server.text)" + (target == .queue ? "" : ", target \(target.rawValue)"))

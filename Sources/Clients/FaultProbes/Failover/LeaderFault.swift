@@ -68,8 +68,7 @@ final class LeaderFault: @unchecked Sendable {
         let deadline = Instant.now() + Interval(inSeconds: Self.stopTimeout)
         while isRunning {
             guard Instant.now() < deadline else {
-                throw BenchError.faultFailed(
-                    "process \(process) has not stopped after \(Self.stopTimeout.fixed(0)) s")
+                throw BenchError.faultFailed("process \(process) has not stopped after \(Self.stopTimeout.fixed(0)) s")
             }
             try await pause(seconds: 0.01)
         }

@@ -89,7 +89,6 @@ package struct TrialLedger: Sendable {
         MessageStamp(run: run, publisher: 0, sequence: sequence, time: sent[Int(sequence)].due)
     }
 
-    /// Records the confirm of a message that was written at `sentAt`.
     package mutating func confirm(_ sequence: UInt64, sentAt: Instant, at now: Instant) {
         guard reconciliation.publishes.confirm(sequence) else { return }
         let latency = now - sent[Int(sequence)].due
@@ -232,7 +231,6 @@ package struct TrialLedger: Sendable {
         return timeline(from: -margin, to: end + margin)
     }
 
-    /// Like `timeline(around:)`, for the whole trial.
     package var wholeTrialTimeline: [(x: Double, y: Double)] {
         guard let faultAt, let first = sent.first, let last = sent.last else { return [] }
         return timeline(from: -(faultAt - first.due).inMilliseconds, to: (last.due - faultAt).inMilliseconds + 1)

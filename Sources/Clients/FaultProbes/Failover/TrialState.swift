@@ -18,7 +18,6 @@ final class TrialState: @unchecked Sendable {
     }
 
     var backlogQueue: String { queue + "-backlog" }
-    /// The queue that is deleted and declared again throughout the trial.
     var redeclaredQueue: String { queue + "-redeclared" }
     /// The client ID of the MQTT session that is offline until the end of the trial.
     var offlineSession: String { queue }

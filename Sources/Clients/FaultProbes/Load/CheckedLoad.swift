@@ -19,7 +19,6 @@ package final class CheckedLoad: @unchecked Sendable {
 
     /// Called with each period in which a client waited for a confirm or a delivery.
     var onWait: (OutageLog.Wait) -> Void = { _ in }
-    /// Called with the latency of each confirm.
     var onConfirm: (Interval, Instant) -> Void = { _, _ in }
     var order = Order.run {
         didSet { if order == .stop && oldValue != .stop { beginDrain() } }
@@ -120,7 +119,6 @@ package final class CheckedLoad: @unchecked Sendable {
         tick()
     }
 
-    /// Whether the backlog is confirmed and the consumer has received a message.
     var isFilled: Bool { ledger.newestConfirmed >= shape.backlog && sendCredit < 2 && consumer.hasReceived }
     var hasUnconfirmed: Bool { !unconfirmed.isEmpty || !toResend.isEmpty }
     var sent: UInt64 { ledger.sent }
@@ -138,7 +136,6 @@ package final class CheckedLoad: @unchecked Sendable {
         return consumer.hasReceived && consumer.client.channel != nil ? nil : consumer.client.lastError
     }
 
-    /// The waits that have not ended.
     func currentWaits(at now: Instant) -> [OutageLog.Wait] {
         let confirm = gaps.waitingSince.map {
             OutageLog.Wait(

@@ -19,7 +19,6 @@ final class LaggingConsumer {
     private let silenceTimeout: Interval
     private var prefetch: Int
     private var isDraining = false
-    /// The unacknowledged deliveries of the current channel.
     private var unacked = Ring<(tag: UInt64, number: UInt64)>()
     private var newestReceived: UInt64 = 0
     /// Since when the consumer has had free prefetch while a confirmed message was undelivered.

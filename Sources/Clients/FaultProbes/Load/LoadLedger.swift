@@ -21,7 +21,6 @@ package struct LoadTotals: Codable, Equatable, Sendable {
     package var serverBuild: String?
     /// Nil for the load of an earlier release.
     package var position: Position?
-    /// The ports of the nodes to which the clients are connected.
     package var publisherPort: Int?
     package var consumerPort: Int?
 
@@ -117,7 +116,6 @@ package struct LoadLedger {
     var sent: UInt64 { next - 1 }
     package var isSettled: Bool { outstanding.isEmpty }
 
-    /// Returns the number of a new message.
     package mutating func send(at now: Instant) -> UInt64 {
         outstanding[next] = Message(sentAt: now)
         next += 1
@@ -172,8 +170,7 @@ package struct LoadLedger {
         for (number, message) in outstanding {
             guard let successor = message.successor else { continue }
             let isOvertaken = successor <= newestDelivered
-            let mayBeHeld =
-                lastDisconnection.map { min($0, number) + effectiveLossDistance > newestDelivered } ?? false
+            let mayBeHeld = lastDisconnection.map { min($0, number) + effectiveLossDistance > newestDelivered } ?? false
             if isOvertaken && !mayBeHeld {
                 totals.lost += 1
                 if forgetsLost { (outstanding[number], counts.lost) = (nil, counts.lost + 1) }

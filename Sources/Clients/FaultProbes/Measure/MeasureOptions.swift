@@ -23,7 +23,6 @@ package struct MeasureOptions: Sendable {
 
     var backlogCount: Int { backlog ?? min(1_000, max(2, (4 << 20) / bodySize)) }
 
-    /// The measured queue, and the backlog's queue unless the backlog is 0.
     var loads: [(queue: LoadQueue, shape: LoadShape)] {
         [(queue, LoadShape.steadyFlow(at: rate)), (queue + ".backlog", .fixedBacklog(backlogCount))]
             .filter { $1.backlog > 0 }

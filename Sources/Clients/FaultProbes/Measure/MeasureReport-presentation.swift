@@ -86,7 +86,6 @@ extension MeasureReport {
             separator: "\n")
     }
 
-    /// The verdict, and a line for scripts.
     package var verdictText: String {
         TerminalText.wrap(result)
             + "\nlost \(lost.map(String.init) ?? "unknown"), confirmed \(integrity.confirmed), outages \(log.count)"

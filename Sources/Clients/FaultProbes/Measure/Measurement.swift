@@ -137,7 +137,6 @@ package final class Measurement: @unchecked Sendable {
             + state
     }
 
-    /// Prints the announcements and the outages that have ended.
     private func poll(isLast: Bool = false) async throws {
         let readAt = Instant.now()
         let announcements = host.announcements()

@@ -63,7 +63,6 @@ package struct OutageLog: Sendable {
     private static let maximumLead = Interval.milliseconds(50)
 
     private let minimum: Interval
-    /// A moving average of the waits without a fault.
     private var averageWait = Interval.zero
     /// Outages that a wait of the other client may still extend.
     private var open: [Outage] = []

@@ -25,9 +25,7 @@ final class DeadLetterConsumer: @unchecked Sendable {
     }
 
     private func recordDeadLetter(_ message: Message) {
-        let stamp = message.body.withUnsafeBytes { body in
-            state.bodies.first { $0.size == body.count }?.read(body)
-        }
+        let stamp = message.body.withUnsafeBytes { body in state.bodies.first { $0.size == body.count }?.read(body) }
         // The newest `x-death` entry comes first.
         var death = FieldTable()
         if case .array(let deaths)? = message.properties.headers?["x-death"], case .table(let newest)? = deaths.first {

@@ -13,7 +13,6 @@ package enum FaultCommands: Equatable, Sendable {
         }
     }
 
-    /// The command as a user would type it.
     func text(_ words: [String]) -> String {
         guard case .executable = self else { return words.joined(separator: " ") }
         return (["warren"] + FaultCommands.subcommands(words)).joined(separator: " ")

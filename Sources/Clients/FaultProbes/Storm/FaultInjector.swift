@@ -39,7 +39,7 @@ package struct FaultInjector: Sendable {
 
     /// Restarts and reports the nodes that exited unexpectedly.
     ///
-    /// - Parameter downed: the nodes that a fault has just stopped and restarted.
+    /// - Parameter terminatedNodes: the nodes that a fault has just stopped and restarted.
     func restartExitedNodes(except terminatedNodes: Set<Int>) async throws -> [String] {
         var problems: [String] = []
         for node in 1...nodes where !terminatedNodes.contains(node) {

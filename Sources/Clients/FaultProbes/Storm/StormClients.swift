@@ -6,7 +6,6 @@ import Primitives
 /// The state that a storm's clients share on their event loop.
 final class StormState: @unchecked Sendable {
     let queues: [StormQueue]
-    /// The name of the dead-letter queue, if one is needed.
     let deadLetters: String
     /// The body formats, which are distinguished by size.
     let bodies = [64, 512, 4_096].map { MessageBody(size: $0) }
@@ -75,7 +74,6 @@ final class StormClients: @unchecked Sendable {
     private let eventLoop: any EventLoop
     private let publishers: [StormPublisher]
     private let consumers: [StormConsumer]
-    /// Samples the queues that have a length limit.
     private let lengthSampler: QueueLengthSampler?
     private let deadLetterConsumer: DeadLetterConsumer?
     private let movers: [StormTransactionMover]
@@ -282,7 +280,6 @@ final class StormClients: @unchecked Sendable {
         }
     }
 
-    /// Adds the clients' results to the report.
     func fill(_ report: StormReport) async throws -> StormReport {
         try await eventLoop.submit {
             var report = report

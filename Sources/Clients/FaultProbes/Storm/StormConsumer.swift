@@ -8,7 +8,6 @@ import Primitives
 final class StormConsumer: @unchecked Sendable {
     private static let prefetches: [UInt16] = [500, 20, 100]
     private static let acknowledgeEvery = [1, 10]
-    /// One in this many deliveries is requeued.
     private static let requeueOneIn: UInt64 = 200
 
     private let state: StormState
@@ -27,7 +26,6 @@ final class StormConsumer: @unchecked Sendable {
     private(set) var isReady = false
     /// The number of deliveries beyond the prefetch count.
     private(set) var prefetchOverruns: UInt64 = 0
-    /// The number of deliveries that this consumer requeued.
     private(set) var returned: UInt64 = 0
 
     init(state: StormState, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop) {

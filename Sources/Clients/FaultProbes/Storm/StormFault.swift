@@ -4,13 +4,11 @@ package import Primitives
 package enum StormFaultKind: String, CaseIterable, Sendable {
     /// `kill -9` of a node, followed by a restart.
     case kill
-    /// All nodes at once.
     case killAll = "kill-all"
     /// A graceful stop, followed by a restart.
     case stop
     /// SIGSTOP, later SIGCONT.
     case pause
-    /// A node is cut off from all others.
     case cutNode = "cut-node"
     /// Two nodes are cut off from each other.
     case cutPair = "cut-pair"
@@ -18,11 +16,9 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     case cutOneWay = "cut-one-way"
     /// Each node reaches only its two neighbours.
     case ring
-    /// A node's disk fills up.
     case fillDisk = "fill-disk"
     /// A node's disk freezes repeatedly.
     case slowDisk = "slow-disk"
-    /// A node's disk freezes.
     case stallDisk = "stall-disk"
     /// Bits of a node's data are flipped while it is down.
     case corrupt
@@ -30,19 +26,16 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     case disconnect
     /// A power cut: a node stops responding and loses its unsynced writes.
     case power
-    /// A power cut of all nodes at once.
     case powerAll = "power-all"
 
     /// Whether the fault needs the node's data directory on a separate file system.
     package var needsDedicatedDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk || isPowerCut }
     package var isPowerCut: Bool { self == .power || self == .powerAll }
     package var isCut: Bool { self == .cutNode || self == .cutPair || self == .cutOneWay || self == .ring }
-    /// Whether the fault is never combined with a second one.
     var isNeverCombined: Bool { self == .killAll || self == .powerAll || self == .ring || self == .corrupt }
 }
 
 package struct StormFault: Hashable, Sendable {
-    /// Which of the node's packets a partition drops.
     package enum CutDirection: String, Sendable { case both, out, `in` }
 
     /// Steps run sequentially.
@@ -72,7 +65,6 @@ package struct StormFault: Hashable, Sendable {
         self.milliseconds = milliseconds
     }
 
-    /// The script invocations for a cluster of `nodes` nodes.
     package func steps(nodes: Int) -> [Step] {
         let name = String(node)
         let seconds = "\(milliseconds / 1_000).\(Self.threeDigits(milliseconds % 1_000))"
@@ -114,7 +106,6 @@ package struct StormFault: Hashable, Sendable {
         }
     }
 
-    /// The nodes whose processes the fault terminates, in a cluster of `nodes` nodes.
     package func terminatedNodes(nodes: Int) -> Set<Int> {
         switch kind {
         case .kill, .stop, .corrupt, .power: [node]
@@ -142,7 +133,6 @@ package struct StormFault: Hashable, Sendable {
         }
     }
 
-    /// The kind and the node.
     var label: String {
         [.killAll, .powerAll, .ring, .disconnect].contains(kind) ? kind.rawValue : "\(kind.rawValue) \(node)"
     }

@@ -23,7 +23,6 @@ package struct StormLedger: Sendable {
         let queue: Int
         let opened: Instant
         var reconciliation = Reconciliation()
-        /// Sends that a consumer acked.
         var acknowledged = BitSet()
         /// Sends whose ack the broker is known to have processed.
         var settled = BitSet()
@@ -44,7 +43,6 @@ package struct StormLedger: Sendable {
     package var unackedCount: UInt64 { unackedByQueue.reduce(0, +) }
     package private(set) var deliveries: UInt64 = 0
     package private(set) var redeliveries: UInt64 = 0
-    /// Sends that the broker refused.
     package private(set) var nacks: UInt64 = 0
     /// Deliveries after the broker had processed the ack.
     package private(set) var acksUndone: UInt64 = 0
@@ -52,7 +50,6 @@ package struct StormLedger: Sendable {
     package private(set) var corrupt: UInt64 = 0
     /// Messages of another run or queue.
     package private(set) var foreign: UInt64 = 0
-    /// Violations of a queue's `StormRule`.
     package private(set) var ruleViolations: UInt64 = 0
     /// Dead letters by reason, including duplicates.
     package private(set) var deadLetterCounts: [String: UInt64] = [:]
@@ -75,7 +72,6 @@ package struct StormLedger: Sendable {
 
     // MARK: Publishers
 
-    /// Records a new publisher connection and returns its number.
     package mutating func open(publisher: Int, queue: Int, at now: Instant) -> UInt32 {
         connections.append(Connection(publisher: publisher, queue: queue, opened: now))
         return UInt32(connections.count - 1)
@@ -210,7 +206,6 @@ package struct StormLedger: Sendable {
         acknowledge(send)
     }
 
-    /// Records a sampled count of ready messages.
     package mutating func measure(_ length: UInt64, queue: Int, at now: Instant) {
         guard let violation = rules[queue].measure(length) else { return }
         ruleViolations += 1

@@ -15,7 +15,6 @@ final class StormPublisher: @unchecked Sendable {
 
     /// Every second publisher moves to the next node after this long without a confirm.
     private static let confirmTimeout = Interval.seconds(3)
-    /// The maximum number of missed ticks that a delayed publisher makes up for.
     private static let maximumMissedTicks = 5.0
     private static let ticksPerSecond = 50.0
     private static let nackBackoff = Interval.milliseconds(100)

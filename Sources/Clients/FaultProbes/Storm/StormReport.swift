@@ -26,7 +26,6 @@ package struct StormReport: Sendable {
     package var nacks: UInt64 = 0
     /// Deliveries after the broker had processed the ack.
     package var acksUndone: UInt64 = 0
-    /// Violations of a queue's `StormRule`.
     package var ruleViolations: UInt64 = 0
     package var deadLetterCounts: [String: UInt64] = [:]
     /// The number of length samples of queues with a limit.
@@ -37,15 +36,12 @@ package struct StormReport: Sendable {
     package var metadataUnanswered: UInt64 = 0
     /// Observed states that differed from the last requested one. Messages that disappeared with them count as lost.
     package var metadataMismatches: UInt64 = 0
-    /// How many of the lost messages disappeared with a metadata object.
     package var metadataLost: UInt64 = 0
-    /// Deliveries beyond a consumer's prefetch.
     package var prefetchOverruns: UInt64 = 0
     package var repeatedConfirms: UInt64 = 0
     /// Messages remaining in the queues at the end.
     package var left: UInt64 = 0
     package var connectionsLost = 0
-    /// The longest time a queue was without a confirm.
     package var longestOutage = Interval.zero
     package var longestOutageQueue = 0
     package var longestOutageAt = Interval.zero

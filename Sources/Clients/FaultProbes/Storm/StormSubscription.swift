@@ -9,11 +9,9 @@ package struct StormSubscription: Sendable {
 
     private let prefetch: Int
     private var window = Ring<(send: StormLedger.Send?, answer: Answer)>()
-    /// The delivery tag of the first element of `window`.
     private var firstTag: UInt64 = 1
     /// The unsettled sends that deliveries beyond the prefetch have pushed out of `window`, by delivery tag.
     private var beyondWindow: [UInt64: StormLedger.Send] = [:]
-    /// Deliveries beyond the prefetch.
     package private(set) var prefetchOverruns: UInt64 = 0
 
     /// The subscription must have its own channel, and must settle deliveries in order.
@@ -34,7 +32,6 @@ package struct StormSubscription: Sendable {
         }
     }
 
-    /// Returns the send with this tag, unless it was already answered.
     package mutating func acknowledge(_ tag: UInt64) -> StormLedger.Send? { answer(tag, .acknowledged) }
 
     package mutating func requeue(_ tag: UInt64) { _ = answer(tag, .returned) }

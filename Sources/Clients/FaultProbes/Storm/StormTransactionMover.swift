@@ -9,7 +9,6 @@ final class StormTransactionMover: @unchecked Sendable {
     /// The `type` property of messages that may have been moved before.
     private static let repeatedType = "repeated"
     private static let prefetch: UInt16 = 50
-    /// One in this many transactions is rolled back and repeated.
     private static let rollbackOneIn: UInt64 = 10
 
     private let firstMoveRoute: PublishRoute
@@ -17,7 +16,6 @@ final class StormTransactionMover: @unchecked Sendable {
     private var random: SeededRandom
     let client: AMQPProbeClient
 
-    /// Deliveries for the next transaction.
     private var batch: [Message] = []
     private var isInProgress = false
 

@@ -52,10 +52,8 @@ package struct ClientJournal: Sendable {
         switch entry {
         case .closed(let connection): closed.append(connection)
         case .fault(let fault):
-            guard let existingIndex = faults.lastIndex(where: { $0.id == fault.id }) else {
-                return faults.append(fault)
-            }
-            faults[existingIndex] = fault
+            guard let index = faults.lastIndex(where: { $0.id == fault.id }) else { return faults.append(fault) }
+            faults[index] = fault
         case .node(let node, false, let time): outages.append(Outage(node: node, began: time))
         case .node(let node, true, let time):
             if let last = outages.lastIndex(where: { $0.node == node && $0.ended == nil }) {

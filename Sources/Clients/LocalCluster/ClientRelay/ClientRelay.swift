@@ -21,7 +21,6 @@ package final class ClientRelay {
     private var connections: [TappedConnection] = []
     /// The poll entries, two for each connection.
     private var interests: [pollfd] = []
-    /// The faults that are in effect.
     private var faults: [FaultRecord] = []
     private var accepted = 0
     /// Keeps descriptors free for requests, and bounds the memory of all buffers.
@@ -117,7 +116,6 @@ package final class ClientRelay {
         }
     }
 
-    /// Removes closed connections, and the faults that have no connection left.
     private func removeClosedConnections() {
         for connection in connections where connection.isClosed {
             connection.finish()

@@ -22,11 +22,9 @@ package struct ConnectionRecord: Codable, Sendable {
 
     package let id: Int
     package let node: Int
-    /// The title of the listener, such as "MQTT".
     package let listener: String
     /// The client port that the node sees, which is the relay's source port.
     package var peerPort = 0
-    /// The port of the client's own socket.
     package var clientPort: Int?
     package var activity = ClientActivity()
     package var hits: [Hit] = []

@@ -82,7 +82,6 @@ final class TappedConnection {
         return interests
     }
 
-    /// When `advance(to:)` has to be called next.
     var nextDue: Instant? {
         (nextReadTimes.filter { $0 != .zero } + [sockets.nextDue(network)].compactMap(\.self)).min()
     }

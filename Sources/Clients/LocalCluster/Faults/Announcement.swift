@@ -10,7 +10,6 @@ package struct Announcement: Codable, Sendable {
         /// The end of the lasting fault with the same text.
         case end
         case repair
-        /// The end of all faults.
         case heal
         /// A user's label for an event that no Warren command caused.
         case mark

@@ -4,7 +4,6 @@ package struct ClusterCondition: Sendable {
         /// The nodes' names, in ascending order.
         package let a: String
         package let b: String
-        /// Whether at least one direction is cut.
         package let isCut: Bool
         /// In milliseconds, for the slower direction. It includes the cluster's latency.
         package let delay: UInt32
@@ -30,7 +29,6 @@ package struct ClusterCondition: Sendable {
         }
     }
 
-    /// Describes each difference in a few words.
     package func changes(since old: ClusterCondition) -> [(text: String, isRepair: Bool)] {
         var changes: [(text: String, isRepair: Bool)] = []
         for (node, state) in nodes {

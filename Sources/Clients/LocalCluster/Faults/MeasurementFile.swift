@@ -8,7 +8,6 @@ package final class MeasurementFile: Sendable {
     package struct Header: Codable, Sendable {
         /// The process, as `ProcessStatus` identifies it.
         fileprivate let identity: String
-        /// The name of the measuring command.
         package let command: String
         /// Whether the measurement injects its own faults, so that faults of other commands disturb it.
         package let injectsFaults: Bool

@@ -81,11 +81,9 @@ struct PacketFilter {
     private func remove(_ currentRules: [Substring], beginning: String) throws(LocalFailure) -> Int {
         // The scripts of release 0.2.0 name the directory as it was given to them.
         let comments = [prefix, prefix(for: cluster.directory)].map { "--comment \"\($0)\(beginning)" }
-        let matchingRules = currentRules.filter { rule in
-            rule.hasPrefix("-A") && comments.contains { rule.contains($0) }
-        }
-        if !matchingRules.isEmpty { try begin(matchingRules.map { "-D" + $0.dropFirst(2) })() }
-        return matchingRules.count
+        let rules = currentRules.filter { rule in rule.hasPrefix("-A") && comments.contains { rule.contains($0) } }
+        if !rules.isEmpty { try begin(rules.map { "-D" + $0.dropFirst(2) })() }
+        return rules.count
     }
 
     /// - Returns: the number of rules.

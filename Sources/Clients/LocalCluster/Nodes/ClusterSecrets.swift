@@ -55,7 +55,6 @@ struct ClusterSecrets {
         try Files.write(certificateText, to: certificate)
     }
 
-    /// Fills in the fields of a self-signed certificate for `localhost`.
     private func fillCertificate(_ x509: OpaquePointer, key: OpaquePointer?) -> Bool {
         let name = X509_get_subject_name(x509)
         guard X509_set_version(x509, 2) == 1,

@@ -28,7 +28,6 @@ struct NodeDirectory {
         if hasUserFiles && !node.isConfigured { try Files.write("", to: adoptionMarker) }
     }
 
-    /// Unmounts the node's disk, and deletes its files.
     func delete() throws(LocalFailure) {
         try node.disk.unmount()
         try node.reclaimFiles()

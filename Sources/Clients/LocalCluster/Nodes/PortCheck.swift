@@ -38,7 +38,6 @@ package struct PortCheck {
         try runForRelay(of: node)
     }
 
-    /// Checks the ports that only the relay makes necessary.
     func runForRelay(of node: ClusterNode) throws(LocalFailure) {
         guard usesRelay else { return }
         let behindRelayAddresses = size > 1 ? [(node.number, cluster.ports[.behindRelay, node.number])] : []

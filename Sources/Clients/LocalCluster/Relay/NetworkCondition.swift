@@ -23,7 +23,6 @@ package struct NetworkCondition: Equatable, Sendable {
         self.loss = loss
     }
 
-    /// The effect of both conditions, one after the other.
     package func combined(with other: NetworkCondition) -> NetworkCondition {
         NetworkCondition(
             isCut: isCut || other.isCut, delay: UInt32(clamping: UInt64(delay) + UInt64(other.delay)),
@@ -42,7 +41,6 @@ package struct NetworkCondition: Equatable, Sendable {
         return result
     }
 
-    /// Returns the line for this direction in a rule file.
     package func line(for direction: Direction) -> String {
         "\(direction.from) \(direction.to) \(isCut ? "cut" : "open") \(delay) \(jitter) \(loss)\n"
     }

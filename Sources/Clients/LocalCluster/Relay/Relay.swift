@@ -5,7 +5,6 @@ import Primitives
 package struct Relay {
     private let cluster: Cluster
     private let control: RelayControl
-    /// The nodes' peer ports, by node.
     private var listeners: [Int: Int32] = [:]
     private var connections: [RelayedConnection] = []
     private var network = RelayNetwork()

@@ -26,7 +26,6 @@ package struct RelayControl {
     /// The relay's reply to a reload. It includes the directory, to detect another cluster's relay on the port.
     var acknowledgement: String { "ok \(Files.resolved(directory) ?? directory)" }
 
-    /// Makes the relay read its files, and waits until it has.
     private func reload() throws(LocalFailure) {
         try Files.exclusively(in: directory) { () throws(LocalFailure) in
             if !process.isRunning { try process.start(["local", "relay"], in: cluster) }
@@ -71,7 +70,6 @@ package struct RelayControl {
         if process.isRunning { try reload() }
     }
 
-    /// The nodes on whose peer ports the relay listens.
     var relayedNodes: [Int] { Cluster.numbers(in: directory) }
 
     func hasPort(of node: ClusterNode) -> Bool { relayedNodes.contains(node.number) }

@@ -9,7 +9,6 @@ final class RelayedConnection {
         var file: Int32 = -1
         let direction: Direction
         var inFlight: DelayLine
-        /// Whether the socket's send buffer is full.
         var isFull = false
     }
 
@@ -60,10 +59,8 @@ final class RelayedConnection {
             .compactMap { sides[$0].inFlight.nextDue }.min()
     }
 
-    /// The source port that the node sees.
     var sourcePort: Int { LoopbackSocket.port(of: sides[1].file) }
 
-    /// The initiator's port.
     var originPort: Int { LoopbackSocket.port(of: sides[0].file, getpeername) }
 
     func hasEnded(_ index: Int) -> Bool { sides[index].inFlight.hasEnded }

@@ -47,7 +47,6 @@ package enum Files {
 
     package static func text(_ path: String) -> String? { bytes(path).map { String(decoding: $0, as: UTF8.self) } }
 
-    /// The last lines of a file of any size.
     static func tail(_ path: String, lines: Int) -> [String] {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return [] }

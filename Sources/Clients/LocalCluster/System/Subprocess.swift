@@ -87,7 +87,6 @@ package struct Subprocess: Sendable {
         return try start(.daemon, output: file)
     }
 
-    /// Starts the program with pipes for its input and its output.
     package func open() throws(LocalFailure) -> PipedProcess {
         var input: [Int32] = [-1, -1]
         var output: [Int32] = [-1, -1]

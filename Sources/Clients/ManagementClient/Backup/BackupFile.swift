@@ -17,7 +17,6 @@ package enum BackupSection: Sendable {
     /// states of the `links` and the `pauses` of queues. Earlier releases ignore it.
     case end(messages: UInt64, notes: Bytes)
 
-    /// The section's type code in the file.
     fileprivate var kind: UInt8 {
         switch self {
         case .definitions: 1
@@ -187,7 +186,6 @@ package struct BackupFile {
         }
     }
 
-    /// Syncs the file to disk.
     package func finish() throws(BackupFailure) {
         do {
             try handle.synchronize()

@@ -13,7 +13,6 @@ package struct BackupSummary: Hashable, Sendable {
     package var refused: [String: Int] = [:]
     /// The shovels and federation upstreams of the backup that are paused after a restore.
     package var pausedLinks = 0
-    /// The queues that a restore has paused.
     package var pausedQueues = 0
     /// Nil if there is no MQTT store.
     package var mqtt: MQTTContents?
@@ -232,8 +231,7 @@ package struct ClusterBackup: Sendable {
         do {
             return try await restoreAll(from: path, name, content)
         } catch {
-            throw BackupFailure(
-                description: "\(error). To resume, run: warren restore \(path) --continue \(name)")
+            throw BackupFailure(description: "\(error). To resume, run: warren restore \(path) --continue \(name)")
         }
     }
 
@@ -310,15 +308,11 @@ package struct ClusterBackup: Sendable {
         guard !links.isEmpty else { return 0 }
         func name(_ link: JSON) -> [JSON?] { [link["component"], link["vhost"], link["name"]] }
         let restoredNames = Set(links.map(name))
-        let currentParameters = try await client.retrying {
-            try await client.get(["parameters"], query: Queries.current)
-        }
-        return (currentParameters.array ?? []).count { $0["paused"]?.bool == true && restoredNames.contains(name($0)) }
+        let parameters = try await client.retrying { try await client.get(["parameters"], query: Queries.current) }
+        return (parameters.array ?? []).count { $0["paused"]?.bool == true && restoredNames.contains(name($0)) }
     }
 
-    /// The result of checking a file before a restore.
     private struct CheckedFile {
-        /// The arguments of each queue.
         let queues: [QualifiedQueue: JSON]
         let checksum: UInt32
         let hasHistories: Bool

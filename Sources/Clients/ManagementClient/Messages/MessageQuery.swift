@@ -22,7 +22,6 @@ package struct MessageQuery: Sendable {
 
     package var isFinished: Bool { isAtEnd || count == 0 }
 
-    /// The members of the next request.
     package var request: [String: JSON] {
         var request = members
         request["count"] = count.map { .integer($0) }
@@ -37,7 +36,6 @@ package struct MessageQuery: Sendable {
             .compactMap { $0 }.joined(separator: " ")
     }
 
-    /// Advances the cursor past a response.
     package mutating func advance(past answer: JSON, found: Int64) {
         let next = answer["next"]?.string
         isAtEnd = next == nil

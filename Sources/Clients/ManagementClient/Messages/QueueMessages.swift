@@ -4,7 +4,6 @@ import Topology
 
 /// The API for individual messages of a queue. Requests are retried on other nodes during a failover.
 package struct QueueMessages: Sendable {
-    /// The most messages in one response.
     package static let pageLimit: Int64 = 1_000
 
     private let client: ManagementClient
@@ -42,7 +41,6 @@ package struct QueueMessages: Sendable {
         return true
     }
 
-    /// Reads a route below the queue.
     package func get(_ route: [String], _ parameters: [String: JSON]) async throws(ManagementFailure) -> JSON {
         try await withRetries { () throws(ManagementFailure) in
             try await client.sendIdempotent(.GET, queue + route, query: MessageQuery.encoded(parameters))

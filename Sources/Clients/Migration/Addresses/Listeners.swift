@@ -16,7 +16,6 @@ package struct Listeners: Sendable {
     }
 
     private let listeners: [Listener]
-    /// The node that returned the overview.
     private let respondingNode: String
 
     package init(overview: JSON) {

@@ -15,7 +15,6 @@ package struct MigrationFinding: Sendable {
     }
 
     var severity: Severity
-    /// A stable name for scripts.
     package var code: String
     package var objects: [String]
     var message: String

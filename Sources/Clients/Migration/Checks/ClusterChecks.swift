@@ -11,9 +11,7 @@ package struct ClusterChecks {
     let transfer: DefinitionsTransfer
     /// The definitions that Warren would import, but that have no effect.
     let ineffectiveItems: [String]
-    /// The items that Warren cannot import.
     let skippedItems: [String]
-    /// The hosts by which the command reaches Warren.
     let targetHosts: [String]
 
     package init(
@@ -121,8 +119,7 @@ package struct ClusterChecks {
         let links = items("parameters").filter(DefinitionsTransfer.isLink)
         let plugins = source.nodes.flatMap { $0.items("enabled_plugins") }.compactMap(\.string).withoutDuplicates
         return [
-            MigrationFinding(
-                .unsupported, "definitions", skippedItems, "Warren cannot import these definitions."),
+            MigrationFinding(.unsupported, "definitions", skippedItems, "Warren cannot import these definitions."),
             MigrationFinding(
                 .warning, "no-effect", ineffectiveItems, "These definitions are imported, but have no effect."),
             MigrationFinding(

@@ -81,7 +81,6 @@ package struct QueueChecks {
         ]
     }
 
-    /// The URIs of a shovel's end that have a host.
     private func hosts(_ uris: JSON?) -> [LoginURL] {
         (uris?.array ?? [uris ?? .null]).compactMap { $0.string.flatMap { LoginURL($0) } }
     }

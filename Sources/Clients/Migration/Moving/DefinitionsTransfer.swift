@@ -20,7 +20,6 @@ package struct DefinitionsTransfer: Sendable {
         ("bindings", "binding", ["source", "vhost", "destination", "destination_type", "routing_key", "arguments"]),
     ]
 
-    /// The missing items, by section.
     private var missing: [String: [JSON]] = [:]
     /// The items that both clusters have, but with different settings.
     package private(set) var conflicts: [String] = []
@@ -86,10 +85,8 @@ package struct DefinitionsTransfer: Sendable {
         ].first { item[$0] != nil && comparable(item, $0) != comparable(existingItem, $0) }
     }
 
-    /// Whether a policy key configures RabbitMQ 3's mirrored queues.
     static func isMirroring(_ key: String) -> Bool { key.hasPrefix("ha-") || key == "queue-master-locator" }
 
-    /// All items that Warren should have, by section.
     private static func wantedItems(_ source: ClusterSnapshot, selection: Selection, user: String) -> [String: [JSON]] {
         func items(_ section: String) -> [JSON] {
             source.definitions.items(section).filter { selection.contains(vhost: $0.string("vhost")) }

@@ -82,7 +82,6 @@ package struct MigrationProgress: Sendable {
         ]
     }
 
-    /// The phase and the counts, in one line.
     package var headline: String {
         var parts: [String] = []
         if hasQueues || moved > 0 || streamCount == 0 {

@@ -25,7 +25,6 @@ package struct MigrationShovel: Sendable {
         return "\(prefix)\(String(start))~\(CRC32C.checksum(Bytes(queue)))"
     }
 
-    /// The path of the shovel's parameter in the API.
     static func path(for queue: QueueName) -> [String] { ["parameters", "shovel", queue.vhost, name(for: queue.name)] }
 
     /// The value of the shovel's parameter. Both ends are predeclared, so the shovel creates nothing on RabbitMQ.

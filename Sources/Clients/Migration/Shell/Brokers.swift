@@ -26,7 +26,6 @@ package struct SourceLogin: Sendable {
 struct SourceBroker: Sendable {
     private let client: ManagementClient
     let overview: JSON
-    /// The AMQP addresses derived from the overview's listeners.
     let derivedAddresses: [SourceAddress]
     let derivedStreamAddresses: [StreamAddress]
     /// Without the plugin, no client stores offsets in a stream.
@@ -157,7 +156,6 @@ struct TargetBroker: Sendable {
         return MigrationShovel.all(parameters: parameters, statuses: try await client.get(["shovels"]).array ?? [])
     }
 
-    /// Returns the report of a dry-run import of the document.
     func dryRunImport(_ document: JSON) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
         do {
             let report = try await client.post(["warren", "definitions", "check"], document)

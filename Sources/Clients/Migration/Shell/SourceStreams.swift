@@ -39,7 +39,6 @@ actor SourceStreams {
         }
     }
 
-    /// Returns the oldest chunk that the stream still has.
     func firstChunk(of stream: QueueSnapshot) async throws -> StreamChunk? {
         try await withSubscription(to: stream, at: .first, credit: 1) { connection in
             var first: StreamChunk?

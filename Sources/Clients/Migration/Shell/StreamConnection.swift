@@ -83,7 +83,6 @@ actor StreamConnection {
         return true
     }
 
-    /// Asks for more chunks after an `end`.
     func grant(_ credit: UInt16, for stream: String) {
         send(.credit(subscription: 0, chunks: credit))
         requestEnd(of: stream)

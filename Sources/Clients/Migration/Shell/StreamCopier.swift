@@ -19,7 +19,6 @@ actor StreamCopier {
         /// Whether this run has created the stream, so that no publisher can have read a sequence from it yet.
         var isNew = false
         var hasBegun = false
-        /// Whether the stream has been read from RabbitMQ successfully.
         var wasRead = false
         /// The cached end offset of RabbitMQ's stream; nil if it has to be queried again.
         var sourceEnd: UInt64?

@@ -27,7 +27,6 @@ package struct ClusterSnapshot: Sendable {
 
     var queuesByName: [QueueName: QueueSnapshot] { Dictionary(queues.map { ($0.id, $0) }) { first, _ in first } }
 
-    /// The type that RabbitMQ gives to a queue that is declared without one.
     func defaultQueueType(of vhost: String) -> String {
         let item = vhosts.first { $0.string("name") == vhost } ?? [:]
         let declaredTypes = [item, item["metadata"] ?? .null, overview].map { $0.string("default_queue_type") }

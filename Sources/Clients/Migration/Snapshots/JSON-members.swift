@@ -1,10 +1,8 @@
 package import ManagementFormat
 
 extension JSON {
-    /// A string member; empty if it is missing.
     package func string(_ name: String) -> String { self[name]?.string ?? "" }
 
-    /// An array member; empty if it is missing.
     package func items(_ name: String) -> [JSON] { self[name]?.array ?? [] }
 
     /// The members of an object; empty for any other value. RabbitMQ writes some empty objects as arrays.

@@ -46,7 +46,6 @@ package struct QueueSnapshot: Sendable {
     package let id: QueueName
     let type: String
     let isDurable: Bool
-    /// The node that leads a replicated queue.
     let leader: String
     let arguments: [String: JSON]
     let consumers: Int64
@@ -92,7 +91,6 @@ package struct QueueSnapshot: Sendable {
         }
     }
 
-    /// Whether Warren gets a queue of this name.
     var isImported: Bool { exclusion == nil || exclusion == .stream }
 
     /// The value of a policy key, or of the argument that corresponds to it.

@@ -13,7 +13,6 @@ package struct CopiedChunks {
     /// RabbitMQ does not deliver a chunk's Bloom filter. This one matches everything, so no consumer skips the chunk.
     private static let matchAllFilter = Bytes([UInt8](repeating: .max, count: StreamFilter.sizes.lowerBound))
 
-    /// The offset after the last chunk that was added.
     package private(set) var nextOffset: UInt64
     private var chunks: [StreamChunk] = []
     private var size = 0

@@ -21,7 +21,6 @@ package struct StreamProgress: Equatable, Sendable {
         self.mayHaveUnlistedOffsets = mayHaveUnlistedOffsets
     }
 
-    /// Whether the migration waits for the stream.
     var isPending: Bool {
         switch state {
         case .behind, .failing: true

@@ -6,7 +6,6 @@ struct StreamTracking: Equatable, Sendable {
     var offsets: [String: UInt64] = [:]
     var sequences: [String: UInt64] = [:]
 
-    /// The offsets and sequences that differ from those in `earlier`.
     func changes(since earlier: StreamTracking) -> StreamTracking {
         StreamTracking(
             offsets: offsets.filter { earlier.offsets[$0.key] != $0.value },

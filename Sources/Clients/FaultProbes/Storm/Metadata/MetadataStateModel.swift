@@ -58,7 +58,6 @@ package struct MetadataStateModel: Sendable {
         messages = 0
     }
 
-    /// Records that the step succeeded.
     package mutating func answer() {
         state = pendingState ?? state
         pendingState = nil

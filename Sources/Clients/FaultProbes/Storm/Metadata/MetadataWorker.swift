@@ -15,7 +15,6 @@ actor MetadataWorker {
     private let makeSubject: @Sendable (String) -> any StormMetadataObject
     private let id: String
     private var random: SeededRandom
-    /// The node that received the last request.
     private var node: Int
 
     private var subject: any StormMetadataObject

@@ -2,13 +2,10 @@
 /// 1. After an error, the change may still have been applied.
 package struct StormManagement: Sendable {
     package enum Change: Hashable, Sendable {
-        /// Creates the virtual host or updates its description.
         case putVirtualHost(String, description: String)
         /// Fails if the node does not know the virtual host.
         case deleteVirtualHost(String)
-        /// Grants the user all permissions in the virtual host.
         case permit(user: String, virtualHost: String)
-        /// Limits the length of the queue that has the policy's name.
         case putPolicy(String, virtualHost: String, maxLength: UInt64)
         /// Fails if the node does not know the policy.
         case deletePolicy(String, virtualHost: String)

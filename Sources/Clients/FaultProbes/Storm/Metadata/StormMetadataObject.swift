@@ -10,11 +10,8 @@ enum StormStep: Hashable, Sendable {
 protocol StormMetadataObject: Sendable {
     var name: String { get }
 
-    /// Creates the prerequisites of the first step.
     func prepare(_ client: StormConnection) async throws
-    /// The expected result of `readState` after a step.
     func state(after step: StormStep) -> String
-    /// Sends the step without retrying.
     func perform(_ step: StormStep, _ client: StormConnection) async throws
     func readState(_ client: StormConnection) async throws -> String
     /// Publishes confirmed messages after `make`. They must remain until the next step.

@@ -54,9 +54,7 @@ struct StormConnection: Sendable {
     /// - Returns: the number of messages that were routed.
     func publish(_ count: Int, to exchange: String = "", key: String) async throws -> Int {
         let returned = Counter()
-        await channel.connection.onLoop { _ in
-            self.channel.onReturn = { _, _ in returned.count += 1 }
-        }
+        await channel.connection.onLoop { _ in self.channel.onReturn = { _, _ in returned.count += 1 } }
         try await channel.confirmSelect()
         var properties = BasicProperties()
         properties.deliveryMode = 2

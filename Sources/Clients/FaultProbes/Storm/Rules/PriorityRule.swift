@@ -11,7 +11,6 @@ package struct PriorityRule: StormRule {
 
     package init() {}
 
-    /// The index of a message's priority among `priorities`.
     package static func level(of send: StormLedger.Send) -> Int { Int(send.sequence % UInt64(priorities.count)) }
 
     package mutating func beginDrain(at now: Instant) { isDraining = true }

@@ -7,11 +7,9 @@ package enum StormFeature: String, CaseIterable, Sendable {
     case priorities
     /// Messages that fail too often become dead letters; some always fail.
     case deliveryLimit = "delivery-limit"
-    /// One consumer is served at a time.
     case singleActiveConsumer = "single-active"
     /// On overflow, the oldest messages are dead-lettered.
     case dropHead = "drop-head"
-    /// On overflow, new messages are rejected.
     case rejectPublish = "reject-publish"
     /// Messages are moved to a second queue in transactions, and consumed there.
     case transactions
@@ -25,16 +23,12 @@ package enum StormFeature: String, CaseIterable, Sendable {
     private static let limit: UInt64 = 3
     private static let maxUnacknowledged: Int64 = 30
 
-    /// The number of consumers per queue.
     static let consumers = 2
-    /// The prefetch count for queues with `pausesAcks`.
     static let pausingPrefetch: UInt16 = 20
 
     /// Whether consumers periodically stop acknowledging, so that a backlog builds up.
     var pausesAcks: Bool { self == .timeToLive || self == .dropHead || self == .rejectPublish }
-    /// Whether consumers requeue messages at random.
     var requeuesRandomly: Bool { self != .deliveryLimit }
-    /// Whether the feature's rule is checked on a backlog at the end.
     var needsBacklog: Bool { self == .priorities || self == .deliveryRate }
     /// The maximum publish rate per second that lets consumers catch up after a fault.
     var highestPublishRate: Double { self == .deliveryRate ? Double(DeliveryRateRule.rate) / 2 : .infinity }

@@ -17,7 +17,6 @@ package struct StormDelivery: Sendable {
 /// A message received from the dead-letter queue.
 package struct StormDeadLetter: Sendable {
     package var send: StormLedger.Send
-    /// The reason in the `x-death` header.
     package var reason: String
     package var age: Interval
 
