@@ -20,7 +20,6 @@ struct Amendment {
     /// The subjects in the order in which they must be amended: the cluster's totals depend on the queues.
     var subjects: [Subject] { latePoints.isEmpty ? [] : latePoints.keys.filter { $0 != .cluster } + [.cluster] }
 
-    /// Returns a subject's points with the late readings added.
     mutating func apply(to points: [Point], of subject: Subject) -> [Point] {
         if subject == .cluster { return applyToCluster(points) }
         let amended = Amendment.insert(latePoints[subject] ?? [], into: points, of: subject)

@@ -51,7 +51,6 @@ package struct ClusterHistory: Sendable {
 
     package init(limit: Int) { self.limit = limit }
 
-    /// The series of a subject; empty if nothing has been recorded for it.
     package subscript(subject: Subject) -> Series { series[subject] ?? Series() }
 
     package var subjects: some Collection<Subject> { series.keys }
@@ -97,7 +96,6 @@ package struct ClusterHistory: Sendable {
         for mark in report.marks { addMark(mark) }
     }
 
-    /// Adds failovers that this node has observed or received.
     package mutating func record(_ log: FailoverLog) { failovers.merge(log) }
 
     /// Ends the interval at `time`, a multiple of `interval`. A clock set back by over a minute resets the history.

@@ -61,7 +61,6 @@ package struct Failover: Hashable, Sendable {
         metadata = stages.total
     }
 
-    /// Adds another record of the same incident.
     mutating func add(_ other: Failover) {
         if other.queues > 0 {
             if queues == 0 || other.stages.total > stages.total {

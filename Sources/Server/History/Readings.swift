@@ -20,7 +20,6 @@ package struct Readings: Hashable, Sendable {
         set { numbers[measure.rawValue] = min(newValue, Readings.largest) }
     }
 
-    /// Whether any counter is nonzero.
     package var hasCounts: Bool { Readings.counterMeasures.contains { self[$0] > 0 } }
 
     func hasSameGauges(as other: Readings) -> Bool { Readings.gaugeMeasures.allSatisfy { self[$0] == other[$0] } }

@@ -2,7 +2,6 @@ package import Primitives
 
 /// The recent reports of all nodes, kept to recognize duplicates and to supply peers that have missed some.
 package struct ReportLog: Sendable {
-    /// Describes the reports that a node lacks.
     package struct Gaps: Codable, Sendable {
         var after: Int
         var through: Int

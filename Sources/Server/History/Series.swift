@@ -50,8 +50,7 @@ package struct Series: Sendable {
         return tail?.last?.readings ?? Readings()
     }
 
-    /// Appends a point, which must end after the last one.
-    /// - Parameter allowance: the byte budget for the packed points.
+    /// Appends a point, which must end after the last one. `allowance` is the byte budget for the packed points.
     mutating func append(_ point: Point, allowance: Int) {
         var writer = ByteWriter()
         pack(point, into: &writer)

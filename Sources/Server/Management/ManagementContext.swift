@@ -5,12 +5,10 @@ import NIOCore
 import Primitives
 package import Topology
 
-/// A request's user and socket addresses.
 struct ManagementContext: RequestContext {
     var coreContext: CoreRequestContextStorage
     /// The client's address, if the transport reports it.
     let peer: SocketAddress?
-    /// The local address at which the request arrived.
     let local: SocketAddress?
     /// The logged-in user, set by `RequestAuthentication`.
     var principal = Principal.nobody
@@ -36,9 +34,8 @@ struct ManagementContext: RequestContext {
 
     /// An IPv6 socket shows IPv4 addresses with a prefix, which this removes.
     private static func host(of socket: SocketAddress?) -> String {
-        let (address, mappedPrefix) = (socket?.ipAddress ?? "", "::ffff:")
-        return address.hasPrefix(mappedPrefix) && address.contains(".")
-            ? String(address.dropFirst(mappedPrefix.count)) : address
+        let (address, prefix) = (socket?.ipAddress ?? "", "::ffff:")
+        return address.hasPrefix(prefix) && address.contains(".") ? String(address.dropFirst(prefix.count)) : address
     }
 
     var isLoopback: Bool { host.isLoopbackHost }
@@ -48,12 +45,9 @@ struct ManagementContext: RequestContext {
     /// RabbitMQ's limit for request bodies. Published messages are the largest ones.
     var maxUploadSize: Int { 20_000_000 }
 
-    /// A part of the path, decoded.
     func part(_ name: String) throws -> String { try parameters.require(name).unescaped }
 
-    /// A path segment that names a queue or exchange.
-    ///
-    /// - Throws: 404 for a name over 255 bytes, which AMQP would truncate to a different name.
+    /// A queue or exchange name in the path. Throws 404 beyond 255 bytes, which AMQP would truncate to another name.
     func name(_ name: String) throws -> String {
         let part = try part(name)
         guard part.utf8.count <= 255 else { throw HTTPError(.notFound) }
@@ -79,12 +73,10 @@ extension Principal {
     /// Whether the user may set policies and parameters in at least the virtual hosts that it may enter.
     package var isPolicymaker: Bool { isAdministrator || tags.contains("policymaker") }
 
-    /// Whether the user sees and sets the policies of a virtual host.
     package func maySetPolicies(vhost: String, in topology: Topology) -> Bool {
         isAdministrator || (isPolicymaker && mayEnter(vhost, topology))
     }
 
-    /// Whether the user may see the contents of a virtual host.
     package func sees(vhost: String, in topology: Topology) -> Bool {
         isMonitorOrAdmin || mayEnter(vhost, topology)
     }

@@ -5,7 +5,6 @@ import NIOCore
 import NIOHTTP1
 package import NodeRuntime
 
-/// An address at which the management API is served.
 package struct ManagementListener: Sendable {
     package var address: ListenAddress
     /// The certificates for HTTPS; nil for plain HTTP.

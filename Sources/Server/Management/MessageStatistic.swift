@@ -48,7 +48,6 @@ extension MessageStatistic<MessageTraffic> {
     }
 }
 
-/// A counter and its rate per second.
 struct CountWithRate: Codable, Sendable {
     var name: String
     var count: UInt64

@@ -40,7 +40,6 @@ package struct NodeView: Sendable {
         return try await eventLoop.submit { try read(broker.value) }.get()
     }
 
-    /// Starts an operation on the main event loop and waits until it completes.
     func wait(_ start: @escaping @Sendable (NodeBroker) -> EventLoopFuture<Void>) async throws {
         let broker = self.broker
         try await eventLoop.flatSubmit { start(broker.value) }.get()

@@ -175,7 +175,6 @@ struct ContextView: Codable, Sendable {
     }
 }
 
-/// One node's contribution to the overview.
 struct NodeTotals: Codable, Sendable {
     var connections: Int
     var channels: Int

@@ -28,7 +28,6 @@ struct Traces {
     }
 }
 
-/// Asks a node for its recorded steps of traced messages.
 struct TracesRequest: NodeRequest {
     static let name = "traces"
 
@@ -98,7 +97,6 @@ package struct TraceStepView: Codable, Hashable, Sendable {
     package var trace: String
     /// The time of the step in microseconds since 1970, by the clock of `node`.
     package var microseconds: UInt64
-    /// The node that recorded the step.
     package var node: String
     package var step: String
     package var vhost: String
@@ -107,7 +105,6 @@ package struct TraceStepView: Codable, Hashable, Sendable {
     package var index: UInt64?
     /// The member that has written the message to disk.
     package var member: String?
-    /// The name of the client's connection.
     package var connection: String?
 
     package init(_ record: TraceRecord, at microseconds: UInt64, node: String, name: (NodeID) -> String) {

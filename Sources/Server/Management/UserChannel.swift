@@ -88,7 +88,6 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
     /// The completion handlers of the current call. Only the first result counts.
     fileprivate var onConfirm: ((PublishOutcome) -> Void)?
     fileprivate var onFailure: ((any Error) -> Void)?
-    /// The error that closed the channel.
     fileprivate private(set) var failure: (any Error)?
 
     fileprivate init(_ connection: GatewayConnection, _ principal: Principal, vhost: String) throws(Refusal) {

@@ -22,7 +22,6 @@ package struct EventLoopExecutor: LoopExecutor {
     package func newSeed() -> UInt64 { .random(in: .min ... .max) }
 }
 
-/// One of a node's event loops, with its gateway.
 struct LoopHandle: Sendable {
     let eventLoop: any EventLoop
     /// Returns the gateway, or nil while the node is being initialized. Must be called on `eventLoop`.

@@ -6,7 +6,6 @@ import Primitives
 import Replication
 
 extension NodeBroker {
-    /// The delay between attempts to reopen a listener.
     private static let listenRetryDelay = TimeAmount.milliseconds(100)
 
     /// Opens a listener, unless the node is drained or the listener is open already.
@@ -143,7 +142,6 @@ extension NodeBroker {
         main.reopen()
     }
 
-    /// Closes all client connections because the node is stopping.
     package func stop() -> EventLoopFuture<Void> {
         let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return closeClients().map { boundSelf.value.wiring?.stop() }

@@ -87,12 +87,10 @@ package struct CheckedConfiguration {
             }
             let trial = CheckedConfiguration(literal: settings, on: machine, inspect: inspect)
             let hosts = trial.configuration.requiredHosts.subtracting(configuration.requiredHosts)
-            let foreignHostProblem = hosts.first { !machine.isHere($0) }.map {
-                "\($0) is not an address of this machine"
-            }
+            let hostProblem = hosts.first { !machine.isHere($0) }.map { "\($0) is not an address of this machine" }
             let ports = trial.configuration.clashingPorts.subtracting(configuration.clashingPorts)
             let clash = ports.min().map { "port \($0) is used by another listener" }
-            return (trial, trial.problems.first?.description ?? foreignHostProblem ?? clash)
+            return (trial, trial.problems.first?.description ?? hostProblem ?? clash)
         }
         // Corrections may be valid only together, as when two listeners swap their ports.
         let unambiguous = Set(corrections.filter { !$0.1.isAmbiguous }.map(\.0))

@@ -8,9 +8,7 @@ package enum ConfigurationFile {
         case include(String, origin: String)
     }
 
-    /// The settings of a file in order.
-    ///
-    /// - Throws: at the first line that is not blank, a comment or a setting.
+    /// The settings of a file in order. Throws at the first line that is not blank, a comment or a setting.
     package static func parse(_ text: String, name: String) throws(ConfigurationError) -> [Setting] {
         var problems: [ConfigurationError] = []
         let settings = read(text, name: name, problems: &problems)

@@ -10,9 +10,7 @@ struct ConfigurationLines {
     private var position = 0
     private var lineNumber = 0
 
-    /// - Parameters:
-    ///   - text: the file's contents, which must be valid UTF-8 outside comments.
-    ///   - name: the file name, for error messages.
+    /// `text` must be valid UTF-8 outside comments. `name` is the file's name, for error messages.
     init(_ text: [UInt8], name: String) {
         self.text = text
         self.name = name
@@ -29,7 +27,6 @@ struct ConfigurationLines {
         return line
     }
 
-    /// Advances past the line that contains the offset `offset`.
     private mutating func move(to offset: Int) {
         while position < text.count {
             let end = end(from: position)
@@ -77,7 +74,6 @@ struct ConfigurationLines {
         return .setting(setting)
     }
 
-    /// Returns the path of an `include` directive; nil for any other line.
     private func includePath(_ content: String) -> String? {
         let word = "include"
         guard content.hasPrefix(word), content.dropFirst(word.count).first?.isWhitespace == true else { return nil }
@@ -112,7 +108,6 @@ struct ConfigurationLines {
         return nil
     }
 
-    /// Whether nothing but blanks and a comment follow in the line.
     private func isRestBlank(_ offset: Int) -> Bool {
         guard let next = text[offset...].first(where: { !ConfigurationLines.isBlank($0) }) else { return true }
         return [UInt8(ascii: "\n"), UInt8(ascii: "\r"), ConfigurationLines.hash].contains(next)

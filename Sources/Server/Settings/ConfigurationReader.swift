@@ -91,9 +91,7 @@ package struct ConfigurationReader {
 
     // MARK: Values
 
-    /// Returns the setting with its `$(...)` references expanded.
-    ///
-    /// - Parameter expanding: the keys that are being expanded, for detecting cycles.
+    /// Expands the setting's `$(...)` references. `expanding` holds the keys being expanded, to detect cycles.
     private func resolvingReferences(
         _ setting: Setting, _ values: [String: Setting], expanding: [String]
     ) throws(ConfigurationError) -> Setting {

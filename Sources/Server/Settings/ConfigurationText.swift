@@ -13,9 +13,8 @@ enum ConfigurationText {
         } else {
             text = bytes
         }
-        let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
-        return text.contains(0)
-            ? nil : text.starts(with: byteOrderMark) ? Array(text.dropFirst(byteOrderMark.count)) : text
+        let bom: [UInt8] = [0xEF, 0xBB, 0xBF]
+        return text.contains(0) ? nil : text.starts(with: bom) ? Array(text.dropFirst(bom.count)) : text
     }
 
     /// Whether the text begins with an Erlang list, ignoring leading comments.

@@ -2,7 +2,6 @@
 struct Correction {
     /// The key, variable or plugin as it was written.
     let written: String
-    /// The setting to apply instead.
     private(set) var setting: Setting
     /// False for a correct variable whose key cannot be listed, such as `WARREN_LOOPBACK_USERS_ADMIN`.
     private(set) var isMisspelt = true

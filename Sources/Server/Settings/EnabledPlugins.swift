@@ -21,7 +21,6 @@ package enum EnabledPlugins {
         "web_stomp", "web_stomp_examples",
     ].map { "rabbitmq_" + $0 }
 
-    /// Returns a warning for a plugin that Warren lacks.
     package static func warning(for name: String) -> String? {
         guard !served.contains(name) else { return nil }
         if name == "rabbitmq_message_deduplication" {

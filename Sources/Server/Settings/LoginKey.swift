@@ -15,7 +15,6 @@ enum LoginKey {
         return trial.apply(key, value)
     }
 
-    /// Returns the login settings in the environment variables.
     static func settings(of variables: [String: String]) -> [Setting] {
         variables.filter { $0.key.hasPrefix("WARREN_") }.sorted { $0.key < $1.key }.compactMap(setting)
     }

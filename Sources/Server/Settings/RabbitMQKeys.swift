@@ -37,7 +37,6 @@ struct RabbitMQKeys {
         return rule.exceptions.contains(setting.word) ? .satisfied : rule.outcome
     }
 
-    /// The keys that the rules list without a wildcard.
     static let names = rules.flatMap { $0.patterns.filter(\.isPlain).map(\.text) }
 
     private static let rules = refusals + tlsRules + serverRules + pluginRules + protocolRules

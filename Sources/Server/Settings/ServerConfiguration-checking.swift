@@ -85,7 +85,6 @@ extension ServerConfiguration {
         }
     }
 
-    /// Checks the constraints that involve several settings.
     private mutating func checkCombinedSettings(on machine: Machine, _ problems: inout [ConfigurationError]) {
         do throws(ConfigurationError) { try resolveNodes(on: machine) } catch { problems.append(error) }
         var servers = listeners.amqp.encrypted.names.prefix(1).map { (tls, "listeners.ssl.\($0)") }

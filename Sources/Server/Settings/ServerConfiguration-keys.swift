@@ -32,7 +32,6 @@ extension ServerConfiguration {
         parser(setting.key) != nil || RabbitMQKeys.outcome(of: setting) == .satisfied
     }
 
-    /// Whether the key is a RabbitMQ key that Warren implements.
     static func isSupportedRabbitMQKey(_ key: String) -> Bool { parser(key) != nil && !isOwn(key) }
 
     /// Whether the key is specific to Warren, so that its value need not follow RabbitMQ's syntax.
@@ -71,7 +70,6 @@ extension ServerConfiguration {
             return disable(section, because: problem)
         }
         staticShovels.recordReference(of: setting)
-        // Prefix the parser's warnings with the setting's origin.
         for index in warnings.indices.dropFirst(count) { warnings[index] = "\(setting.origin): \(warnings[index])" }
         keyOrigins[setting.key] = setting.origin
     }

@@ -15,7 +15,6 @@ package struct ConfiguredNode: Hashable, Sendable {
 
 /// The information about the local machine with which a server finds itself among the configured nodes.
 package struct Machine: Sendable {
-    /// The host name; empty if it is unknown.
     package var hostName: String
     /// `RABBITMQ_NODENAME`. It applies if `node.name` is not set and no node has the default name.
     package var nodeName: String?
@@ -47,8 +46,7 @@ extension ServerConfiguration {
                 return "name@host or name@host:port, with a node number of 1 or more after 'nodes.'"
             }
             configuration.nodes.removeAll { $0.id == NodeID(number) }
-            configuration.nodes.append(
-                ConfiguredNode(id: NodeID(number), name: String(parts[0]), address: address))
+            configuration.nodes.append(ConfiguredNode(id: NodeID(number), name: String(parts[0]), address: address))
             return nil
         }
     }
@@ -66,14 +64,12 @@ extension ServerConfiguration {
 
     /// Returns this server's entry in the node list. Throws if no configured node has this node's name.
     package func ownNode() throws(ConfigurationError) -> ConfiguredNode {
-        guard let localEntry = nodes.first(where: { ownNodeID == nil ? $0.name == nodeName : $0.id == ownNodeID })
-        else {
+        guard let ownEntry = nodes.first(where: { ownNodeID == nil ? $0.name == nodeName : $0.id == ownNodeID }) else {
             throw errorWithOrigin("node.name = \(nodeName): no \(ServerConfiguration.nodePrefix)N has this name")
         }
-        return localEntry
+        return ownEntry
     }
 
-    /// Sorts the nodes and finds this one.
     mutating func resolveNodes(on machine: Machine) throws(ConfigurationError) {
         guard nodes.count <= GroupDescriptor.nodeLimit else {
             throw ConfigurationError(

@@ -96,7 +96,7 @@ extension ServerConfiguration {
     /// Refuses to run with fallback cluster settings unless the stored cluster agrees with them. The node would
     /// otherwise form a separate cluster, or run without its peers.
     ///
-    /// - Parameter founders: the number of initial members of the stored cluster; 0 if it has not formed.
+    /// - Parameter initialMembers: the number of initial members of the stored cluster; 0 if it has not formed.
     package func checkMembership(initialMembers: Int) throws(ConfigurationError) {
         guard let problem = peers.unusableSettings else { return }
         let listsPeers = nodes.count > 1 || discovery != nil

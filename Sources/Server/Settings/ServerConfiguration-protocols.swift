@@ -14,7 +14,6 @@ extension ServerConfiguration {
         anonymousLoginSection: "MQTT stays off, and AMQP 1.0 refuses anonymous clients",
     ]
 
-    /// Returns the section of a key, if it is one of `optionalSections`.
     static func optionalSection(of key: String) -> String? {
         if amqp10Keys[key] != nil { return amqp10Section }
         if anonymousLoginKeys[key] != nil { return anonymousLoginSection }

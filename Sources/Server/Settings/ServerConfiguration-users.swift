@@ -37,10 +37,8 @@ extension ServerConfiguration {
         switch backend.word.trimmingPrefix("rabbit_credential_validator_") {
         case "accept_everything": break
         case "min_password_length":
-            let validatorSetting = setting("min_length")
-            guard let length = UInt16(validatorSetting?.word ?? "5") else {
-                return refuse(validatorSetting ?? backend, "a number")
-            }
+            let minimum = setting("min_length")
+            guard let length = UInt16(minimum?.word ?? "5") else { return refuse(minimum ?? backend, "a number") }
             managementOptions.passwordRule = .minimumLength(Int(length))
         case "password_regexp":
             guard let validatorSetting = setting("regexp") else {

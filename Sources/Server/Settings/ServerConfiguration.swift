@@ -52,7 +52,6 @@ package struct ServerConfiguration: Sendable {
     var hasMechanisms = false
     /// `management.tcp` was given.
     var hasPlainManagement = false
-    /// The origin of each key that was set.
     var keyOrigins: [String: String] = [:]
     /// The ID of this server among `nodes`.
     var ownNodeID: NodeID?
@@ -96,9 +95,7 @@ package struct ServerConfiguration: Sendable {
     /// - Parameter memory: bytes available to the process; a higher memory limit is lowered to them.
     package mutating func resolveLimits(memory: UInt64) {
         let memory = memoryOverride ?? memory
-        let limits = ResourceLimits(
-            memory: memoryLimit(of: memory),
-            diskFree: diskFreeLimit.bytes(memory: memory))
+        let limits = ResourceLimits(memory: memoryLimit(of: memory), diskFree: diskFreeLimit.bytes(memory: memory))
         broker.resourceLimits = limits
         shard.fit(memoryLimit: limits.memory)
     }

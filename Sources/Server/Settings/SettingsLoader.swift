@@ -48,7 +48,6 @@ package struct SettingsLoader {
         return warrenOwn
     }
 
-    /// The file that `rabbitmq-plugins` changes.
     package static func pluginsFile(variables: [String: String]) -> String {
         let namedFile = RabbitMQEnvironment(variables).value(of: "ENABLED_PLUGINS_FILE")
         return namedFile ?? withSlash(variables[directoryVariable] ?? "/etc/rabbitmq") + EnabledPlugins.fileName
@@ -120,9 +119,7 @@ package struct SettingsLoader {
         let warrenOwn = merged.base.filter { $0.key.hasPrefix("loopback_users.") && merged.isOwn($0) }
         merged.base.removeAll { setting in warrenOwn.contains(setting) && limits.contains { $0.key == setting.key } }
         guard let limit = warrenOwn.last(where: { $0.word != "false" }) else { return }
-        for liftingSetting in fromRabbitMQ where liftingSetting.key == "loopback_users" {
-            merged.discard(liftingSetting, because: limit)
-        }
+        for entry in fromRabbitMQ where entry.key == "loopback_users" { merged.discard(entry, because: limit) }
     }
 
     /// Outside the image, a variable may be meant for another program.

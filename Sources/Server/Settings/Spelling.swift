@@ -30,10 +30,8 @@ struct Spelling: Sendable {
             guard length > 0, length < letters.count, !UTF8.isContinuation(letters[length]) else { return nil }
             return Spelling.distance(letters.prefix(length), prefix.letters, limit: Spelling.limit).map { ($0, length) }
         }
-        guard let minDistance = candidates.map(\.distance).min() else { return nil }
-        return (
-            minDistance, candidates.filter { $0.distance == minDistance }.map(\.length).sorted { rank($0) < rank($1) }
-        )
+        guard let minimum = candidates.map(\.distance).min() else { return nil }
+        return (minimum, candidates.filter { $0.distance == minimum }.map(\.length).sorted { rank($0) < rank($1) })
     }
 
     private static func distance(_ one: ArraySlice<UInt8>, _ other: ArraySlice<UInt8>, limit: Int) -> Int? {

@@ -48,10 +48,7 @@ extension TLSOptions {
         "ECDHE-RSA-AES256-GCM-SHA384", "ECDHE-RSA-AES256-SHA", "ECDHE-RSA-CHACHA20-POLY1305",
     ]
 
-    /// Checks that the options that a TLS server requires are set.
-    ///
-    /// - Parameter listener: the key that turns the server on.
-    /// - Throws: with the keys that are missing.
+    /// Throws with the missing keys unless a TLS server's required options are set. The key `listener` turns it on.
     func check(for listener: String) throws(ConfigurationError) {
         guard certificateFile != nil && keyFile != nil else {
             throw ConfigurationError("\(listener): needs \(section).certfile and \(section).keyfile")

@@ -9,13 +9,11 @@ struct AccessRights {
     let view: NodeView
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        addLists("permissions", to: group) { topology, permissionFilter in
-            topology.permissions.filter { permissionFilter.matches($0.user, $0.vhost) }.map { PermissionView($0) }
+        addLists("permissions", to: group) { topology, filter in
+            topology.permissions.filter { filter.matches($0.user, $0.vhost) }.map { PermissionView($0) }
         }
-        addLists("topic-permissions", to: group) { topology, permissionFilter in
-            topology.topicPermissions.filter { permissionFilter.matches($0.user, $0.vhost) }.map {
-                TopicPermissionView($0)
-            }
+        addLists("topic-permissions", to: group) { topology, filter in
+            topology.topicPermissions.filter { filter.matches($0.user, $0.vhost) }.map { TopicPermissionView($0) }
         }
         addChanges(to: group)
         // As in RabbitMQ, only DELETE uses the exchange in the path.

@@ -114,8 +114,7 @@ struct Limits {
                 "Unrecognised terms [{<<\"\(name)\">>,\(value.topologyValue.term)}] in limits")
         }
         guard let number = value.integer else {
-            throw Refusals.validationFailed(
-                "\(name) should be a number, actually was \(value.topologyValue.term)")
+            throw Refusals.validationFailed("\(name) should be a number, actually was \(value.topologyValue.term)")
         }
         return (limit, number)
     }

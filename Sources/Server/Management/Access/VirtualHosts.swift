@@ -141,12 +141,10 @@ struct VirtualHosts {
         return try await view.mapInTimeSlices(records) { record, broker in
             VirtualHosts.describe(record, tags: keptDefinitions.members(of: record.name)["tags"]?.array ?? [], broker)
         }.map { host in
-            let messageCounts = messages[Bytes(host.name)] ?? HeldMessages()
+            let counts = messages[Bytes(host.name)] ?? HeldMessages()
             let zeros = ["recv_oct", "send_oct"].map { CountWithRate(name: $0, count: 0, rate: 0) }
-            return try JSON(of: host).adding(messageCounts.lengths).adding(
-                JSON(summing: zeros + (messageCounts.bytes ?? []))
-            )
-            .adding(["message_stats": messageCounts.messageStatistics])
+            return try JSON(of: host).adding(counts.lengths).adding(JSON(summing: zeros + (counts.bytes ?? [])))
+            .adding(["message_stats": counts.messageStatistics])
         }
     }
 

@@ -69,11 +69,9 @@ struct MQTTBackupRoutes {
         }
         let outcomes = try await store.submit(records.map(MQTTStoreCommand.restore))
         guard !outcomes.contains(.gone) else { throw HTTPError(.notFound, message: "the MQTT store was deleted") }
-        let existingSessionCount = zip(records, outcomes).count {
-            if case .session = $0 { $1 == .notFound } else { false }
-        }
+        let existingCount = zip(records, outcomes).count { if case .session = $0 { $1 == .notFound } else { false } }
         return RestoreResult(
-            refused: outcomes.count { $0 == .quotaExceeded }, existing_sessions: existingSessionCount,
+            refused: outcomes.count { $0 == .quotaExceeded }, existing_sessions: existingCount,
             contents: MQTTBackupRoutes.contents(of: records))
     }
 

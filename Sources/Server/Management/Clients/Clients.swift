@@ -66,9 +66,7 @@ struct Clients {
             }
             return match
         }
-        group.get("consumers") { _, context in
-            try await consumers(context.principal)
-        }
+        group.get("consumers") { _, context in try await consumers(context.principal) }
         group.get("consumers/:vhost") { _, context in
             let vhost = try await view.virtualHost(context).name
             return try await consumers(context.principal, ClientFilter(vhost: vhost))

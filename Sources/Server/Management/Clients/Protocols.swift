@@ -33,7 +33,6 @@ struct Protocols {
     }
 }
 
-/// One node's clients and messages of one protocol.
 struct ProtocolTotals: Codable, Sendable {
     var name: String
     var connections: Int

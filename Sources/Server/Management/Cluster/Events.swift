@@ -85,14 +85,12 @@ struct EventsRequest: NodeRequest {
     }
 }
 
-/// A node's events in JSON.
 package struct JournalView: ResponseCodable, Sendable {
     package var node: String
     /// The time of the response, in microseconds since 1970.
     package var microseconds: UInt64 = 0
     /// The number of the oldest event that the node still has.
     package var first_sequence: UInt64
-    /// The sequence number of the next event.
     package var next_sequence: UInt64
     /// Groups with a replica on this node that have lost their leader and know of no new leader yet.
     package var leaderless_groups: Int

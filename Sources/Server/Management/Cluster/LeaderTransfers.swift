@@ -45,9 +45,7 @@ struct LeaderTransfers {
         }
     }
 
-    /// Starts the return of all queues whose preferred leader is in service and does not lead them.
-    ///
-    /// - Returns: the IDs of those queues.
+    /// Starts the return of all queues whose preferred leader is in service and does not lead them. Returns their IDs.
     func returnAll() async throws -> [UInt64] {
         let nodes = try await view.askAllNodes(TransferRequest()).filter { !$0.isDrained }.map(\.node)
         let misplacedQueueIDs = try await view.mapQueues { queue, broker -> UInt64? in

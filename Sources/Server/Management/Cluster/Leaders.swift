@@ -18,7 +18,6 @@ struct Leaders {
         var without_leader: [String] = []
     }
 
-    /// The answer for a batch of queues.
     private struct BatchCounts: Sendable {
         var leaders: [NodeID: Int] = [:]
         var leaderless: [String] = []

@@ -175,7 +175,6 @@ struct Membership {
         var moves: [QueueRebalancer.Move]
         /// The number of queues that stay under-replicated because there are too few nodes.
         var short: Int?
-        /// The nodes from which all replicas are to be removed.
         var vacatedNodes: [NodeID] = []
 
         /// The removals to check: the planned moves, and unfinished earlier moves off a vacated node.
@@ -201,7 +200,7 @@ struct Membership {
     ) async throws -> Count {
         try await view.changeSerializer.perform {
             var count = Count(queues: 0)
-            var plannedQueueIDs: Set<UInt64> = []
+            var plannedIDs: Set<UInt64> = []
             for _ in 1...Membership.maxPlanningRounds {
                 let records = try await view.read { $0.topology }.groups
                 let next = try await plan(records)
@@ -210,13 +209,11 @@ struct Membership {
                 try await check?.release(forcedRemovals)
                 count.queues += appliedCount
                 count.short = next.short
-                plannedQueueIDs.formUnion(next.moves.map(\.queue))
+                plannedIDs.formUnion(next.moves.map(\.queue))
                 if appliedCount == next.moves.count { break }
             }
             if returnsLeaders {
-                count.queues += try await LeaderTransfers(view: view).returnAll().count {
-                    !plannedQueueIDs.contains($0)
-                }
+                count.queues += try await LeaderTransfers(view: view).returnAll().count { !plannedIDs.contains($0) }
             }
             return count
         }
@@ -244,7 +241,6 @@ struct Membership {
     }
 
     private struct Count: ResponseEncodable {
-        /// The number of queues whose members or leader change.
         var queues: Int
         /// The number of queues that stay under-replicated because there are too few nodes.
         var short: Int?
@@ -304,8 +300,8 @@ struct Membership {
             guard !queuesWithoutQuorum.isEmpty else { continue }
             throw HTTPError(
                 .conflict,
-                message:
-                    "without node '\(name)', there is no quorum to move \(queuesWithoutQuorum.prefix(10).joined(separator: ", "))"
+                message: "without node '\(name)', there is no quorum to move "
+                    + queuesWithoutQuorum.prefix(10).joined(separator: ", ")
                     + (queuesWithoutQuorum.count > 10 ? " and \(queuesWithoutQuorum.count - 10) more" : "")
                     + ": start their nodes with their data, use 'warren recover --lost', or delete those queues")
         }

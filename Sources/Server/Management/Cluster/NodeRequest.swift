@@ -15,7 +15,6 @@ protocol NodeRequest: Codable, Sendable {
     /// Whether the time for an answer grows with the number of queues.
     var visitsManyQueues: Bool { get }
 
-    /// Computes the answer on the node that receives the request.
     func answer(_ view: NodeView) async throws -> Answer
 }
 
@@ -48,7 +47,6 @@ private struct RequestName: Decodable {
 extension NodeRequest {
     var visitsManyQueues: Bool { false }
 
-    /// Decodes a request of this type and returns the encoded answer.
     fileprivate static func answer(_ text: Data, _ view: NodeView) async throws -> Data {
         let decoded = try JSONDecoder().decode(NamedRequest<Self>.self, from: text)
         func answer() async throws -> Data { try JSONEncoder().encode(try await decoded.question.answer(view)) }

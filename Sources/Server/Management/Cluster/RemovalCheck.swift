@@ -13,7 +13,6 @@ import Topology
 /// This check finds only known damage, and gives the operator an early error. Safety comes from the stream's leader,
 /// which releases a leaving member only after it has verified its own files.
 struct RemovalCheck {
-    /// A group and its intended members.
     struct Removal: Sendable {
         let record: QueueRecord
         let members: [NodeID]

@@ -21,7 +21,7 @@ package struct BootDefinitions: Sendable {
     /// - Throws: an error that names the first file that cannot be read or is not a JSON object.
     package init(_ path: String) throws(ConfigurationError) {
         self.path = path
-        var combinedChecksum = "0"
+        var checksum = "0"
         var documents: [ImportedDefinitions] = []
         for file in try BootDefinitions.files(path) {
             let content = try BootDefinitions.read(file)
@@ -30,12 +30,10 @@ package struct BootDefinitions: Sendable {
             } catch {
                 throw BootDefinitions.failure(file, error)
             }
-            combinedChecksum = Array(combinedChecksum.utf8 + content).withUnsafeBytes {
-                "\($0.count)-\(CRC32C.checksum($0))"
-            }
+            checksum = Array(checksum.utf8 + content).withUnsafeBytes { "\($0.count)-\(CRC32C.checksum($0))" }
         }
         definitions = ImportedDefinitions(documents)
-        file = DefinitionsRecord.File(path: path, checksum: combinedChecksum)
+        file = DefinitionsRecord.File(path: path, checksum: checksum)
     }
 
     private static func read(_ file: String) throws(ConfigurationError) -> Data {

@@ -8,10 +8,8 @@ import Topology
 /// Imports definitions. Nothing is deleted and existing queues and exchanges are unchanged, so it can be repeated.
 struct DefinitionsImport {
     let view: NodeView
-    /// Whether to skip unsupported items and import the rest.
     let skipsUnsupported: Bool
 
-    /// The number of import steps that are proposed concurrently.
     private static let batchSize = 128
 
     /// Validates the whole document against the current metadata, and then applies it.
@@ -39,7 +37,6 @@ struct DefinitionsImport {
     }
 
     private struct DryRun {
-        /// The import steps that would succeed.
         var batches: [[DefinitionStep]] = []
         var refusals: [DefinitionsRefusal]
         /// Items that fail only because they depend on a rejected item.

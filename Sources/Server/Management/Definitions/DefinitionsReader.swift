@@ -20,7 +20,6 @@ struct DefinitionsReader {
     var links: [ImportedLink] = []
 
     private var document: [String: JSON]
-    /// The display name of the current item, for error messages.
     private(set) var itemName = ""
     /// Limits are deferred until their user or virtual host has been created.
     private var limits: [DefinitionStep] = []
@@ -91,7 +90,6 @@ struct DefinitionsReader {
         }
     }
 
-    /// Records an error for the current item.
     mutating func refuse(_ error: any Error) { refusals.append(DefinitionsRefusal(itemName, error)) }
 
     mutating func warnNoEffect(_ what: String) { warn("\(what) has no effect in Warren") }
@@ -150,9 +148,8 @@ struct DefinitionsReader {
     }
 
     /// Stores a virtual host's tags and unknown fields for the next export.
-    private mutating func stepKeepingExtraFields(_ extraFields: [String: JSON], _ item: JSON) throws -> DefinitionStep?
-    {
-        var members = extraFields
+    private mutating func stepKeepingExtraFields(_ fields: [String: JSON], _ item: JSON) throws -> DefinitionStep? {
+        var members = fields
         if case .object(let metadata)? = item["metadata"] { members.merge(metadata) { first, _ in first } }
         for name in ["description", "default_queue_type"] { members[name] = nil }
         guard !members.isEmpty else { return nil }

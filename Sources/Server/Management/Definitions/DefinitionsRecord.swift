@@ -33,7 +33,6 @@ package struct DefinitionsRecord: Hashable, Sendable {
         case unclear
     }
 
-    /// The maximum number of files recorded per node.
     private static let maxFilesPerNode = 16
     private static let newestParameterName = "internal_definitions_checksum"
 
@@ -54,7 +53,7 @@ package struct DefinitionsRecord: Hashable, Sendable {
         }
     }
 
-    /// - Parameter isPartlyThere: whether the cluster has any object that the file defines.
+    /// - Parameter isPartlyImported: whether the cluster has any object that the file defines.
     package func verdict(on file: File, isPartlyImported: Bool) -> Verdict {
         if localFiles.contains(file) || newestChecksum == .string(file.checksum) { return .known }
         return newestChecksum == nil && localFiles.isEmpty && isPartlyImported ? .unclear : .new
@@ -68,9 +67,7 @@ package struct DefinitionsRecord: Hashable, Sendable {
         return changes(noting: unfinishedFile, isNewest: false)
     }
 
-    /// The commands that record a file as imported.
-    ///
-    /// - Parameter isNewest: no node has imported a newer file.
+    /// The commands that record a file as imported. `isNewest` says that no node has imported a newer file.
     package func changes(noting file: File, isNewest: Bool) -> [TopologyCommand] {
         var changes: [TopologyCommand] = []
         if isNewest, newestChecksum != .string(file.checksum) {

@@ -40,7 +40,6 @@ struct DefinitionsRefused: Error, CustomStringConvertible {
     }
 }
 
-/// The result of an import.
 struct DefinitionsReport: ResponseEncodable {
     /// Items that are stored for the next export but have no effect.
     var kept: [String]

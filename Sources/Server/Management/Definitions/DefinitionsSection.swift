@@ -6,7 +6,6 @@ enum DefinitionsSection: String, CaseIterable {
     case topicPermissions = "topic_permissions"
     case globalParameters = "global_parameters"
 
-    /// The expected type of an item's field.
     private enum FieldType {
         case text, flag, number, other
     }
@@ -86,7 +85,6 @@ enum DefinitionsSection: String, CaseIterable {
         }
     }
 
-    /// The item's display name, for error messages.
     func itemName(of item: JSON, in vhost: String?) -> String {
         func named(_ kind: String, _ member: String = "name") -> String { "\(kind) '\(item[member]?.string ?? "")'" }
         let location = vhost.map { " in vhost '\($0)'" } ?? ""

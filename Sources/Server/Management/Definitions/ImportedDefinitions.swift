@@ -14,7 +14,6 @@ package struct ImportedDefinitions: Hashable, Sendable {
     package private(set) var refusals: [DefinitionsRefusal]
     /// Warnings about items that are imported but have no effect.
     package private(set) var kept: [String]
-    /// Descriptions of the unknown fields that are ignored.
     package private(set) var unknownFields: [String]
 
     /// The maximum size of a document, in bytes.
@@ -72,7 +71,6 @@ package struct ImportedDefinitions: Hashable, Sendable {
 
 /// A shovel, a federation upstream or an upstream set in a document.
 package struct ImportedLink: Hashable, Sendable {
-    /// The display name in the import's report.
     package var item: String
     package var id: LinkName
     package var value: TopologyValue
@@ -82,7 +80,6 @@ package struct ImportedLink: Hashable, Sendable {
     package var user: String
 }
 
-/// One metadata change of an import.
 package struct DefinitionStep: Hashable, Sendable {
     package enum Change: Hashable, Sendable {
         /// A command that does not depend on the existing metadata.

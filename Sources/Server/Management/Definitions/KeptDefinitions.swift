@@ -8,7 +8,6 @@ package struct KeptDefinitions: Sendable {
     private enum Kind: String {
         /// A parameter of an unsupported component.
         case parameter
-        /// The extra fields of a virtual host.
         case virtualHost = "vhost"
         /// An unknown top-level field of the document.
         case member
@@ -50,7 +49,6 @@ package struct KeptDefinitions: Sendable {
         }
     }
 
-    /// Whether a global parameter stores a kept definition.
     static func isKept(_ name: String) -> Bool { name.hasPrefix(prefix) }
 
     /// Returns the kept parameter with the same component, virtual host and name.
@@ -63,7 +61,6 @@ package struct KeptDefinitions: Sendable {
 
     // MARK: Changes
 
-    /// The commands that delete a virtual host's kept definitions.
     package func removal(of vhost: String) -> [TopologyCommand] {
         parametersOfVhosts.filter { $0.vhost.hasSameBytes(as: vhost) }.map { .setParameter(name: $0.name, nil) }
     }
@@ -90,8 +87,7 @@ package struct KeptDefinitions: Sendable {
     }
 
     static func member(_ name: String, _ value: JSON) -> TopologyCommand {
-        .setParameter(
-            name: Kind.member.name([name]), (["name": .string(name), "value": value] as JSON).topologyValue)
+        .setParameter(name: Kind.member.name([name]), (["name": .string(name), "value": value] as JSON).topologyValue)
     }
 }
 

@@ -72,14 +72,13 @@ extension QueueDiagnosisInput {
         let count = unacknowledged - consumers.reduce(0) { $0 + $1.held }
         guard count > 0, rates.delivered == 0, rates.acknowledged == 0 else { return nil }
         if consumers.contains(where: { !$0.acknowledges }) {
-            let countText = Words.count(count, "message is", "messages are")
-            return Finding(
-                .notAcknowledging, "\(countText) in transit to a consumer that is not reading from its socket")
+            let amount = Words.count(count, "message is", "messages are")
+            return Finding(.notAcknowledging, "\(amount) in transit to a consumer that is not reading from its socket")
         }
         let isIncomplete = !down.isEmpty || consumers.count < consumerCount
         let subject = isIncomplete ? "a consumer on a node that does not answer" : "a cancelled consumer"
-        let countText = Words.count(count, "unacknowledged message is", "unacknowledged messages are")
-        return Finding(.notAcknowledging, "\(countText) held by a basic.get client or by \(subject)")
+        let amount = Words.count(count, "unacknowledged message is", "unacknowledged messages are")
+        return Finding(.notAcknowledging, "\(amount) held by a basic.get client or by \(subject)")
     }
 
     /// Consumers are working, but there is a backlog.

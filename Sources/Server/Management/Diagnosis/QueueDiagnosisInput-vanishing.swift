@@ -7,7 +7,6 @@ extension QueueDiagnosisInput {
     /// Removals older than this many seconds are not reported.
     private static let maxAge = 3_600
 
-    /// The recent removals of messages for one reason.
     private struct RecentRemovals {
         /// `15 messages/s` or `3 messages`.
         var amount: String
@@ -93,7 +92,6 @@ extension QueueDiagnosisInput {
         "exceeded the delivery limit" + (deliveryLimit.map { " (\(Words.number($0.value)))" } ?? "")
     }
 
-    /// The finding for a full queue that rejects new publishes.
     private var rejectPublishFinding: Finding? {
         guard refusesWhenFull else { return nil }
         let waitingCount = deadLetterExchange == nil ? 0 : deadLetters

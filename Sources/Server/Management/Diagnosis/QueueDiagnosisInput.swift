@@ -40,7 +40,6 @@ package struct QueueDiagnosisInput: Sendable {
         package var keys: [String]
     }
 
-    /// Dead letters that cannot be stored at present.
     struct BlockedDeadLetters: Codable, Sendable {
         var count: Int
         /// A target queue that does not accept the dead letters.
@@ -62,7 +61,6 @@ package struct QueueDiagnosisInput: Sendable {
     package struct Work: Sendable {
         package var numbers = DeliveryStatistics()
         package var groupBy: String?
-        /// The names of the queue's other group settings.
         package var groupSettings: [String] = []
         /// The longest and the blocked groups; empty if the leader was not asked or did not answer.
         package var groups: [MessageGroupInfo] = []

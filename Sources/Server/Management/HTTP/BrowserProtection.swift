@@ -36,9 +36,7 @@ package struct TrustedOrigins: Sendable {
             message: "cross-site request refused; add the page's origin to management.trusted_origins to allow it")
     }
 
-    /// Whether a browser says that the request comes from the page of another site.
-    ///
-    /// - Parameter host: the host to which the request was sent.
+    /// Whether a browser says that the request, which was sent to `host`, comes from the page of another site.
     package func isForeign(_ headers: HTTPFields, host: String?) -> Bool {
         let fetchSite = headers.first { $0.name.canonicalName == "sec-fetch-site" }?.value
         if fetchSite == "same-origin" || fetchSite == "none" { return false }

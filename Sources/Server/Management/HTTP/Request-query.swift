@@ -9,6 +9,5 @@ extension Request {
         return URI("/?" + text.replacing("+", with: "%20")).queryParameters
     }
 
-    /// The query's parameters as the string members of an object.
     var queryObject: JSON { .object(Dictionary(query.map { (String($0.key), .string(String($0.value))) }) { $1 }) }
 }

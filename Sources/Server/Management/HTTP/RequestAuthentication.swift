@@ -19,12 +19,11 @@ struct RequestAuthentication: RouterMiddleware {
     ) async throws -> Response {
         try origins.check(request)
         let header = request.headers[.authorization] ?? ""
-        let headerParts = header.split(separator: " ")
-        let isBearer = headerParts.first?.lowercased() == "bearer"
+        let parts = header.split(separator: " ")
+        let isBearer = parts.first?.lowercased() == "bearer"
         // A Basic challenge makes a browser ask for a password.
         let scheme = isBearer || !logins.acceptsBasic ? "Bearer" : "Basic"
-        let token =
-            isBearer && headerParts.count == 2 ? Credentials.password(user: "", Array(headerParts[1].utf8)) : nil
+        let token = isBearer && parts.count == 2 ? Credentials.password(user: "", Array(parts[1].utf8)) : nil
         guard let credentials = token ?? Credentials(httpAuthorization: header) else {
             throw RequestAuthentication.refusal("Login failed", scheme)
         }
@@ -91,7 +90,6 @@ struct RequestAuthentication: RouterMiddleware {
         return givenToken.count == token.count && zip(givenToken, token).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
     }
 
-    /// The HTTP status of an error, for the audit log.
     private static func status(of error: any Error) -> String {
         switch error {
         case let error as HTTPError: "\(error.status.code)"

@@ -19,7 +19,6 @@ struct ClusterHealth {
     let view: NodeView
 
     private struct Answer: ResponseEncodable {
-        /// The node whose view this is.
         var node: String
         var nodes: Int
         /// Whether this node reaches a majority of the nodes, counting itself.

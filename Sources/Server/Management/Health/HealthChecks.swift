@@ -63,9 +63,8 @@ struct HealthChecks {
         }
         checks.get("local-alarms") { _, _ in
             try await view.read { broker in
-                let localName = Nodes.name(of: broker.nodeID, in: broker.topology)
-                return HealthCheckResult(
-                    alarms: HealthChecks.alarms(broker).filter { $0.node == localName }, in: "node")
+                let name = Nodes.name(of: broker.nodeID, in: broker.topology)
+                return HealthCheckResult(alarms: HealthChecks.alarms(broker).filter { $0.node == name }, in: "node")
             }
         }
         ConfigurationFaults.addChecks(to: checks, view: view)
@@ -77,9 +76,7 @@ struct HealthChecks {
             return HealthCheckResult(port: port, ports: ports + managementListeners.map(\.address.port))
         }
         checks.get("protocol-listener/:protocol") { _, context in
-            let clients = try await view.read { broker in
-                (broker.loop?.listeners ?? []).map(\.kind.protocolName)
-            }
+            let clients = try await view.read { broker in (broker.loop?.listeners ?? []).map(\.kind.protocolName) }
             let protocols = ["clustering"] + clients + managementListeners.map(\.protocolName)
             return HealthCheckResult(protocol: try context.part("protocol"), protocols: Set(protocols).sorted())
         }
@@ -90,7 +87,6 @@ struct HealthChecks {
     /// How long peers may take to report their peer links. Probes time out after one second.
     private static let peerLinksTimeout = Interval.milliseconds(500)
 
-    /// Adds the legacy `/api/healthchecks/node` routes.
     private func addLegacyRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("healthchecks/node") { _, _ in
             let localName = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
@@ -148,7 +144,6 @@ struct HealthChecks {
         return PermissionPattern(try JSON.object(["pattern": .string(text)]).pattern("pattern"))
     }
 
-    /// The alarms of all nodes that can be reached.
     private static func alarms(_ broker: NodeBroker) -> [HealthCheckResult.Alarm] {
         guard let loop = broker.loop else { return [] }
         return loop.alarms.alarmedNodes.flatMap { node in
@@ -178,8 +173,7 @@ struct HealthChecks {
     private func checkQuorum(for principal: Principal) async throws -> HealthCheckResult {
         let nodes = try await Nodes(view: view).list(within: HealthChecks.peerLinksTimeout)
         let topology = try await view.read { $0.topology }
-        let members =
-            try await view.read { $0.shard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
+        let members = try await view.read { $0.shard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
         if members.count <= 1 {
             var verdict = HealthCheckResult()
             verdict.reason = "single node cluster"
@@ -206,7 +200,6 @@ struct HealthChecks {
     }
 }
 
-/// The result of a health check in RabbitMQ's JSON.
 package struct HealthCheckResult: Encodable, ResponseGenerator, Sendable {
     /// A queue, or the metadata store, that makes a check fail.
     package struct Component: Codable, Hashable, Sendable {
@@ -253,7 +246,6 @@ package struct HealthCheckResult: Encodable, ResponseGenerator, Sendable {
         package var node: String
         package var resource: String
 
-        /// A node's alarms with RabbitMQ's words.
         package static func list(_ alarms: ResourceAlarms, node: String) -> [Alarm] {
             alarms.resources.map { Alarm(node: node, resource: $0 == .disk ? "disk space" : "memory") }
         }
@@ -296,7 +288,6 @@ package struct HealthCheckResult: Encodable, ResponseGenerator, Sendable {
         if !alarms.isEmpty { self.alarms = alarms }
     }
 
-    /// Passes if `port` has a listener.
     package init(port: Int, ports: [Int]) {
         if ports.contains(port) {
             self.init()
@@ -338,7 +329,6 @@ package struct HealthCheckResult: Encodable, ResponseGenerator, Sendable {
         self.protocols = protocols
     }
 
-    /// Fails if any certificate has expired or is about to.
     package init(expired: [Certificate]) {
         self.init(expired.isEmpty ? nil : "Certificates expiring")
         if !expired.isEmpty { self.expired = expired }

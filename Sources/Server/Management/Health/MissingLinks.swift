@@ -30,9 +30,8 @@ extension [NodeStatus] {
                 filter { missing.contains($0.name) }.compactMap { $0.id.map { NodeID($0) } })
         }
         let nodes = compactMap { $0.id.map { NodeID($0) } }
-        for unreliableNode in self
-        where unreliableNode.isSilent || unreliableNode.voteless_copies ?? 0 > 0 || unreliableNode.hasLaggingReplicas {
-            guard let id = unreliableNode.id.map({ NodeID($0) }) else { continue }
+        for suspect in self where suspect.isSilent || suspect.voteless_copies ?? 0 > 0 || suspect.hasLaggingReplicas {
+            guard let id = suspect.id.map({ NodeID($0) }) else { continue }
             for other in nodes where other != id {
                 unlinkedPeers[other, default: []].insert(id)
                 unlinkedPeers[id, default: []].insert(other)
@@ -41,7 +40,6 @@ extension [NodeStatus] {
         return unlinkedPeers
     }
 
-    /// The pairs of disconnected nodes, as text.
     var missingPeerLinks: [String] { unlinkedPairs.map { $0.joined(separator: " with ") } }
 
     /// The nodes with replicas that lack confirmed entries.

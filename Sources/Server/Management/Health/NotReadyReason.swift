@@ -104,9 +104,7 @@ extension HealthCheckResult {
         let notReady = NotReadyReason(broker)
         self.init(notReady?.description)
         guard case .refilling(let progress) = notReady?.blockingReason else { return }
-        let stuckGroups = (progress.orphans + progress.pairs).prefix(HealthCheckResult.maxListedQueues)
-        if !stuckGroups.isEmpty {
-            queues = stuckGroups.compactMap { broker.topology.queue(group: $0) }.map { Component($0) }
-        }
+        let groups = (progress.orphans + progress.pairs).prefix(HealthCheckResult.maxListedQueues)
+        if !groups.isEmpty { queues = groups.compactMap { broker.topology.queue(group: $0) }.map { Component($0) } }
     }
 }

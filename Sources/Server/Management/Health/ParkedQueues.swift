@@ -40,7 +40,6 @@ struct ParkedQueues: Encodable, Sendable {
     }
 }
 
-/// Asks a node which of the queues that it leads have parked messages.
 struct ParkedMessagesRequest: NodeRequest {
     static let name = "parked-messages"
 

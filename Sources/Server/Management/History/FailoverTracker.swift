@@ -9,7 +9,6 @@ package struct FailoverTracker: Sendable {
     private static let handoverLimit = Interval.seconds(1)
     /// A suspicion explains the loss of a leader only if it came at most this long before.
     private static let causeWindow = Interval.seconds(2)
-    /// The number of suspicions that are remembered.
     private static let suspicionLimit = 256
 
     private struct Suspicion {

@@ -144,9 +144,7 @@ actor MetricsHistoryKeeper {
         }
     }
 
-    /// Sends the failover log and the extent of this node's history to all reachable nodes.
-    ///
-    /// - Returns: whether all of them answered.
+    /// Sends the failover log and this node's history extent to all reachable nodes. Returns whether all answered.
     @discardableResult
     fileprivate func broadcastFailovers(_ view: NodeView, isStarting: Bool = false) async -> Bool {
         let state = try? await view.read { broker in
@@ -218,7 +216,6 @@ actor MetricsHistoryKeeper {
     }
 }
 
-/// Delivers one node's report to another.
 struct ReportRequest: NodeRequest {
     static let name = "history-report"
 

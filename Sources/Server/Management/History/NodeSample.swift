@@ -8,7 +8,6 @@ import Topology
 
 /// A snapshot of the node's counters and gauges that the metrics history records.
 struct NodeSample: Sendable {
-    /// The client statistics of one event loop.
     struct Clients: Sendable {
         var traffic: MessageTraffic
         var virtualHosts: [Bytes: VirtualHostTraffic]

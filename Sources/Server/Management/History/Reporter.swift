@@ -54,14 +54,11 @@ struct Reporter: Sendable {
         commitTimes = reading.commitTimes
         shared.entries += virtualHostEntries(reading)
         shared.entries += queueEntries(reading, elections: elections, at: seconds(reading.at))
-        shared.entries += reading.loops.flatMap(\.exchanges).map { exchangeCounts in
+        shared.entries += reading.loops.flatMap(\.exchanges).map { counts in
             Report.Entry(
-                .exchange(vhost: exchangeCounts.vhost, name: exchangeCounts.name),
-                Readings([
-                    .published: exchangeCounts.published, .routed: exchangeCounts.routed,
-                    .unroutable: exchangeCounts.unroutable,
-                ]),
-                unroutableKey: exchangeCounts.unroutableKey)
+                .exchange(vhost: counts.vhost, name: counts.name),
+                Readings([.published: counts.published, .routed: counts.routed, .unroutable: counts.unroutable]),
+                unroutableKey: counts.unroutableKey)
         }
         if reading.isMetadataCurrent, generation != reading.topology.generation {
             generation = reading.topology.generation

@@ -3,7 +3,6 @@ package import ManagementFormat
 
 /// The sample times that a request selects with RabbitMQ's `NAME_age` and `NAME_incr`, both in seconds.
 package struct SampleRange: Hashable, Sendable {
-    /// The maximum number of samples per statistic.
     package static let maxSamples = 500
 
     private var age: Int

@@ -67,17 +67,16 @@ extension NodeView {
         let history = await metricsHistory.history
         guard isPadded || history.times != nil, !items.isEmpty else { return items }
         let now = try await read { Int(clamping: $0.clusterMilliseconds(at: .now, WallClock()) / 1_000) }
-        let recordedRange = history.times ?? now...now
+        let timeSpan = history.times ?? now...now
         let limit = min(max(NodeView.maxSamples / (items.count * requestedStatistics.count), 1), SampleRange.maxSamples)
         // Nodes and connections are each reported by one node, so their samples do not depend on a majority.
         let ranges = isPadded || owner == .node || owner == .connection ? [] : Set(requestedStatistics.map(\.1))
-        let allTimes = Set(ranges.flatMap { $0.times(within: recordedRange, limit: limit) })
+        let allTimes = Set(ranges.flatMap { $0.times(within: timeSpan, limit: limit) })
         let timesWithoutMajority =
             allTimes.isEmpty ? [] : allTimes.subtracting(history.reportedByMajority(allTimes.sorted()))
         return zip(items, try await sources(of: items, owner, vhosts: vhosts, in: history)).map { item, source in
             guard let source else { return item }
-            let first = min(
-                max(recordedRange.lowerBound, source.began - ClusterHistory.interval), recordedRange.upperBound)
+            let first = min(max(timeSpan.lowerBound, source.began - ClusterHistory.interval), timeSpan.upperBound)
             let ownPoints = source.series.map(\.points)
             let queues = requestedStatistics.contains { $0.0.family == .lengths } ? source.queues?.map(\.points) : nil
             return requestedStatistics.reduce(item) { item, selection in
@@ -85,8 +84,8 @@ extension NodeView {
                 let isLength = statistic.family == .lengths
                 var times =
                     isPadded
-                    ? range.times(endingAt: isLength ? now : recordedRange.upperBound, roundsUp: isLength, limit: limit)
-                    : range.times(within: first...recordedRange.upperBound, limit: limit)
+                    ? range.times(endingAt: isLength ? now : timeSpan.upperBound, roundsUp: isLength, limit: limit)
+                    : range.times(within: first...timeSpan.upperBound, limit: limit)
                 times.removeAll { timesWithoutMajority.contains($0) }
                 if owner == .node { times = ownPoints[0].covered(times, slack: ClusterHistory.interval) }
                 return statistic.add(

@@ -42,15 +42,13 @@ struct LinkChanges {
 
     private func setPaused(_ isPaused: Bool, _ id: LinkName, by principal: Principal) async throws -> Response {
         if !isPaused { try await view.authorizeVirtualHosts(for: principal) }
-        return try await change(id, by: principal) { topology, storedLink in
-            guard let storedLink else { throw HTTPError(.notFound) }
-            if isPaused && storedLink.isPaused { return ([], false) }
+        return try await change(id, by: principal) { topology, link in
+            guard let link else { throw HTTPError(.notFound) }
+            if isPaused && link.isPaused { return ([], false) }
             // Starting another user's link needs the same access as creating it.
-            if !isPaused { try LinkChanges.checkStart(id, storedLink.value, by: principal, in: topology) }
-            let user = storedLink.parameter?.user ?? principal.name
-            return (
-                LinkChanges.commandsToStore(id, storedLink.value, isPaused: isPaused, user: user, in: topology), false
-            )
+            if !isPaused { try LinkChanges.checkStart(id, link.value, by: principal, in: topology) }
+            let user = link.parameter?.user ?? principal.name
+            return (LinkChanges.commandsToStore(id, link.value, isPaused: isPaused, user: user, in: topology), false)
         }
     }
 

@@ -8,13 +8,11 @@ import NodeRuntime
 import Primitives
 import Topology
 
-/// A link's status, and the node that reports it.
 struct LinkReport: Codable, Sendable {
     /// The node's name; empty if no node reports the link.
     var node: String
     var status: LinkStatus
 
-    /// The JSON fields that shovels and federation links have in common.
     var members: [String: JSON] {
         var members: [String: JSON] = [
             "node": .string(node), "vhost": .string(status.id.vhost), "timestamp": .string(timestamp),
@@ -52,7 +50,6 @@ extension LinkStatus.State {
     var federationStateName: String { self == .failed ? "error" : shovelStateName }
 }
 
-/// What the reachable nodes report about their links.
 struct LinkReports: Sendable {
     private var reports: [LinkID: LinkReport] = [:]
     private let now: UInt64
@@ -77,7 +74,6 @@ struct LinkReports: Sendable {
     }
 }
 
-/// Asks a node for the status of its shovels, or of its federation links.
 struct LinksRequest: NodeRequest {
     static let name = "links"
 
@@ -103,12 +99,10 @@ struct LinkRestartRequest: NodeRequest {
 }
 
 extension NodeBroker {
-    /// The status of the links that are placed on this node.
     var linkStatuses: [LinkStatus] { loop?.linkSupervisor?.statuses ?? [] }
 }
 
 extension NodeView {
-    /// Restarts a link on the node that runs it.
     func restart(_ link: LinkID, isPaused: Bool) async throws -> Response {
         guard !isPaused else { throw HTTPError(.badRequest, message: "the link is paused; resume it instead") }
         guard try await askAllNodes(LinkRestartRequest(link: link)).contains(true) else {

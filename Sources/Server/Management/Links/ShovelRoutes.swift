@@ -21,9 +21,8 @@ struct ShovelRoutes {
         }
         // As in RabbitMQ, a shovel that does not exist counts as deleted.
         group.delete("shovels/vhost/:vhost/:name") { _, context in
-            try await LinkChanges(view: view).delete(try LinkName(.shovel, context), by: context.principal) {
-                storedLink in
-                guard let storedLink, (try? ShovelDefinition(storedLink.value))?.isInternal == true else { return }
+            try await LinkChanges(view: view).delete(try LinkName(.shovel, context), by: context.principal) { link in
+                guard let link, (try? ShovelDefinition(link.value))?.isInternal == true else { return }
                 throw HTTPError(.methodNotAllowed, message: "the shovel is protected; delete its parameter instead")
             }
         }

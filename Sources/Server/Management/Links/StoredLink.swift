@@ -9,9 +9,7 @@ package struct LinkName: Hashable, Sendable {
     package var vhost: String
     package var name: String
 
-    /// Validates a definition for this name.
-    ///
-    /// - Returns: the URIs that it contains.
+    /// Validates a definition for this name, and returns the URIs that it contains.
     func uris(in value: TopologyValue) throws(InvalidDefinition) -> [LinkURI] {
         switch component {
         case .shovel:

@@ -24,7 +24,6 @@ struct MQTTRoutes {
 
     private struct Page<Item: Encodable>: ResponseEncodable {
         var items: [Item]
-        /// The number of matching items on all pages.
         var matching: Int
     }
 

@@ -55,7 +55,6 @@ struct MQTTStoreView: ResponseEncodable, Sendable {
     }
 }
 
-/// A session in the MQTT store, in JSON.
 struct MQTTSessionView: ResponseEncodable, Sendable {
     struct Subscription: Encodable {
         var filter: String
@@ -103,7 +102,6 @@ struct MQTTSessionView: ResponseEncodable, Sendable {
     }
 }
 
-/// A retained message, in JSON.
 struct RetainedMessageView: Encodable, Sendable {
     var topic: String
     var qos: UInt8

@@ -57,7 +57,6 @@ struct ChangeRequest {
 }
 
 extension NodeView {
-    /// Whether every node supports changes to individual messages.
     func canEditMessages() async throws -> Bool {
         if try await read({ $0.topology.isEnabled(.singleMessages) }) { return true }
         try? await refresh()

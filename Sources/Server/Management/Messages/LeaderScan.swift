@@ -47,13 +47,12 @@ struct LeaderScan: Sendable {
     func run(at node: NodeID, _ view: NodeView) async throws -> BrowsedPage {
         let (first, cut) = try await ask(node, offset: 0, view)
         guard let cut, let last = first.messages.last else { return first }
-        var singleMessageScan = LeaderScan(
-            queue: queue, selection: .init(state: selection.state), goal: .bodies, limit: 1)
-        singleMessageScan.selection.ids = [last.id]
+        var bodyScan = LeaderScan(queue: queue, selection: .init(state: selection.state), goal: .bodies, limit: 1)
+        bodyScan.selection.ids = [last.id]
         var envelope = ByteWriter()
         envelope.write(last.envelope)
         while envelope.count < cut.length {
-            let (page, nextCut) = try await singleMessageScan.ask(node, offset: envelope.count, view)
+            let (page, nextCut) = try await bodyScan.ask(node, offset: envelope.count, view)
             // If the message was removed or has new annotations, the caller repeats the scan.
             guard nextCut == cut, let part = page.messages.first?.envelope, !part.isEmpty else {
                 throw NodeView.Timeout()

@@ -132,19 +132,17 @@ struct MessageEdits {
         } while true
     }
 
-    private func cancel(_ changeRequest: ChangeRequest, _ context: ManagementContext) async throws -> ChangeReport {
+    private func cancel(_ change: ChangeRequest, _ context: ManagementContext) async throws -> ChangeReport {
         let queue = try await view.editableQueue(.read, context)
-        if let name = ChangeRequest.selectionFields.first(where: { changeRequest.members[$0] != nil }) {
+        if let name = ChangeRequest.selectionFields.first(where: { change.members[$0] != nil }) {
             throw HTTPError(.badRequest, message: "'key' and '\(name)' exclude each other")
         }
-        let text = try changeRequest.members["key"]?.integer.map { String($0) } ?? changeRequest.json.text(of: "key")
+        let text = try change.members["key"]?.integer.map { String($0) } ?? change.json.text(of: "key")
         guard let key = try await view.read({ JobKey(text: text, of: queue, in: $0.topology) }) else {
             throw HTTPError(
                 .badRequest, message: "queue '\(queue.name)' has no job keys: it lacks 'x-message-deduplication'")
         }
-        guard !changeRequest.isDryRun else {
-            return ChangeReport(messages: try await isWaiting(key, in: queue) ? 1 : 0).brief
-        }
+        guard !change.isDryRun else { return ChangeReport(messages: try await isWaiting(key, in: queue) ? 1 : 0).brief }
         do {
             let count = try await cancel(key, in: queue) ? 1 : 0
             context.logChange("cancelled", count: count)

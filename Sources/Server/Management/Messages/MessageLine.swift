@@ -20,8 +20,7 @@ struct MessageLine {
     /// Warnings about fields that have no effect.
     private(set) var notes: [String]
 
-    /// - Parameter queue: the routing key of a line that has none.
-    /// - Throws: 400.
+    /// Throws 400 for an invalid line. `queue` is the routing key of a line that has none.
     init(_ line: JSON, queue: String) throws {
         guard case .object(let fields) = line else { throw HTTPError(.badRequest, message: "it is not a JSON object") }
         due = WallTime(milliseconds: try line.wholeNumber("due") ?? 0)

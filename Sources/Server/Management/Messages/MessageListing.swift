@@ -24,7 +24,6 @@ struct MessageListing {
     private let order: String
     private let count: Int
     private var messages: [ListedMessage] = []
-    /// The consumer that holds each of `messages`, by index.
     private var consumerByIndex: [Int: ConsumerID] = [:]
     private var size = 0
 

@@ -49,18 +49,15 @@ struct MessageMoves {
         return .queue(destination, keepsAddress: try changeRequest.json.flag("keep_address") ?? false)
     }
 
-    private func move(_ changeRequest: ChangeRequest, to goal: SelectedMove.Goal, _ context: ManagementContext)
-        async throws
+    private func move(_ change: ChangeRequest, to goal: SelectedMove.Goal, _ context: ManagementContext) async throws
         -> ChangeReport
     {
-        guard case .queue(let destination, _) = goal else {
-            return try await moveSelected(changeRequest, to: goal, context)
-        }
-        if changeRequest.takesFromHead, !(try await view.canEditMessages()) {
-            let count = Int(clamping: try changeRequest.json.wholeNumber("count") ?? .max)
+        guard case .queue(let destination, _) = goal else { return try await moveSelected(change, to: goal, context) }
+        if change.takesFromHead, !(try await view.canEditMessages()) {
+            let count = Int(clamping: try change.json.wholeNumber("count") ?? .max)
             return try await FetchingMove(view: view).move(count, from: context.part("name"), to: destination, context)
         }
-        return try await moveSelected(changeRequest, to: goal, isCompatible: true, context)
+        return try await moveSelected(change, to: goal, isCompatible: true, context)
     }
 
     /// - Parameter isCompatible: whether to behave as the clients of older releases expect.

@@ -8,15 +8,12 @@ import QuorumQueue
 import Topology
 
 extension MessageSelection {
-    /// The request fields that describe a selection.
     static let members = ["state", "ids", "filter", "text", "origin", "reason", "first_death", "count", "after", "end"]
     private static let idLimit = 10_000
     /// Marks a cursor as a position in delivery order, so that a follow-up request keeps the order of the first.
     private static let deliveryOrderFlag: UInt64 = 1 << 62
 
-    /// Reads a request's body or its `queryObject`. Other fields are left to the caller.
-    ///
-    /// - Throws: 400 for an invalid field.
+    /// Reads a request's body or its `queryObject`, leaving other fields to the caller. Throws 400 for an invalid one.
     init(_ json: JSON) throws {
         func string(_ key: String) throws -> String? { json[key] ?? .null == .null ? nil : try json.text(of: key) }
         let name = try string("state") ?? MessageStatus.ready.name
@@ -58,7 +55,6 @@ extension MessageSelection {
         String(id.rawValue | (isPlace ? Self.deliveryOrderFlag : 0))
     }
 
-    /// The selection as query parameters, without its count.
     var parameters: [String: String] {
         let all: [String: String?] = [
             "state": state.name, "ids": ids?.map(\.text).joined(separator: ","), "filter": filter, "text": text,

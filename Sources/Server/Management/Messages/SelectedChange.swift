@@ -45,17 +45,16 @@ struct SelectedChange {
             let page = try await MessageBrowser(view: view).page(
                 of: queue, remaining, limit: max(min(remainingCount, pageLimit), 1), withBodies: withBodies,
                 deadline: deadline)
-            let selectedMessages = Array(page.messages.prefix(remainingCount))
-            remainingCount -= selectedMessages.count
+            let messages = Array(page.messages.prefix(remainingCount))
+            remainingCount -= messages.count
             let before = report.messages
             if selection.state == .unacknowledged {
-                report.skip(selectedMessages.map(\.id), "Messages that a consumer holds cannot be changed.")
-            } else if !selectedMessages.isEmpty {
-                try await change(selectedMessages, &report)
+                report.skip(messages.map(\.id), "Messages that a consumer holds cannot be changed.")
+            } else if !messages.isEmpty {
+                try await change(messages, &report)
             }
-            let last = remainingCount == 0 ? selectedMessages.map(\.id).max() ?? remaining.after : nil
-            skipMissing(
-                from: selectedMessages, after: remaining.after, through: last ?? page.next ?? selection.end, &report)
+            let last = remainingCount == 0 ? messages.map(\.id).max() ?? remaining.after : nil
+            skipMissing(from: messages, after: remaining.after, through: last ?? page.next ?? selection.end, &report)
             report.scanned = (report.scanned ?? 0) + page.scanned
             report.total = max(page.total - (isDryRun ? 0 : report.messages - before), 0)
             report.end = (last ?? page.end).text

@@ -39,9 +39,7 @@ package struct Exposition: Sendable {
         family(kind, name, help, [([], value)])
     }
 
-    /// A family of one histogram without labels.
-    ///
-    /// - Parameter unit: the divisor for the histogram's bounds and sum.
+    /// A family of one histogram without labels. Its bounds and sum are divided by `unit`.
     package mutating func histogram(_ name: String, _ help: String, _ histogram: BucketHistogram, unit: Double = 1) {
         begin(name, "histogram", help)
         buckets(name, [], histogram, unit: unit)

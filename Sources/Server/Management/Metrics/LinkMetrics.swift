@@ -54,8 +54,7 @@ struct LinkMetrics: Sendable {
 
     /// Adds at most four series for each link.
     func addEach(to metrics: inout Exposition, isWanted: (_ vhost: String) -> Bool = { _ in true }) {
-        let selectedLinks: [(labels: Exposition.Labels, link: LinkStatus)] = links.filter { isWanted($0.id.vhost) }.map
-        {
+        let series: [(labels: Exposition.Labels, link: LinkStatus)] = links.filter { isWanted($0.id.vhost) }.map {
             let id = $0.id
             return (
                 [("vhost", id.vhost), ("kind", id.kind.rawValue), ("name", id.name), ("upstream", id.upstream)], $0
@@ -63,15 +62,15 @@ struct LinkMetrics: Sendable {
         }
         metrics.family(
             .gauge, "warren_link_state", "1 for the current state of a link",
-            selectedLinks.map { ($0.labels + [("state", $0.link.state.rawValue)], 1) })
+            series.map { ($0.labels + [("state", $0.link.state.rawValue)], 1) })
         metrics.family(
             .counter, "warren_link_forwarded_messages_total", "Messages that a link's target has confirmed",
-            selectedLinks.map { ($0.labels, Double($0.link.forwarded)) })
+            series.map { ($0.labels, Double($0.link.forwarded)) })
         metrics.family(
             .gauge, LinkMetrics.pendingName, LinkMetrics.pendingHelp,
-            selectedLinks.map { ($0.labels, Double($0.link.pending)) })
+            series.map { ($0.labels, Double($0.link.pending)) })
         metrics.family(
             .gauge, "warren_link_last_progress_timestamp_seconds", "When a link's target last confirmed a message",
-            selectedLinks.compactMap { labels, link in link.lastProgress.map { (labels, Double($0) / 1_000) } })
+            series.compactMap { labels, link in link.lastProgress.map { (labels, Double($0) / 1_000) } })
     }
 }

@@ -43,11 +43,10 @@ struct MQTTMetrics: Sendable {
         for (name, help, count) in gauges {
             metrics.family(.gauge, "warren_mqtt_" + name, help, series { Double($0[keyPath: count]) })
         }
-        let minFreeBytes = stores.map(\.freeBytes).min() ?? MQTTStoreRules.maxCapacity
+        let minFree = stores.map(\.freeBytes).min() ?? MQTTStoreRules.maxCapacity
         metrics.family(
             .gauge, "warren_mqtt_store_free_bytes", "Room that is left in the fullest MQTT store",
-            perVirtualHost ? stores.map { ([("vhost", $0.vhost)], Double($0.freeBytes)) } : [([], Double(minFreeBytes))]
-        )
+            perVirtualHost ? stores.map { ([("vhost", $0.vhost)], Double($0.freeBytes)) } : [([], Double(minFree))])
         metrics.family(
             .counter, "warren_mqtt_store_dropped_messages_total", "Messages that an MQTT store has refused or dropped",
             MQTTStoreLosses().byReason.keys.sorted().flatMap { reason in

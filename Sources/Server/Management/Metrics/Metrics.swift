@@ -106,12 +106,11 @@ struct Metrics {
         try await metrics.zones(of: view)
         try await metrics.setAsideData(of: view)
         queues.raft.write(to: &metrics)
-        let slowestLatency = queues.slowestCommit
+        let latency = queues.slowestCommit
         metrics.family(
             .gauge, "rabbitmq_raft_max_commit_latency_seconds", "Longest time taken for a log entry to be committed",
-            slowestLatency)
-        metrics.family(
-            .gauge, "rabbitmq_" + QueueMetric.commitLatency.name, QueueMetric.commitLatency.help, slowestLatency)
+            latency)
+        metrics.family(.gauge, "rabbitmq_" + QueueMetric.commitLatency.name, QueueMetric.commitLatency.help, latency)
         return Metrics.answer(metrics)
     }
 

@@ -111,7 +111,6 @@ struct NodeMetricValues: Sendable {
     }
 }
 
-/// A node's clients and messages of one protocol.
 struct ProtocolMetricValues: Sendable {
     let clientProtocol: ClientProtocol
     var clients = ClientTotals()

@@ -237,8 +237,7 @@ extension Exposition {
             .gauge, "warren_queues_without_leader", "Replicas on this node that have no known leader",
             Double(node.leaderlessGroups))
         family(.gauge, "warren_shards", "Threads that run this node's queues", Double(node.shards))
-        family(
-            .counter, "warren_log_damaged_entries_total", "Log entries found damaged", Double(node.repairs.found))
+        family(.counter, "warren_log_damaged_entries_total", "Log entries found damaged", Double(node.repairs.found))
         family(
             .counter, "warren_log_repaired_entries_total", "Damaged log entries repaired from other replicas",
             Double(node.repairs.repaired))

@@ -5,7 +5,6 @@ import QueueHost
 import Replication
 import Topology
 
-/// The statistics of this node's replica of a queue, for metrics.
 struct QueueMetricValues: Sendable {
     let name: String
     let vhost: String
@@ -33,17 +32,13 @@ struct QueueMetricValues: Sendable {
 }
 
 extension NodeView {
-    /// The statistics of the queues that have a replica on this node.
-    ///
-    /// - Parameter isWanted: selects queues by virtual host and name.
+    /// The statistics of the queues with a replica on this node that `isWanted` selects by virtual host and name.
     func queueMetricValues(
         _ sizes: QueueMetricValues.MessageSizes = .summed, isWanted: (String, String) -> Bool = { _, _ in true }
     ) async throws -> [QueueMetricValues] {
-        var allValues: [QueueMetricValues] = []
-        try await forEachQueueBatch {
-            allValues += try await values(of: $0.filter { isWanted($0.vhost, $0.name) }, sizes)
-        }
-        return allValues
+        var result: [QueueMetricValues] = []
+        try await forEachQueueBatch { result += try await values(of: $0.filter { isWanted($0.vhost, $0.name) }, sizes) }
+        return result
     }
 
     func queueTotals() async throws -> QueueTotals {

@@ -7,7 +7,6 @@ import Topology
 
 /// The metrics of streams and of queues' message histories. Each node reports its own replicas and its own consumers.
 struct StreamMetrics: Sendable {
-    /// The values of one metric, by stream.
     private struct Family {
         var kind = Exposition.Kind.gauge
         var name: String
@@ -18,9 +17,7 @@ struct StreamMetrics: Sendable {
     private var replicas: [(labels: Exposition.Labels, isLeader: Bool, summary: StreamSummary)] = []
     private var consumersByStream: [(labels: Exposition.Labels, consumers: [StreamConsumerSnapshot])] = []
 
-    /// - Parameters:
-    ///   - queues: the replicas to report.
-    ///   - isWanted: selects streams by virtual host and name.
+    /// Reports the replicas in `queues`. `isWanted` selects streams by virtual host and name.
     init(_ view: NodeView, _ queues: [QueueMetricValues], isWanted: (String, String) -> Bool = { _, _ in true })
         async throws
     {
@@ -76,7 +73,7 @@ struct StreamMetrics: Sendable {
 
     /// The metrics that RabbitMQ does not have.
     private var warrenFamilies: [Family] {
-        let leaderReplicas = replicas.filter(\.isLeader)
+        let leaders = replicas.filter(\.isLeader)
         return [
             Family(
                 name: "warren_stream_consumers", help: "Consumers of streams and histories connected to this node",
@@ -91,12 +88,12 @@ struct StreamMetrics: Sendable {
             Family(
                 kind: .counter, name: "warren_stream_duplicates_total",
                 help: "Messages that a stream dropped because their publishing ID was not new",
-                samples: leaderReplicas.filter { !$0.summary.isHistory }.map {
+                samples: leaders.filter { !$0.summary.isHistory }.map {
                     ($0.labels, Double($0.summary.duplicateCount))
                 }),
             Family(
                 name: "warren_queue_history_messages", help: "Acknowledged messages that a queue keeps for replay",
-                samples: leaderReplicas.filter(\.summary.isHistory).map {
+                samples: leaders.filter(\.summary.isHistory).map {
                     ($0.labels, Double($0.summary.status.recordCount))
                 }),
         ]

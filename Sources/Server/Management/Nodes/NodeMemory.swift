@@ -25,7 +25,6 @@ struct HeapUse: Codable, Sendable {
 struct NodeMemory {
     /// The resident set size in bytes.
     var resident: UInt64
-    /// The heap usage, if the node reports it.
     var heap: HeapUse?
 
     /// RabbitMQ's memory categories that are always 0, because Warren has one heap. Typed clients require them.

@@ -17,10 +17,9 @@ struct Recovery {
             let name = try context.part("name")
             try context.principal.checkMonitor()
             let source = try await view.read { broker in
-                let localName = Nodes.name(of: broker.shard.node, in: broker.topology)
-                guard name == localName else {
-                    throw HTTPError(
-                        .notFound, message: "this node is \(localName); send the request to \(name) directly")
+                let ownName = Nodes.name(of: broker.shard.node, in: broker.topology)
+                guard name == ownName else {
+                    throw HTTPError(.notFound, message: "this node is \(ownName); send the request to \(name) directly")
                 }
                 return RecoverySource(broker)
             }

@@ -6,7 +6,6 @@ import Replication
 package enum SetAsideData {
     private static let prefix = "set-aside-"
 
-    /// The set-aside directories within `data_dir`, oldest first.
     package static func directories(in dataDirectory: String) -> [String] {
         let names = (try? FileManager.default.contentsOfDirectory(atPath: dataDirectory)) ?? []
         let numbers = names.compactMap { $0.hasPrefix(prefix) ? UInt32($0.dropFirst(prefix.count)) : nil }

@@ -85,8 +85,7 @@ struct Parameters {
 
     private func find(_ context: ManagementContext) async throws -> ParameterView {
         let name = try context.part("name")
-        let found = try await list(
-            try context.part("component"), vhost: try context.part("vhost"), context.principal)
+        let found = try await list(try context.part("component"), vhost: try context.part("vhost"), context.principal)
         guard let parameter = found.first(where: { $0.name == name }) else { throw HTTPError(.notFound) }
         return parameter
     }

@@ -111,7 +111,6 @@ extension JSON {
     }
 }
 
-/// The options of a request to get messages.
 package struct MessageRequest: Hashable, Sendable {
     /// RabbitMQ's `ackmode`: how the fetched messages are settled.
     package enum Mode: String, CaseIterable, Sendable {

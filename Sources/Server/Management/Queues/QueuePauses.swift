@@ -30,9 +30,7 @@ struct QueuePauses {
         }
     }
 
-    /// Returns the end of the pause that a request's body describes, which may be in the past.
-    ///
-    /// - Throws: 400 for an unknown field or an implausible time.
+    /// The end of the pause in a request's body, possibly past. Throws 400 for an unknown field or implausible time.
     static func end(in body: JSON) throws -> WallTime {
         try checkFields(of: body, known: ["until"])
         guard let until = try body.wholeNumber("until") else { return QueueMachine.indefinitely }

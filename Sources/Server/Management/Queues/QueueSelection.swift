@@ -5,7 +5,6 @@ import NodeRuntime
 import Primitives
 import Topology
 
-/// The queues that a route lists.
 struct QueueScope {
     /// Lists only the queues that this user declared; nil for all users.
     let user: String?

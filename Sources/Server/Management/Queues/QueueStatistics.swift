@@ -23,7 +23,6 @@ struct QueueStatistics: Codable, Sendable {
     var message_bytes_unacknowledged: Int?
     var consumers: Int
     var consumer_capacity: Double?
-    /// The tag and the id of the single active consumer.
     var active_tag: String?
     var active_id: String?
     var exclusive_tag: String?

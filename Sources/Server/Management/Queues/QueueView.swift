@@ -79,7 +79,6 @@ struct QueueUsage: Encodable, Sendable {
     /// The older name of `consumer_capacity`.
     var consumer_utilisation = 0.0
     var single_active_consumer_tag = JSON.null
-    /// The `consumer_id` of the single active consumer.
     var single_active_consumer_id: String?
     var exclusive_consumer_tag = JSON.null
     var deduplication_keys = 0
@@ -184,9 +183,7 @@ extension QueueSummary {
 }
 
 extension NodeView {
-    /// The queue that a path names.
-    ///
-    /// - Throws: 404, and 401 for a virtual host that the principal does not see.
+    /// The queue that a path names. Throws 404, or 401 for a virtual host that the principal does not see.
     func queue(_ context: ManagementContext) async throws -> QueueRecord {
         let (vhost, topology) = try await virtualHost(context)
         guard let record = topology.queue(try context.part("name"), vhost: vhost) else { throw HTTPError(.notFound) }

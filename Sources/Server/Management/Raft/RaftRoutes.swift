@@ -48,10 +48,9 @@ struct RaftRoutes {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/raft/:vhost/:name") { request, context in
             var target = try await find(context)
-            let stateRequest = RaftStateRequest(
-                group: target.group, steps: Self.recentSteps, seconds: Self.recentSeconds)
+            let query = RaftStateRequest(group: target.group, steps: Self.recentSteps, seconds: Self.recentSeconds)
             let peers = request.query["local"] == "true" ? [] : target.peers
-            target.state.nodes = try await ask(stateRequest, peers, clockProbes: 0).map {
+            target.state.nodes = try await ask(query, peers, clockProbes: 0).map {
                 NodeState(
                     node: $0.history.node, microseconds: $0.microseconds, incarnation: $0.incarnation,
                     confirmed: $0.confirmed,
@@ -61,8 +60,8 @@ struct RaftRoutes {
         }
         group.get("warren/raft/:vhost/:name/failovers") { _, context in
             let target = try await find(context)
-            let stateRequest = RaftStateRequest(group: target.group, steps: RaftStateRequest.stepLimit)
-            let histories = try await ask(stateRequest, target.peers, clockProbes: Self.clockProbes).map(\.history)
+            let query = RaftStateRequest(group: target.group, steps: RaftStateRequest.stepLimit)
+            let histories = try await ask(query, target.peers, clockProbes: Self.clockProbes).map(\.history)
             let members = target.state.members
             var timelines =
                 TimelineBuilder(members: members, histories: histories.filter { members.contains($0.node) }).timelines

@@ -6,7 +6,6 @@ import QueueHost
 import Replication
 import Topology
 
-/// The Raft state of one replica in JSON.
 struct ReplicaView: Codable {
     struct Entry: Codable {
         var index: UInt64

@@ -121,10 +121,8 @@ package struct TimelineBuilder {
         let all = history?.events ?? []
         let isOldLeader = node == failure.loss.leader
         // The old leader may step down a moment before the others learn of it, or after its successor is elected.
-        let stepDownWindow = failure.began - TimelineBuilder.causeWindow...end + TimelineBuilder.causeWindow
-        let stepDown = all.last {
-            $0.kind == .steppedDown && $0.term ?? 0 < term && stepDownWindow.contains($0.microseconds)
-        }
+        let window = failure.began - TimelineBuilder.causeWindow...end + TimelineBuilder.causeWindow
+        let stepDown = all.last { $0.kind == .steppedDown && $0.term ?? 0 < term && window.contains($0.microseconds) }
         var events = all.filter { (failure.began...end).contains($0.microseconds) || isOldLeader && $0 == stepDown }
         // Omit the pre-votes that nodes repeat on a slow network during the deciding vote. They have no effect.
         let decidingVoteAt = leadership.history.event(.voteRequested, in: term)?.microseconds ?? end

@@ -70,10 +70,9 @@ struct BindingChanges {
             vhost: path.vhost, source: path.source, destination: path.destination, routingKey: key,
             arguments: TopologyArguments(arguments))
         try await view.withChannel(to: path.vhost, context) { try await $0.ask { $0.bind(binding, $1) } }
-        let createdView = BindingView(binding)
+        let newView = BindingView(binding)
         var response = Response(status: .created)
-        response.headers[.location] =
-            "\(createdView.destination.percentEncoded)/\(createdView.properties_key.percentEncoded)"
+        response.headers[.location] = "\(newView.destination.percentEncoded)/\(newView.properties_key.percentEncoded)"
         return response
     }
 

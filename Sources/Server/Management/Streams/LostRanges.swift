@@ -43,15 +43,13 @@ struct LostRanges {
         }) {
             throw HTTPError(
                 .conflict,
-                message:
-                    "\(Nodes.name(of: silentReplica.node, in: topology)) did not answer and may have the messages; start "
-                    + "it, or force the removal of its replica")
+                message: "\(Nodes.name(of: silentReplica.node, in: topology)) did not answer and may have the "
+                    + "messages; start it, or force the removal of its replica")
         }
         let lost = parts.lost
         guard lost.contains(offsets) else {
-            let lostDescription = lost.isEmpty ? "no messages are known to be lost" : "the lost offsets are \(lost)"
-            throw HTTPError(
-                .conflict, message: "offsets \(OffsetRanges([offsets])) are not all lost; \(lostDescription)")
+            let detail = lost.isEmpty ? "no messages are known to be lost" : "the lost offsets are \(lost)"
+            throw HTTPError(.conflict, message: "offsets \(OffsetRanges([offsets])) are not all lost; \(detail)")
         }
         // A replica that has just started may not have recovered the offsets from its files and its log yet.
         if let laggingReplica = parts.first(where: { $0.offsets.upperBound < offsets.upperBound }) {

@@ -72,7 +72,6 @@ struct StreamClients {
     }
 }
 
-/// The connection of a stream protocol consumer or publisher.
 struct StreamConnectionDetails: Codable, Sendable {
     var name: String
     var node: String
@@ -138,7 +137,6 @@ struct StreamPublisherView: ResponseCodable, Sendable {
     }
 }
 
-/// Asks a node for its publishers of the stream protocol.
 struct StreamPublishersRequest: NodeRequest {
     static let name = "stream-publishers"
 

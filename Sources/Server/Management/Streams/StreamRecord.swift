@@ -12,9 +12,7 @@ struct StreamRecord: Sendable {
     var envelope: Bytes?
     var isCompressed = false
 
-    /// Returns at most `limit` records of a chunk, from the offset `start` on.
-    ///
-    /// - Parameter stream: the routing key of a stream protocol message.
+    /// Returns at most `limit` records from the offset `start` on. `stream` is a stream protocol message's routing key.
     static func all(in chunk: StreamChunk, of stream: String, from start: UInt64, limit: Int) -> [StreamRecord] {
         var records: [StreamRecord] = []
         func add(_ offset: UInt64, isCompressed: Bool = false, _ envelope: () -> Bytes?) {

@@ -14,7 +14,6 @@ struct Streams {
 
     private struct Page: ResponseEncodable {
         var messages: [Message]
-        /// The offset at which to continue.
         var next_offset: UInt64
         /// The offset after the stream's last message.
         var end_offset: UInt64

@@ -10,7 +10,6 @@ import Synchronization
 package final class ConnectionBalancer: Sendable {
     private let group: any EventLoopGroup
     private let loops: [any EventLoop]
-    /// The number of connections on each loop.
     private let counts: Mutex<[Int]>
 
     package init(_ group: any EventLoopGroup) {

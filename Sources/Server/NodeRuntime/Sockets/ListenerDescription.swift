@@ -28,9 +28,7 @@ package struct ListenerDescription: Sendable {
             clientProtocol: adapters[0].clientProtocol, isEncrypted: certificates != nil, isWebSocket: webSocket != nil)
     }
 
-    /// Builds the pipeline of an accepted socket, on that socket's event loop.
-    ///
-    /// - Parameter outgoing: the event loop's write buffer.
+    /// Builds the pipeline of an accepted socket, on that socket's event loop, whose write buffer is `outgoing`.
     package func addHandlers(to channel: any Channel, gateway: GatewayLoop, outgoing: WriteBuffer, logger: Logger)
         throws
     {

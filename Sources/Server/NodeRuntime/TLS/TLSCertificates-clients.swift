@@ -11,7 +11,6 @@ extension TLSCertificates {
     }
 }
 
-/// Logs why a client's TLS handshake failed.
 private final class HandshakeErrorLogger: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 

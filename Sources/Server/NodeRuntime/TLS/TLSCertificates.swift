@@ -20,7 +20,6 @@ package final class TLSCertificates: Sendable {
         var context: NIOSSLContext
         var trustStore: TrustStore?
         var verifier: ChainVerifier?
-        /// The problems of the trust store that have been logged.
         var loggedProblems: Set<String> = []
         /// The current reload error, kept so that it is logged only once.
         var lastError: ConfigurationError?
@@ -36,9 +35,7 @@ package final class TLSCertificates: Sendable {
     private let options: TLSOptions
     private let state: Mutex<State>
 
-    /// Reads the files.
-    ///
-    /// - Throws: an error that names the configuration key of the unusable file.
+    /// Reads the files. An error names the configuration key of the unusable file.
     package init(_ options: TLSOptions) throws(ConfigurationError) {
         self.options = options
         let contents = try TLSCertificates.read(options)

@@ -2,7 +2,6 @@ import Glibc
 import NIOSSL
 import Networking
 
-/// The client certificates in the directory of a trust store.
 struct TrustStore: Sendable {
     /// The DER encoding of each certificate.
     private(set) var certificates: Set<[UInt8]> = []

@@ -15,7 +15,6 @@ struct ErlangArguments {
         }
     }
 
-    /// The files that `-config` names.
     var files: [String] {
         flags.filter { $0.name == "-config" }.flatMap(\.words).map { $0.hasSuffix(".config") ? $0 : $0 + ".config" }
     }

@@ -98,11 +98,9 @@ struct ImportedSetting {
     var invalidReason: String? { failure ?? settings.lazy.compactMap(ImportedSetting.invalidReason).first }
 
     private static func invalidReason(of setting: Setting) -> String? {
-        let unknownKeyReason = "Warren has no such setting"
-        guard ServerConfiguration.hasEffect(setting) else { return unknownKeyReason }
-        if let outcome = LoginKey.outcome(of: setting.key, setting.value) {
-            return outcome == .unknown ? unknownKeyReason : nil
-        }
+        let reason = "Warren has no such setting"
+        guard ServerConfiguration.hasEffect(setting) else { return reason }
+        if let outcome = LoginKey.outcome(of: setting.key, setting.value) { return outcome == .unknown ? reason : nil }
         var trial = ServerConfiguration()
         return ServerConfiguration.parser(setting.key)?(&trial, setting.value).map { "expected \($0)" }
     }

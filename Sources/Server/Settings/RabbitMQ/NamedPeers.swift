@@ -3,7 +3,6 @@ import PeerLink
 
 /// A setting of RabbitMQ or of a container image that makes a node join a cluster, and that Warren cannot use.
 struct NamedPeers {
-    /// The Erlang setting names that configure a cluster.
     static let erlangNames: Set<Substring> = [
         "cluster_nodes", "peer_discovery_backend", "autocluster", "rabbitmq_clusterer",
     ]
