@@ -1,4 +1,3 @@
-/// The settings of peer discovery by DNS.
 package struct DiscoveryOptions: Hashable, Sendable {
     /// `cluster_formation.dns.hostname`. A name that begins with an underscore has SRV records.
     package var hostName = ""
@@ -17,7 +16,6 @@ package struct DiscoveryOptions: Hashable, Sendable {
 
     package init() {}
 
-    /// Whether a string is valid as a node name in records and messages.
     package static func isValid(nodeName: some StringProtocol) -> Bool {
         1...253 ~= nodeName.utf8.count && nodeName.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F }
     }

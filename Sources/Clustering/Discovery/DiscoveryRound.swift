@@ -1,6 +1,5 @@
 import PeerLink
 
-/// The answers that a node has received in one round.
 struct DiscoveryRound {
     let answers: [PeerAddress: DiscoveryReport]
     private let ownReport: DiscoveryReport

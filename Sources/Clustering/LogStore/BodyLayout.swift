@@ -6,7 +6,6 @@ package struct BodyLayout: Sendable {
     /// Builds the layout from an entry's command headers, whose format only the state machine knows.
     package typealias Parser = @Sendable (_ headers: Bytes, _ bodiesLength: Int) -> BodyLayout
 
-    /// The entry's timestamp.
     package var timestamp = WallTime.zero
     private let start: Int
     private var bodies: [(end: UInt32, checksum: UInt32)] = []

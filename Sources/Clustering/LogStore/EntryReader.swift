@@ -1,6 +1,5 @@
 package import Primitives
 
-/// Why an entry cannot be read.
 package enum EntryReadFailure: Error, Hashable, Sendable {
     /// The segment's file cannot be opened.
     case disk(DiskFailure)

@@ -24,7 +24,6 @@ package struct LogConfiguration: Hashable, Sendable {
     /// The idle time after which the log appends a sync marker: an empty frame, which proves to recovery that the
     /// previous frame was synced and cannot be torn.
     package static let syncMarkerDelay = Interval.milliseconds(10)
-    /// The total number of attempts for a read that fails.
     static let readAttempts = 3
     /// The maximum total size in bytes of the records that are queued for writing in one call (`NodeLog.stage`).
     package static let submissionLimit = 1 << 30

@@ -4,13 +4,11 @@ package import Primitives
 /// write error or a failed sync, the state of the disk is unknown.
 package enum LogStoreFailure: Error, Hashable, Sendable {
     case disk(DiskFailure)
-    /// Segments exist, but the identity file is missing.
     case identityMissing
     /// Both redundant copies in the data directory's identity file are damaged.
     case identityDamaged
     /// The segment file belongs to another data directory.
     case foreignSegment(String)
-    /// The file has a format version that this release cannot read.
     case unsupportedVersion(file: String, version: Int)
     /// The disk cannot hold both the node's outdated data and a fresh copy from its peers. Sizes are in bytes.
     case noSpaceToSetAside(needed: Int, free: Int)
@@ -48,7 +46,6 @@ extension LogStoreFailure: CustomStringConvertible {
     }
 }
 
-/// Runs a disk operation and wraps its failure.
 @inline(__always) func withDiskFailure<T>(_ body: () throws(DiskFailure) -> T) throws(LogStoreFailure) -> T {
     do { return try body() } catch { throw .disk(error) }
 }

@@ -11,7 +11,6 @@ package struct NodeLog<D: Disk>: Sendable {
     /// The node's start counter, which increases each time the log is opened.
     package var incarnation: Incarnation { identity.incarnation }
 
-    /// The segment file that is currently being appended to.
     private(set) var active: ActiveSegment<D.File>
     /// Empty, preallocated segments that take over when the active one is full, sorted by number.
     private(set) var ready: [PreparedSegment<D.File>]

@@ -8,7 +8,6 @@ final class DeliveryCursor {
     private static let maximumWindow = 2 << 20
     /// The limit while the session's gateway is full. It grows with the bytes that the session has recently finished.
     private static let minimumWindow = 64 << 10
-    /// The half-life of `progressBytes`.
     private static let halfLife = Interval.milliseconds(250)
 
     let session: UInt64

@@ -9,7 +9,6 @@ final class DeliverySender {
 
     private unowned let mqttStore: HostedMQTTStore
     private let entryCache: MQTTStoreEntryCache
-    /// The cursor of each connected session.
     private var cursors: [UInt64: DeliveryCursor] = [:]
     /// The sessions that can get nothing more until delivery `number` is finished, although later ones already are.
     private var blockedSessions: [UInt64: (number: UInt64, since: Instant)] = [:]

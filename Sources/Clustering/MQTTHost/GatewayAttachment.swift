@@ -22,14 +22,12 @@ final class GatewayAttachment {
     var ready = Ring<DeliveryCursor>()
     /// The size of the deliveries that have been sent and are not complete, without the messages in `kept`.
     var unfinishedBytes = 0
-    /// How many gateways of its node are attached, including this one.
     var gatewaysOfNode = 1
     /// The queries whose linearizable read has been confirmed, so that they can be answered.
     var queries = Ring<(id: UInt64, query: MQTTStoreQuery)>()
     /// A `retained` query that takes several ticks. Later queries wait for it.
     var search: (id: UInt64, search: RetainedSearch)?
     private(set) var kept = GatewayMessageCache()
-    /// The bytes that have been sent in this tick.
     private(set) var sentBytes = 0
 
     private unowned let service: MQTTStoreService
@@ -58,7 +56,7 @@ final class GatewayAttachment {
     /// Returns a message's position in the current frame, which holds it once for all of its deliveries. Returns nil if
     /// the message must be added but `content` returns nil.
     ///
-    /// - Parameter isKept: Whether the gateway should cache the message. The caller must then call `hold`.
+    /// - Parameter isCachedByGateway: Whether the gateway should cache it. The caller must then call `hold`.
     func position(of id: UInt64, isCachedByGateway: Bool, content: () -> MQTTMessage?) -> Int? {
         guard !isCachedByGateway || keep(id, content) else { return nil }
         if let knownPosition = positions[id] { return knownPosition }

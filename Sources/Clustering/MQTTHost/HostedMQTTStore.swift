@@ -3,7 +3,6 @@ import MQTTStore
 import Primitives
 import Replication
 
-/// One replica of an MQTT store.
 final class HostedMQTTStore: HostedMachine {
     let replica: ReplicaHandle
     unowned let service: MQTTStoreService

@@ -17,7 +17,6 @@ final class MQTTStoreEntryCache {
     private var cache: [LogIndex: Entry] = [:]
     private var evictionOrder = Ring<LogIndex>()
     private var cachedBytes = 0
-    /// The callbacks that wait for each requested entry.
     private var waiters: [LogIndex: [() -> Void]] = [:]
     private var wantedIndices = Ring<LogIndex>()
     private var pendingRead: (id: UInt64, indices: [LogIndex])?
@@ -25,7 +24,6 @@ final class MQTTStoreEntryCache {
 
     init(_ replica: ReplicaHandle) { self.replica = replica }
 
-    /// Whether there are cached entries to release or failed reads to retry.
     var needsTimer: Bool { !cache.isEmpty || !failedIndices.isEmpty }
 
     /// Returns nil if the message's entry is not in memory.

@@ -237,7 +237,6 @@ final class MQTTStoreLeader {
         for query in reads.removeValue(forKey: id) ?? [] where query.attachment.isOpen { detach(query.attachment) }
     }
 
-    /// Answers a gateway's queries until their work reaches `quota`.
     private func answerQueries(of attachment: GatewayAttachment, quota: Int) {
         let limit = queryWork + quota
         for _ in 0..<MQTTStoreLeader.queryStepsPerTick {

@@ -10,7 +10,6 @@ package struct PeerLinkLimits: Sendable {
     package var outboundBytes = 256 << 20
     /// The maximum number of unauthenticated connections. Further ones are closed at once.
     package var unauthenticatedConnections = 64
-    /// The timeout for the whole handshake.
     package var handshakeTimeout = Interval.seconds(2)
     /// The timeout for a TCP connect. It is short, because the kernel resends a lost SYN only after a second.
     package var connectTimeout = Interval.milliseconds(500)
@@ -25,7 +24,6 @@ package struct PeerLinkLimits: Sendable {
     package init() {}
 }
 
-/// The settings of a node's peer links.
 package struct PeerLinkConfiguration: Sendable {
     package var identity: PeerIdentity
     /// This node's cluster, which handshakes compare with the peer's; nil until the cluster is bootstrapped.

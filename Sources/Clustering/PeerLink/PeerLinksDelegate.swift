@@ -1,14 +1,11 @@
 package import Primitives
 
-/// Why an established peer link was closed.
 package enum PeerLinkDownReason: Hashable, Sendable {
     /// The peer's kernel closed or reset the connection without a close frame, as it does for a killed process.
     case reset(String)
-    /// The peer is shutting down.
     case stopping
     /// The peer is still running but closed this connection.
     case closedByPeer
-    /// The peer sent an invalid or unexpected frame.
     case malformed(PeerFrameFailure)
     /// The delegate could not decode a message and called `PeerLinks.reset`.
     case notUnderstood
@@ -24,14 +21,11 @@ package enum PeerLinkDownReason: Hashable, Sendable {
     case unresponsive
     /// A worker's own connection did not open in time.
     case workerUnreachable
-    /// This node closed the peer link or removed the peer.
     case closed
-    /// This node is shutting down.
     case shutdown
 }
 
 extension PeerLinkDownReason: CustomStringConvertible {
-    /// The reason as it appears in the log.
     package var description: String {
         switch self {
         case .reset(let cause): "the connection was reset (\(cause))"
@@ -62,7 +56,6 @@ package protocol PeerLinksDelegate: AnyObject {
     /// Returns whether to add an authenticated but unknown node as a peer. If not, it is refused and retries.
     func admits(_ unknown: AuthenticatedPeer, at address: PeerAddress) -> Bool
 
-    /// A peer's delegate has refused to admit this node.
     func notAdmitted(_ refusal: PeerRefusal)
 
     /// A peer refused this process because it has seen this node with the higher start counter `known`, so no peer will

@@ -11,7 +11,6 @@ struct AutoDeletion {
     var lastUse: Instant
     /// Whether the queue had consumers or was paused at the last check.
     var wasInUse = false
-    /// When the auto-delete began to wait for dead letters to be forwarded.
     var deadLettersSince: Instant?
     /// The time of the next check, which is scheduled in `QueueTimers.autoDeletions`.
     var nextCheck: Instant?
@@ -58,7 +57,6 @@ struct AutoDeletion {
     /// How long dead letters may delay an auto-delete. It must be less than the two seconds that a redeclaration
     /// waits for the deletion before it assumes that the queue exists.
     static let deadLetterTimeout = Interval.seconds(1)
-    /// The interval between checks of a queue with dead letters in flight.
     static let deadLetterCheckInterval = Interval.milliseconds(50)
 
     /// In milliseconds. Longer expiries are clamped to this value.

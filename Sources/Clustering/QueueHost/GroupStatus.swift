@@ -9,7 +9,6 @@ package struct GroupStatus: Hashable, Sendable {
     package var members: [NodeID]
     package var term: Term
     package var lastIndex: LogIndex
-    /// The last index that this node knows to be committed.
     package var commit: LogIndex
     package var applied: LogIndex
     /// The message counts are as of this replica's applied index.

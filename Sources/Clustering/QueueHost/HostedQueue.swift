@@ -19,7 +19,6 @@ final class HostedQueue: HostedMachine {
     private(set) var samples = TrafficSamples()
     /// Set from `noteChange` until the queue's activity is sampled.
     var isChanged = false
-    /// The number of messages that this replica confirmed during its earlier terms as leader.
     private var confirmedInEarlierTerms: UInt64 = 0
     var head = QueueHead()
     /// The disk reads for `head` that have not completed.
@@ -31,7 +30,6 @@ final class HostedQueue: HostedMachine {
     private var reads: [UInt64: Read] = [:]
     /// When the leader last requested a dead-letter publisher; nil once one is attached.
     private var lastDeadLetterRequest: Instant?
-    /// The message table of the entry that was last delivered from.
     private var lastTable: (index: LogIndex, term: Term, table: MessageTable)?
 
     enum Read {
@@ -96,7 +94,6 @@ final class HostedQueue: HostedMachine {
     var isUrgent: Bool { stream != nil && readMachine { $0.isStream } }
 
     var record: QueueRecord? { host.topology.queue(group: replica.group) }
-    /// Whether messages are waiting although the queue has consumers.
     var isBacklogged: Bool { !storage.isDormant && readMachine { $0.consumerCount > 0 && $0.messagesReady > 0 } }
 
     /// The number of messages that this replica has confirmed as leader. Entries applied as a follower do not count.
@@ -288,7 +285,6 @@ final class HostedQueue: HostedMachine {
         return readMachine { $0.messagesReady == 0 && $0.messagesDead == 0 && (isIdle || $0.hasEligibleConsumer) }
     }
 
-    /// Proposes the leader's own commands.
     func propose(_ build: (inout CommandEncoder) -> Void) {
         var encoder = CommandEncoder()
         build(&encoder)

@@ -19,7 +19,6 @@ struct PolicyRefreshPass {
     private var lastChange = 0
     private var lastChangeEverywhere = 0
     private var lastChangeByVhost: [String: Int] = [:]
-    /// The last change that each refreshed queue has seen.
     private var changeSeenByQueue: [GroupID: Int] = [:]
 
     private var workLeft = 0

@@ -28,7 +28,6 @@ package struct QueueImagePart: Sendable {
 /// A point-in-time view of a queue's messages. The queue keeps running while the image is read, and this replica's
 /// snapshots do not release the entries that hold those messages.
 struct QueueImage {
-    /// The image's ID, which is that of the request that opened it.
     let id: UInt64
     let ranges: [LiveRange]
     /// The size in bytes of the replica's log when the image was taken.

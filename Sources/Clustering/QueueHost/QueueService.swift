@@ -23,7 +23,6 @@ package final class QueueService: MachineService {
     var output = QueueOutput()
     /// The effects of the entry that was applied last. All queues share the buffer.
     var effects: [QueueEffect] = []
-    /// The chunks of message scans that are waiting for the disk, by the ID of the read.
     var scanChunkReads: [UInt64: ScanChunkRead] = [:]
     private var rulePass = PolicyRefreshPass()
     /// The event loops of this node that are behind on their deliveries, and the queues that wait for each.
@@ -261,7 +260,6 @@ package final class QueueService: MachineService {
 }
 
 extension ShardOutput {
-    /// The output of a worker shard's queues.
     package var workerQueues: QueueOutput {
         serviceOutputs.lazy.compactMap { $0 as? QueueOutput }.first ?? QueueOutput()
     }

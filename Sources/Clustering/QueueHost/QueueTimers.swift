@@ -4,7 +4,6 @@ import Replication
 struct QueueTimers {
     /// When the sessions of an unreachable node are suspended or closed.
     var sessions = DeadlineQueue<(group: GroupID, node: NodeID)>() { didSet { update() } }
-    /// When queues may expire or be deleted automatically.
     var autoDeletions = DeadlineQueue<GroupID>() { didSet { update() } }
     /// When to check whether a backup is still reading its view of a queue (`QueueImage`).
     var images = DeadlineQueue<GroupID>() { didSet { update() } }

@@ -158,9 +158,7 @@ extension DirectoryItem {
         guard kind != .hardState || index == 0 || (index <= UInt16.max && term > .zero) else { throw .invalid("vote") }
         records = []
         records.reserveCapacity(count)
-        for _ in 0..<count {
-            records.append(Record(length: try reader.read(), checksum: try reader.read()))
-        }
+        for _ in 0..<count { records.append(Record(length: try reader.read(), checksum: try reader.read())) }
     }
 
     var payloadLength: Int { records.reduce(0) { $0 + Int($1.length) } }

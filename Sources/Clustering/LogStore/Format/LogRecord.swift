@@ -9,7 +9,6 @@ package enum LogRecord: Sendable {
     case hardState(group: GroupID, term: Term, vote: NodeID?)
     /// The Raft group's configuration, which the log does not decode. Recovery uses the newest such record.
     case configuration(group: GroupID, Bytes)
-    /// Drops the group's entries from this index on.
     case truncate(group: GroupID, from: LogIndex)
     /// The creation of a Raft group, with parameters that the log does not decode. Recovery uses the newest record.
     case groupCreated(group: GroupID, Bytes)

@@ -32,7 +32,6 @@ struct SegmentHeader: Hashable, Sendable {
     /// A recycled file is zeroed from the header up to this offset, so that recovery can recognize an unused segment.
     static var clearedSize: Int { 64 << 10 }
     static let alignment = 512
-    /// The size of a page in the kernel's page cache.
     static let pageSize = 4_096
     static let version: UInt16 = 2
     static let encodedSize = 64
@@ -116,7 +115,6 @@ struct SegmentHeader: Hashable, Sendable {
 /// Names of segment files: `segment-` and the number in ten digits, so that they sort.
 enum SegmentName {
     private static let prefix = LogSegmentName.prefix
-    /// The suffix of a segment that is still being prepared.
     static let temporarySuffix = ".new"
 
     static func name(of segment: UInt32) -> String { LogSegmentName.name(of: segment) }

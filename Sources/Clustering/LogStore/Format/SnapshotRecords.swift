@@ -1,6 +1,5 @@
 package import Primitives
 
-/// A part of a state machine's snapshot.
 package struct SnapshotChunk: Sendable {
     package var group: GroupID
     /// The index of the last Raft entry that the snapshot includes.
@@ -47,7 +46,6 @@ package struct SnapshotCommit: Sendable {
     /// The index of the last Raft entry that the snapshot includes.
     package var index: LogIndex
     package var term: Term
-    /// The size of the whole snapshot.
     package var byteCount: Int
     /// The entries up to the snapshot's index that the state machine still needs, as ascending, disjoint ranges.
     package var live: [ClosedRange<LogIndex>]

@@ -143,8 +143,7 @@ package struct DirectoryInspection<D: ReadableDisk>: Sendable {
             },
             groups: groups.map { found in
                 let entries = found.group.retained + found.group.entries
-                let liveBytes =
-                    entries.reduce(0) { $0 + Int($1.length) } + found.controls.reduce(0) { $0 + $1.length }
+                let liveBytes = entries.reduce(0) { $0 + Int($1.length) } + found.controls.reduce(0) { $0 + $1.length }
                 return DirectoryContents.Group(recovered: found.group, liveBytes: liveBytes)
             },
             removedGroups: replay.removedGroups)

@@ -21,7 +21,6 @@ package struct DirectoryProblem: Hashable, Sendable, CustomStringConvertible {
         self.index = index
     }
 
-    /// One line with the location followed by the problem.
     package var description: String {
         let location = [
             segment.map { "segment \($0)" } ?? "store", offset.map { "offset \($0)" },
@@ -31,7 +30,6 @@ package struct DirectoryProblem: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// The problems and statistics from an offline verification of a data directory.
 package struct DirectoryVerification: Sendable {
     package var problems: [DirectoryProblem] = []
     /// Data that was written but never acknowledged. Torn tails are harmless, and the next start clears them.

@@ -39,7 +39,6 @@ struct ControlRecordTracker: Sendable {
     fileprivate struct Group: Sendable {
         /// Whichever exist of the hard state, configuration, creation record and current snapshot's commit record.
         var latestRecords: [ControlRecord] = []
-        /// The chunks of the current snapshot.
         var chunks: [ControlRecord] = []
         /// The chunks of unfinished snapshots, in write order. May also hold the commit record of a damaged snapshot.
         var pendingSnapshotRecords: [ControlRecord] = []

@@ -56,9 +56,7 @@ extension NodeLog {
     /// Runs one step of compaction synchronously, for tests. Call `takeRelocations()` after each write and
     /// before the next step.
     /// - Parameter isLive: Returns, for each entry, whether it is still needed; see `ReclaimJob.ask`.
-    package mutating func reclaimStep(
-        isLive: ([EntryLocation]) -> [Bool]
-    ) throws(LogStoreFailure) -> ReclaimProgress {
+    package mutating func reclaimStep(isLive: ([EntryLocation]) -> [Bool]) throws(LogStoreFailure) -> ReclaimProgress {
         guard let job = nextReclaimJob() else { return reclaimer.isIdle ? .idle : .waiting }
         let segment = reclaimer.victim?.segment
         let outcome: ReclaimOutcome

@@ -1,6 +1,5 @@
 import Primitives
 
-/// The contents of a sealed segment, as listed in its footer.
 struct SegmentContents: Sendable {
     var segment: UInt32
     var generation: UInt32
@@ -19,7 +18,6 @@ struct SegmentContents: Sendable {
             lastChecksum: lastChecksum, next: next)
     }
 
-    /// Returns the metadata and file offsets of all records in the segment.
     func items() throws(LogStoreFailure) -> [RecoveredItem] {
         var items: [RecoveredItem] = []
         for frame in frames {
@@ -28,7 +26,6 @@ struct SegmentContents: Sendable {
         return items
     }
 
-    /// Reads the footer of a segment.
     static func read<D: ReadableDisk>(_ segment: UInt32, from disk: D) throws(LogStoreFailure) -> SegmentContents? {
         let name = SegmentName.name(of: segment)
         let (file, length) = try disk.openWithLength(name)

@@ -13,7 +13,6 @@ import Primitives
 struct SegmentReclaimer: Sendable {
     enum Phase: Sendable {
         case idle
-        /// The segment's footer is being read, to list its records.
         case readingFooter(UInt32)
         /// Ready to check which of the segment's next records are still needed.
         case examining

@@ -19,7 +19,6 @@ package struct SegmentRelease: Hashable, Sendable {
     }
 }
 
-/// The amount of live data in a segment.
 package struct SegmentUsage: Sendable {
     package let segment: UInt32
     package internal(set) var size: Int
@@ -61,7 +60,6 @@ struct SegmentUsageTable: Sendable {
     private(set) var emptySealedCount = 0
     private var damagedSegmentCount = 0
 
-    /// Returns the lowest segment number in use, other than `segment`.
     func lowest(except segment: UInt32?) -> UInt32? {
         guard let first = accounts.first else { return nil }
         return first.segment == segment ? accounts.dropFirst().first?.segment : first.segment

@@ -187,7 +187,6 @@ final class GroupReplay {
 }
 
 extension EntryLocation {
-    /// Whether this location was written before `other`.
     fileprivate func isBefore(_ other: EntryLocation) -> Bool { (segment, offset) < (other.segment, other.offset) }
 }
 

@@ -157,7 +157,6 @@ struct LogOpening<D: Disk> {
         return FoundSegment(header: header, file: file, length: length)
     }
 
-    /// The index in `scan.segments` of the last segment that has been written to.
     private var lastUsed: Int? { scan.segments.lastIndex { $0.isSealed || !$0.frames.isEmpty } }
 
     /// The index in `scan.segments` of the segment to append to, or nil if a new segment must be created.
@@ -297,9 +296,7 @@ struct LogOpening<D: Disk> {
             lastChecksum: segment.lastChecksum, next: later.min() ?? 0)
     }
 
-    private mutating func makeSegment(
-        _ number: UInt32, size: Int
-    ) throws(LogStoreFailure) -> PreparedSegment<D.File> {
+    private mutating func makeSegment(_ number: UInt32, size: Int) throws(LogStoreFailure) -> PreparedSegment<D.File> {
         let header = SegmentHeader(
             segment: number, generation: 0, directoryID: identity.directoryID, salt: salts.next(),
             incarnation: identity.incarnation)

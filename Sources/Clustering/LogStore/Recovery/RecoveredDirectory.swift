@@ -25,7 +25,6 @@ package struct RecoveredGroup: Sendable {
     package var group: GroupID
     /// Highest term recorded; zero when there was none.
     package var term: Term
-    /// The vote cast in `term`.
     package var vote: NodeID?
     /// The encoded parameters with which the Raft group was created.
     package var created: Bytes?
@@ -79,7 +78,6 @@ package struct RecoveredGroup: Sendable {
     package var lastIndex: LogIndex { entries.last?.index ?? snapshot?.index ?? .zero }
 }
 
-/// The state recovered from a data directory at startup.
 package struct RecoveredDirectory: Sendable {
     package var directoryID: StoreID
     /// The node's start counter for this run. It is already durable.
@@ -112,11 +110,9 @@ package struct RecoveredDirectory: Sendable {
     }
 }
 
-/// Recovery statistics, for logging and metrics.
 package struct RecoveryReport: Hashable, Sendable {
     /// The number of segments that hold data.
     package var segments = 0
-    /// The number of sealed segments that were recovered from their footer alone.
     package var sealedSegments = 0
     /// The number of log frames (batches of records) found, intact or damaged.
     package var frames = 0

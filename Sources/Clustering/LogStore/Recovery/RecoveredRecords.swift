@@ -34,11 +34,8 @@ struct FoundSegment<File: Sendable>: Sendable {
     var header: SegmentHeader
     var file: File
     var length: Int
-    /// Whether the segment has an intact footer.
     var isSealed = false
-    /// The number of frames that the segment's footer lists.
     var sealedFrames = 0
-    /// The numbers of the segment's first and last frames, according to its footer.
     var footerFrames: (first: UInt64, last: UInt64)?
     /// The number of the following segment, according to this segment's footer.
     var next: UInt32 = 0
@@ -47,7 +44,6 @@ struct FoundSegment<File: Sendable>: Sendable {
     /// The offset at which written data ends, including a torn write. A reused file's old contents do not count.
     var writtenDataEnd = 0
     var frames: [FrameSummary] = []
-    /// The header checksum of the last frame found in the segment.
     var lastChecksum: UInt32 = 0
 }
 

@@ -11,7 +11,6 @@ struct FoundSnapshot {
 struct SnapshotReplay {
     private var commitRecords: [RecoveredItem] = []
     private var chunks: [RecoveredItem] = []
-    /// The highest Raft index of any committed snapshot seen so far.
     private(set) var highestCommittedIndex = LogIndex.zero
 
     mutating func addCommitRecord(_ item: RecoveredItem) {

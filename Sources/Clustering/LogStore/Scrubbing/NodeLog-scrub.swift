@@ -1,6 +1,5 @@
 /// Selects the next sealed segment to scrub.
 struct ScrubCursor: Sendable {
-    /// The number of the segment that was scrubbed last.
     private var position: UInt32 = 0
     /// The last segment that the current scrub pass will check; nil between passes.
     private var end: UInt32?

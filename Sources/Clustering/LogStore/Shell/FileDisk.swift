@@ -96,8 +96,7 @@ package struct FileDisk: Disk {
     ) throws(DiskFailure) -> Int {
         guard let base = buffer.baseAddress, buffer.count > 0 else { return 0 }
         var done = 0
-        try FileDisk.check(
-            warren_pread(file.descriptor, base, buffer.count, UInt64(offset), &done), "read", file.name)
+        try FileDisk.check(warren_pread(file.descriptor, base, buffer.count, UInt64(offset), &done), "read", file.name)
         return done
     }
 
@@ -210,7 +209,6 @@ package struct FileDisk: Disk {
         try check(warren_fsync(descriptor), "fsync", path)
     }
 
-    /// The failed write operations on this directory's files, from all threads.
     package var writeFailures: WriteFailures { directory.failures.withLock { $0 } }
 
     private func checkWrite(_ result: Int32, _ operation: String, _ file: @autoclosure () -> String) throws(DiskFailure)

@@ -136,7 +136,6 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     /// The sequence number of the last synced log frame, which heartbeats report to peers. Thread-safe.
     package var lastFrame: UInt64 { frame.load(ordering: .relaxed) }
 
-    /// The durations of writes, including their syncs, and the total bytes written; for metrics.
     package var totals: (syncs: BucketHistogram, bytes: UInt64) {
         (syncTimes.withLock { $0 }, bytes.load(ordering: .relaxed))
     }

@@ -1,6 +1,5 @@
 import Primitives
 
-/// The log segment file that is currently being appended to.
 struct ActiveSegment<File: Sendable>: Sendable {
     let header: SegmentHeader
     let file: File
@@ -43,10 +42,8 @@ struct ActiveSegment<File: Sendable>: Sendable {
 
     mutating func skipToNextPage() { position = align(position, to: SegmentHeader.pageSize) }
 
-    /// The number of bytes from the write position to the next page boundary.
     var bytesToPageEnd: Int { align(position, to: SegmentHeader.pageSize) - position }
 
-    /// Records that the file was extended with zeros to `length`.
     mutating func extended(to length: Int) { fileLength = max(fileLength, length) }
 
     mutating func append(_ frame: FrameSummary, end: Int) {
@@ -61,7 +58,6 @@ struct ActiveSegment<File: Sendable>: Sendable {
 struct FrameChain: Sendable {
     /// The last log frame's sequence number, or 0 if the log is empty.
     var number: UInt64
-    /// The last frame header's checksum.
     var checksum: UInt32
     /// The last log frame's table of contents, of which the next frame stores a backup copy.
     var directory: Bytes

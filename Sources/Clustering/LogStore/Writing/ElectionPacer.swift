@@ -8,7 +8,6 @@ struct ElectionPacer: Sendable {
     private static let delayBounds = Interval.microseconds(300)...Interval.milliseconds(3)
 
     private var syncTime = Interval.zero
-    /// The number of the last submission with a vote.
     private var lastVoteSubmission: UInt64 = 0
     private var lastDurableSubmission: UInt64 = 0
     private var followsVote = false

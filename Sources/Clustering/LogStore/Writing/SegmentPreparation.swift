@@ -42,7 +42,6 @@ package struct SegmentPreparation<D: Disk>: Sendable {
 
     /// The default number of bytes that one call of `step` fills with zeros.
     package static var largestStep: Int { 1 << 20 }
-    /// The size of the reusable buffer of zeros.
     private static var zerosSize: Int { 128 << 10 }
 
     init(disk: D, header: SegmentHeader, size: Int, spare: SpareSegment? = nil) {
@@ -57,7 +56,6 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         zeros = writer.take()
     }
 
-    /// Returns the file size for a configured segment size.
     static func fileSize(_ size: Int) -> Int { align(max(size, 2 * SegmentHeader.size), to: SegmentHeader.pageSize) }
 
     private var name: String { SegmentName.name(of: header.segment) }

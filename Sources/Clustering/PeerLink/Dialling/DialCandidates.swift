@@ -34,7 +34,6 @@ package struct DialCandidates: Sendable {
     }
 
     package var configured: PeerAddress { didSet { update() } }
-    /// The listening address that the peer announced in its handshake.
     private var advertisedAddress: PeerAddress?
     /// The IP address from which the peer last connected.
     private var lastSourceHost: String?

@@ -21,7 +21,6 @@ package struct FrameAuthenticator: Sendable {
 
     package init() {}
 
-    /// Signs a frame and appends it to `writer`.
     package mutating func encode(_ frame: PeerFrame, into writer: inout ByteWriter) {
         guard let sendingKey else { return frame.encode(into: &writer) }
         lastSent += 1
@@ -52,7 +51,6 @@ package struct FrameAuthenticator: Sendable {
         return frame
     }
 
-    /// Returns the bytes that a frame's HMAC covers.
     private static func hmacInput(_ frame: PeerFrame, counter: UInt64) -> Bytes {
         var writer = ByteWriter(capacity: frame.payload.count + 2 + counterSize)
         writer.write(frame.kind.rawValue)

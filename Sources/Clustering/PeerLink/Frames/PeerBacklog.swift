@@ -44,7 +44,7 @@ package struct PeerBacklog {
 
     /// Removes and returns the payload of the next frame: a whole message, or a chunk of a large one.
     ///
-    /// - Parameter announcesTotal: Whether a message's first chunk carries the length of the whole message.
+    /// - Parameter announcesMessageLength: Whether a message's first chunk carries the length of the whole message.
     package mutating func next(announcesMessageLength: Bool) -> Chunk? {
         invariant(!messages.isEmpty || byteCount == 0, "the byte count covers exactly the queued messages")
         guard var message = messages.popFirst() else { return nil }

@@ -25,7 +25,6 @@ package enum PeerFrameFailure: Error, Hashable, Sendable {
     case unknownKind(UInt8)
     /// Reserved bits of the frame header are set.
     case reserved
-    /// A message's actual or announced length exceeds the limit.
     case messageTooLong(limit: Int)
     /// A message's chunks are out of sequence or do not add up to the announced length.
     case chunks
@@ -45,19 +44,15 @@ package struct PeerFrame: Sendable {
     package static let headerSize = 12
     /// The longest payload on an established connection: 4 MiB.
     package static let maximumPayload = 4 << 20
-    /// The longest payload before the peer has authenticated.
     package static let maximumUnauthenticatedPayload = 4 << 10
-    /// The maximum payload of the `welcome` frame, which ends the handshake.
     package static let maximumWelcomePayload = 64 << 10
     /// The largest message that is sent in one frame. A usual batch of small messages stays below this size.
     package static let unchunkedMessageLimit = 2 << 20
-    /// The size of the chunks into which a message is split if it is too large for one frame.
     package static let chunkSize = 256 << 10
 
     package var kind: PeerFrameKind
     /// Whether the message continues in the next frame.
     package var isContinued: Bool
-    /// Whether the payload begins with the length of the whole message.
     package var hasMessageLength: Bool
     /// At most `maximumPayload` bytes.
     package var payload: Bytes

@@ -134,6 +134,5 @@ package struct PeerMessageAssembler: ~Copyable, Sendable {
         return payload[PeerMessageAssembler.messageLengthSize..<payload.count]
     }
 
-    /// The size of the message length field at the start of a first chunk.
     package static let messageLengthSize = 4
 }

@@ -33,7 +33,6 @@ package struct AuthenticatedPeer: Hashable, Sendable {
     }
 #endif
 
-/// The result of one handshake step: the bytes to send and the new state.
 package struct HandshakeStep: Sendable {
     package enum Outcome: Sendable {
         /// More frames are needed.
@@ -44,7 +43,6 @@ package struct HandshakeStep: Sendable {
         case established(AuthenticatedPeer, bootstrap: Bytes)
         /// This node has refused the peer. Close the connection once `output` is sent.
         case refused(PeerRefusal)
-        /// The peer has refused this node. Close the connection.
         case refusedByPeer(PeerRefusal)
     }
 
@@ -103,7 +101,6 @@ package struct PeerHandshake: Sendable {
         package var protocols = PeerHandshake.protocols
         /// The cluster's secrets. This node authenticates with the first, and accepts any of them from a peer.
         package var secrets: [PeerSecret]
-        /// Where this node listens for its peers.
         package var listen: PeerAddress
         /// How far this node's data directory had advanced at startup, so that peers can detect a rollback.
         package var positionAtStartup: StartupLogPosition?
@@ -145,7 +142,6 @@ package struct PeerHandshake: Sendable {
     /// Signs and verifies frames after authentication. A heartbeat connection keeps using it after the handshake.
     package private(set) var authenticator = FrameAuthenticator()
 
-    /// Creates the dialling side of a handshake with `target`.
     package init(dialling target: NodeID, _ parameters: Parameters) {
         role = .dialler
         self.parameters = parameters
@@ -214,7 +210,6 @@ package struct PeerHandshake: Sendable {
         return HandshakeStep(output: writer.take(), outcome: .pending)
     }
 
-    /// Ends the handshake and tells the peer why it is refused.
     package mutating func refuse(_ reason: PeerRefusal) -> HandshakeStep {
         var writer = ByteWriter()
         // Authenticate to an authenticated peer before refusing it, so that it can trust the refusal.
@@ -253,9 +248,7 @@ package struct PeerHandshake: Sendable {
             features: hello.features & parameters.features, attempt: hello.attempt, workerCode: hello.workerCode,
             listen: hello.listen, positionAtStartup: hello.positionAtStartup)
         state = .proof
-        if role == .acceptor {
-            return HandshakeStep(output: makeHello(to: hello.identity.node), outcome: .pending)
-        }
+        if role == .acceptor { return HandshakeStep(output: makeHello(to: hello.identity.node), outcome: .pending) }
         var writer = ByteWriter()
         writeProof(into: &writer)
         return HandshakeStep(output: writer.take(), outcome: .pending)
@@ -332,7 +325,6 @@ package struct PeerHandshake: Sendable {
         case frameKey = "warren frame key"
     }
 
-    /// Returns the bytes from which the proof or the frame key of `side` is computed.
     private func hmacInput(_ label: HMACLabel, of side: Role) -> Bytes {
         var writer = ByteWriter()
         writer.writeLengthPrefixed(label.rawValue + (side == .dialler ? " dialler" : " acceptor"))

@@ -16,16 +16,12 @@ package enum PeerPreamble {
     /// Marks the preamble's last byte as a worker thread's number instead of a connection kind.
     private static let workerBit: UInt8 = 0x80
 
-    /// Returns the preamble of a worker thread's connection.
     package static func bytes(worker: Int) -> [UInt8] { prefix + [workerBit | UInt8(worker)] }
 
-    /// Returns the number of the worker that a preamble of the kind `worker` names.
     static func worker(in bytes: [UInt8]) -> Int { Int(bytes[size - 1] & ~workerBit) }
 
-    /// Returns the preamble of a main data connection or a heartbeat connection.
     package static func bytes(_ kind: PeerConnectionKind) -> [UInt8] { prefix + [kind.rawValue] }
 
-    /// Returns the connection kind that a preamble announces, or nil if `bytes` are not a valid preamble.
     package static func parse(_ bytes: UnsafeRawBufferPointer) -> PeerConnectionKind? {
         guard bytes.count == size, bytes[0..<7].elementsEqual(prefix) else { return nil }
         if bytes[7] > workerBit { return .worker }

@@ -69,7 +69,6 @@ struct HeartbeatGapWindow: Sendable {
         return Swift.min(.microseconds(micros), configuration.maximumFailureTimeout)
     }
 
-    /// The integer square root, by Newton's method.
     static func squareRoot(_ value: UInt64) -> UInt64 {
         guard value > 1 else { return value }
         var guess = UInt64(1) << UInt64((64 - value.leadingZeroBitCount + 1) / 2)

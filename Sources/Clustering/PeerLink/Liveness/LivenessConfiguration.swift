@@ -4,9 +4,7 @@ package import Primitives
 package struct LivenessConfiguration: Hashable, Sendable {
     /// The time between two heartbeats, and between two ticks of the failure detector.
     package var interval = Interval.milliseconds(25)
-    /// The lower limit of the adaptive failure timeout.
     package var minimumFailureTimeout = Interval.milliseconds(300)
-    /// The upper limit of the adaptive failure timeout.
     package var maximumFailureTimeout = Interval.seconds(1)
     /// A peer is suspected if it reports an fdatasync that has been running for this long.
     package var diskStall = Interval.seconds(1)

@@ -1,6 +1,5 @@
 package import Primitives
 
-/// Why a node is suspected.
 package enum SuspicionReason: Hashable, Sendable {
     /// Nothing has been heard of the node since the detector started.
     case neverHeard
@@ -44,7 +43,6 @@ package enum LivenessStatus: Hashable, Sendable {
 }
 
 extension LivenessVerdict {
-    /// Returns the log message for this change. `name` supplies the display names of nodes.
     func message(naming name: (NodeID) -> String) -> String {
         switch self {
         case .up(let node, _): "\(name(node)) is reachable"

@@ -14,7 +14,6 @@ struct LoopStallThreshold: Sendable {
         now < raisedUntil ? raisedThreshold : configuration.loopStall
     }
 
-    /// Records that the loop has resumed after a stall of this length.
     mutating func stallEnded(after length: Interval, now: Instant, configuration: LivenessConfiguration) {
         raisedThreshold = min(length, configuration.loopStall * (Self.factorLimit / 2)) * 2
         raisedUntil = now + configuration.memory

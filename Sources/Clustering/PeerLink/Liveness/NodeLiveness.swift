@@ -57,7 +57,6 @@ package struct NodeLiveness: Sendable {
     /// Returns the last heartbeat from the node's newest process.
     package func report(of node: NodeID) -> Heartbeat? { peer(node)?.report }
 
-    /// Returns the time since the node was last heard from.
     package func silence(of node: NodeID, now: Instant) -> Interval { peer(node).map { now - $0.lastHeard } ?? .zero }
 
     /// Whether a node's heartbeats are arriving and report that its event loops keep up.

@@ -3,7 +3,6 @@ import Primitives
 /// One heartbeat connection, or an accepted one whose kind is not known yet. Confined to the heartbeat thread.
 final class HeartbeatConnection {
     enum Phase {
-        /// The outgoing TCP connect is in progress.
         case connecting
         /// The connection was accepted, and these bytes of its protocol preamble have arrived.
         case preamble([UInt8])
@@ -23,7 +22,6 @@ final class HeartbeatConnection {
     var reader = PeerFrameReader(limit: PeerFrame.maximumUnauthenticatedPayload)
     /// When the connect or handshake began or, once the connection is open, when it opened.
     var since: Instant
-    /// The last error, for the log.
     var lastError: String?
     /// Whether the socket failed without a reset, as on a timeout. That does not prove that the peer has exited.
     private(set) var failedWithoutReset = false
@@ -87,7 +85,6 @@ final class HeartbeatConnection {
     }
 }
 
-/// The outgoing and incoming heartbeat connections of one peer.
 struct HeartbeatPeer {
     let node: NodeID
     var endpoint: PeerEndpoint

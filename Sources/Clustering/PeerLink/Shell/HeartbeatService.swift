@@ -42,7 +42,6 @@ package final class HeartbeatService: Sendable {
         var unknownPeers: [AuthenticatedPeer] = []
         /// The processes that the delegate has refused, by data directory.
         var refusals: [StoreID: Refused] = [:]
-        /// A peer's refusal of this process, waiting to be passed to the delegate.
         var refusal: PeerRefusal?
         /// Whether `notify` has already been called for the pending events.
         var isNotified = false
@@ -59,7 +58,6 @@ package final class HeartbeatService: Sendable {
         var logPositionTracker = LogPositionTracker()
         /// The nodes whose port has accepted the last dial, and has not closed the connection since.
         var listening: Set<NodeID> = []
-        /// Nodes to dial without waiting for the back-off.
         var urgentDials: [NodeID] = []
         var isStopping = false
 
@@ -97,9 +95,7 @@ package final class HeartbeatService: Sendable {
         package var workerConnection: @Sendable (CInt, Int) -> Void = { descriptor, _ in SystemSocket.close(descriptor)
         }
 
-        package init(
-            notify: @escaping @Sendable () -> Void, dataConnection: @escaping @Sendable (CInt) -> Void
-        ) {
+        package init(notify: @escaping @Sendable () -> Void, dataConnection: @escaping @Sendable (CInt) -> Void) {
             self.notify = notify
             self.dataConnection = dataConnection
         }
@@ -112,7 +108,6 @@ package final class HeartbeatService: Sendable {
     let configuration: PeerLinkConfiguration
     let sources: HeartbeatSources
     let logger: Logger
-    /// The event loops that are monitored for stalls.
     let eventLoops: [any EventLoop]
     private let state: Mutex<Shared>
     private let wakeUp: WakePipe
@@ -171,7 +166,6 @@ package final class HeartbeatService: Sendable {
 
     // MARK: - Events from the data connections
 
-    /// Records that a data connection with an authenticated peer has opened.
     func connected(_ peer: AuthenticatedPeer, _ opening: DialCandidates.Opening) {
         opened(.data, peer, opening)
         withShared { $0.urgentDials.append(peer.identity.node) }
@@ -206,7 +200,6 @@ package final class HeartbeatService: Sendable {
         if hasChanged { wake() }
     }
 
-    /// Returns and clears the last permanent refusal of this process by a peer.
     package func takeRefusal() -> PeerRefusal? {
         withShared { shared in
             defer { shared.refusal = nil }

@@ -99,7 +99,6 @@ extension HeartbeatThread {
 
     // MARK: - Events
 
-    /// Handles a poll event on a connection's socket.
     func handlePollEvent(_ connection: HeartbeatConnection) {
         switch connection.phase {
         case .connecting: finishConnect(connection)

@@ -20,7 +20,6 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private unowned let owner: any PeerConnectionOwner
     private let limits: PeerLinkLimits
     private let budget: SendBudget
-    /// The bytes last reported to `budget`.
     private var chargedBytes = 0
     /// The connection's serial number from ``ConnectionOrder``.
     let number: UInt64
@@ -249,7 +248,6 @@ final class PeerChannelHandler: ChannelInboundHandler {
         context?.close(promise: nil)
     }
 
-    /// Closes the connection and reports a failed handshake or a lost peer link.
     private func fail(_ reason: PeerLinkDownReason, text: String) {
         let phase = phase
         close(.closing)

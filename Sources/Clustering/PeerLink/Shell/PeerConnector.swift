@@ -10,7 +10,6 @@ protocol PeerConnectionOwner: AnyObject {
     /// The application data that is sent to the peer at the end of the handshake.
     var bootstrap: Bytes { get }
 
-    /// Returns why an authenticated peer is refused; nil to admit it.
     func refusal(of peer: AuthenticatedPeer, on handler: PeerChannelHandler) -> PeerRefusal?
     /// The peer has refused this node. `handshakeFailed` follows.
     func refused(_ refusal: PeerRefusal)

@@ -13,7 +13,6 @@ package struct PeerEncryption: Sendable {
         }
     }
 
-    /// Makes the session for one connection, in which this node has the given role.
     package var makeSession: @Sendable (PeerHandshake.Role) throws -> Session
 
     package init(makeSession: @escaping @Sendable (PeerHandshake.Role) throws -> Session) {

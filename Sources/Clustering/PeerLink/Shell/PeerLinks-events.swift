@@ -44,7 +44,6 @@ extension PeerLinks: PeerConnectionOwner {
         return refusal
     }
 
-    /// Adds an authenticated but unknown node as a peer, if the delegate agrees.
     private func considerUnknownPeer(_ unknownPeer: AuthenticatedPeer) {
         guard !isStopped, index(of: unknownPeer.identity.node) == nil, let address = unknownPeer.listen else { return }
         if delegate?.admits(unknownPeer, at: address) ?? false {
@@ -52,7 +51,6 @@ extension PeerLinks: PeerConnectionOwner {
         }
     }
 
-    /// Tells the delegate that an authenticated peer has refused this node.
     func refused(_ refusal: PeerRefusal) {
         if let known = refusal.known { delegate?.staleIncarnation(by: known) }
         if refusal.needsAction { delegate?.notAdmitted(refusal) }
@@ -112,7 +110,6 @@ extension PeerLinks: PeerConnectionOwner {
         if let index = self.index(of: node) { scheduleDial(index) }
     }
 
-    /// Closes the peer link, if it is open, and notifies the delegate.
     func close(_ index: Int, _ reason: PeerLinkDownReason, closeReason: PeerCloseReason?) {
         guard let link = peers[index].link else { return }
         let node = peers[index].endpoint.node

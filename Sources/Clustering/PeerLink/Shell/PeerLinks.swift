@@ -2,7 +2,6 @@ package import Logging
 package import NIOCore
 package import Primitives
 
-/// The byte counters of the connections to one peer.
 package struct PeerTraffic: Hashable, Sendable {
     /// The bytes that are waiting to be written to the sockets.
     package var buffered = 0
@@ -16,7 +15,6 @@ package struct PeerTraffic: Hashable, Sendable {
     }
 }
 
-/// The state of one peer, for display.
 package struct PeerStatus: Hashable, Sendable {
     package var endpoint: PeerEndpoint
     package var liveness: LivenessStatus
@@ -45,7 +43,6 @@ package final class PeerLinks {
         var linkedAt = Instant.zero
         /// The outgoing connection that is being opened.
         var attempt: PeerChannelHandler?
-        /// The address of the last dial.
         var dialled: PeerAddress?
         var backoff: Backoff
         var redial: Scheduled<Void>?

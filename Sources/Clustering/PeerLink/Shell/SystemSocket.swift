@@ -54,9 +54,7 @@ enum SystemSocket {
     }
 
     /// Starts a non-blocking connect, which is complete when the socket becomes writable.
-    static func connect(
-        to address: SocketAddressBytes, from local: SocketAddressBytes?
-    ) throws(SocketFailure) -> CInt {
+    static func connect(to address: SocketAddressBytes, from local: SocketAddressBytes?) throws(SocketFailure) -> CInt {
         let descriptor = try make(address.family)
         prepare(descriptor)
         if let local, local.family == address.family {

@@ -1,6 +1,5 @@
 import Glibc
 
-/// A pipe that wakes another thread from `poll`.
 final class WakePipe: Sendable {
     /// The pipe's read end, which the sleeping thread polls.
     let descriptor: CInt

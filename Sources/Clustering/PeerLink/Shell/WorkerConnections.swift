@@ -23,7 +23,6 @@ package final class WorkerConnections {
         let route: PeerRoute
         var attempt: PeerChannelHandler?
         var open: PeerChannelHandler?
-        /// The messages that are queued until the connection opens.
         var unsentMessages: [Bytes] = []
         var unsentBytes = 0
         var timeout: Scheduled<Void>?
@@ -39,7 +38,6 @@ package final class WorkerConnections {
     private let worker: Int
     private let eventLoop: any EventLoop
     private var connections: [Connection] = []
-    /// The accepted connections whose handshake has not finished.
     private var unauthenticated: [PeerChannelHandler] = []
     private var isStopped = false
 

@@ -1,7 +1,6 @@
 package import Primitives
 package import QuorumQueue
 
-/// A message that a scan has selected.
 package struct BrowsedMessage: Equatable, Sendable {
     package var id: MessageID
     /// The stored message with its consumers' annotations; empty unless the scan collects bodies.
@@ -14,7 +13,6 @@ package struct BrowsedMessage: Equatable, Sendable {
     /// The milliseconds until `due` in the queue's time, which may differ from every node's clock; nil if it is due.
     package var delay: UInt64?
     package var consumer: ConsumerID?
-    /// Whether a move has reserved the message.
     package var isReserved = false
     /// The position in the delivery order that the message has inherited from the job that it replaced, if any.
     package var place: MessageID?
@@ -31,7 +29,6 @@ package struct OriginGroup: Hashable, Sendable {
     package var reason: Bytes
 }
 
-/// One page of results from browsing a queue's messages.
 package struct BrowsedPage: Equatable, Sendable {
     /// A page ends at this many bytes of messages or this many origins. The last message may exceed the size.
     private static let sizeLimit = 4 << 20

@@ -4,7 +4,6 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// A chunk of a message scan that is waiting for log entries to be read from disk.
 struct ScanChunkRead {
     var group: GroupID
     var ticket: UInt64

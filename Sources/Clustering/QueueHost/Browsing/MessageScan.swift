@@ -14,7 +14,7 @@ package enum ScanGoal: String, Codable, Sendable {
 }
 
 /// Collects one page of a queue's messages from one replica, chunk by chunk. The caller passes each `request` to
-/// `QueueService.readScanChunk`, and the answer to `receive`, which may run on any thread. The caller may stop at any time.
+/// `QueueService.readScanChunk`, and the answer to `receive`, which may run on any thread. A scan can be abandoned.
 package struct MessageScan: Sendable {
     package enum Failure: Error, Equatable {
         case notLeader

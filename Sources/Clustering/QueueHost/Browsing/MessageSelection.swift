@@ -27,6 +27,5 @@ package struct MessageSelection: Sendable {
 
     package init(state: MessageStatus = .ready) { self.state = state }
 
-    /// Whether a message has to be read to decide whether it is selected.
     package var examinesContents: Bool { filter != nil || text != nil || origin != nil || reason != nil }
 }

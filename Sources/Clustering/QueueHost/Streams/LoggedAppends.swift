@@ -13,7 +13,6 @@ struct LoggedAppends {
 
     init(_ service: StreamService) { self.service = service }
 
-    /// The first offset that is remembered.
     var start: UInt64? { appends.first?.chunk.firstOffset }
 
     mutating func add(_ append: StreamAppend) {
@@ -37,7 +36,6 @@ struct LoggedAppends {
         if appends.isEmpty { appends = Ring() }
     }
 
-    /// Returns the first appends, at most `limit`, with records in a range.
     func appends(in offsets: Range<UInt64>, limit: Int) -> [StreamAppend] {
         let position = (0..<appends.count).partitioningIndex { appends[$0].chunk.endOffset > offsets.lowerBound }
         return (position..<min(appends.count, position + limit)).map { appends[$0] }.filter {

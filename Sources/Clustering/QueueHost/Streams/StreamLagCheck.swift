@@ -12,7 +12,6 @@ final class StreamLagCheck {
     private static let interval = Interval.seconds(1)
 
     private unowned let stream: StreamReplica
-    /// The end of the stream in the leader's last answer.
     private var leaderEnd: UInt64 = 0
     /// The request that the leader has not answered yet.
     private var requestID: UInt64?

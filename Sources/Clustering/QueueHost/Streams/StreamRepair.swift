@@ -50,7 +50,6 @@ final class StreamRepair {
     private var answerTimeout = StreamRepair.answerTimeouts.lowerBound
     /// Whether some fetched records have not been synced yet.
     private var hasUnsyncedRecords = false
-    /// How many reads of the log have failed in a row.
     private var logFailures = 0
     private var hasReportedDamage = false
     private var reportedLossEnd: UInt64 = 0
@@ -229,9 +228,9 @@ final class StreamRepair {
             if knowsAllPeers, leader.flatMap({ answers[$0] }) != nil, gap.lowerBound >= reportedWaitEnd {
                 reportedWaitEnd = gap.upperBound
                 host.report(
-                    "the leader has lost offset \(gap.lowerBound) of \(streamDescription); this replica catches up only "
-                        + "after \(peers.filter { answers[$0] == nil }) have answered or were removed with --force",
-                    about: stream.group, isFault: true)
+                    "the leader has lost offset \(gap.lowerBound) of \(streamDescription); this replica catches up "
+                        + "only after \(peers.filter { answers[$0] == nil }) have answered or were removed "
+                        + "with --force", about: stream.group, isFault: true)
             }
             return pause(for: StreamRepair.retryDelay)
         }
@@ -241,8 +240,8 @@ final class StreamRepair {
         if isLost && gap.lowerBound >= reportedLossEnd {
             reportedLossEnd = cursor
             host.report(
-                "no replica has offsets \(gap.lowerBound) to \(cursor - 1) of \(streamDescription); consumers wait there until "
-                    + "`warren stream give-up` lets them continue", about: stream.group, isFault: true)
+                "no replica has offsets \(gap.lowerBound) to \(cursor - 1) of \(streamDescription); consumers wait "
+                    + "there until `warren stream give-up` lets them continue", about: stream.group, isFault: true)
         }
         stream.wake(at: host.now)
     }

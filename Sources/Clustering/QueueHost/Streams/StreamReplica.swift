@@ -44,7 +44,6 @@ final class StreamReplica {
         host = service.host
     }
 
-    /// Reads the replicated state in place.
     func state<Value>(_ read: (borrowing StreamState) -> Value) -> Value? {
         guard let queue else { return nil }
         return queue.readMachine { $0.stream.map { read($0) } }

@@ -19,13 +19,10 @@ package final class StreamService {
     private var isFreeingSpace = false
     /// The bytes of chunks in memory that are not in the files yet.
     var unwrittenBytes = 0
-    /// The bytes of written chunks that stay in memory for readers.
     var writtenBytes = 0
     /// The limit on `unwrittenBytes`, and separately on `writtenBytes`.
     let memoryLimit: Int
-    /// The number of streams with a repair in progress.
     var fetchCount = 0
-    /// The size of all `LoggedAppends` together.
     var loggedAppendCount = 0
     /// The bug that the simulator has planted. `planted(…)` is always false in a server.
     package var planted = BugSwitch<StreamBug>()
@@ -79,9 +76,7 @@ package final class StreamService {
     func receive(_ query: StreamReplicaRequest, group: GroupID) {
         // Answer a fetch even without a state machine, because other replicas wait to learn which records this one
         // lacks.
-        if case .fetch = query.request, host.hasReplica(of: group) {
-            return replica(of: group).server.answer(query)
-        }
+        if case .fetch = query.request, host.hasReplica(of: group) { return replica(of: group).server.answer(query) }
         guard let queue = queues.queues[group] else { return refuse(query, group: group) }
         if query.request.needsLeader {
             if queue.leadership != nil { queue.beginRead(.stream(query)) } else { refuse(query, group: group) }

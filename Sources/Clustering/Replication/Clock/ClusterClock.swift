@@ -4,7 +4,6 @@ package import Primitives
 /// clock therefore cannot expire messages early as long as most clocks are right. The node uses its own clock while
 /// that is ahead of the median by no more than `agreement`.
 package struct ClusterClock {
-    /// A peer's clock reading from a heartbeat.
     private struct Reading {
         /// The peer's offset from this process's monotonic clock, in milliseconds; nil if the peer sends no time.
         var offset: Int64?
@@ -12,7 +11,6 @@ package struct ClusterClock {
         var sequence: UInt64
     }
 
-    /// The wall clock readings of the reachable peers.
     private var peerReadings: [NodeID: Reading] = [:]
     private var ownOffset: Int64 = 0
     private var medianOffset: Int64 = 0

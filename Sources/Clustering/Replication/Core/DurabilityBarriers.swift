@@ -79,7 +79,6 @@ package struct DurabilityBarriers {
         for position in 0..<submittedBarriers.count { messageCount -= forget(in: &submittedBarriers[position]) }
     }
 
-    /// Whether all submitted records are durable.
     package var isAllDurable: Bool { submittedBarriers.isEmpty }
 
     /// How long the oldest records that are not durable have been waiting for the disk.

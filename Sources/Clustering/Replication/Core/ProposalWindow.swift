@@ -29,7 +29,6 @@ package struct ProposalWindow {
     }
 
     package private(set) var size = ProposalWindow.bounds.upperBound
-    /// The uncommitted bytes of all groups.
     private var uncommittedBytes = 0
     private var committed = 0
     private var hasProgressed = false

@@ -5,13 +5,11 @@ import Topology
 
 // Turns the results of Raft steps into records, messages and work.
 extension Shard {
-    /// Runs a step of the Raft core and performs the resulting actions.
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void) {
         if replica.workFlags.isIdle { idle.wake(replica) }
         step(replica, incoming: [], body)
     }
 
-    /// Runs a step that may append the `incoming` entries from a leader.
     private func step(_ replica: Replica, incoming: [Entry], _ body: (inout RaftCore, inout RaftReady) -> Void) {
         invariant(replicas[replica.group] === replica, "a removed replica takes no Raft steps")
         ready.removeAll()
@@ -80,9 +78,7 @@ extension Shard {
                 send(envelope.message, to: envelope.to, group: replica.group)
             }
         }
-        for envelope in ready.sendAfterDurable {
-            barriers.add(envelope.message, to: envelope.to, group: replica.group)
-        }
+        for envelope in ready.sendAfterDurable { barriers.add(envelope.message, to: envelope.to, group: replica.group) }
         for outgoing in ready.appends { send(outgoing, of: replica) }
         for node in ready.snapshotNeeded { snapshotSender.offer(replica, to: node) }
         if let change = ready.leader { leaderChanged(replica, to: change.leader) }
@@ -124,7 +120,6 @@ extension Shard {
         }
     }
 
-    /// Appends an entry to the cache and to this tick's records.
     func append(_ replica: Replica, _ entry: Entry) {
         invariant(entry.group == replica.group, "an entry is written to its own group's log")
         invariant(replica.raft.term(at: entry.index) == entry.term, "the entry written is the one that Raft appended")
@@ -297,8 +292,7 @@ extension Shard {
             output.releases[last].bytes += Int(location.length)
             output.releases[last].count += 1
         } else {
-            output.releases.append(
-                SegmentRelease(segment: location.segment, bytes: Int(location.length), count: 1))
+            output.releases.append(SegmentRelease(segment: location.segment, bytes: Int(location.length), count: 1))
         }
     }
 
@@ -360,9 +354,7 @@ extension Shard {
     }
 
     /// Decodes a Raft message and the entries that follow it, which must match the append's header.
-    package static func decodeRaft(
-        _ content: Bytes, group: GroupID
-    ) throws(DecodingFailure) -> (RaftMessage, [Entry]) {
+    package static func decodeRaft(_ content: Bytes, group: GroupID) throws(DecodingFailure) -> (RaftMessage, [Entry]) {
         let (message, offset) = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             return (try RaftMessage(decoding: &reader), reader.offset)

@@ -29,7 +29,6 @@ private struct SweepTimeouts {
 
 // The sweep: one timer checks all recently active groups for retransmissions and snapshots. Idle groups cost nothing.
 extension Shard {
-    /// Includes the replica in the next periodic sweep.
     func scheduleSweep(_ replica: Replica) {
         guard !replica.workFlags.isActive else { return }
         replica.workFlags.isActive = true

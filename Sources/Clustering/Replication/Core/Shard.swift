@@ -56,7 +56,6 @@ package final class Shard {
 
     package var node: NodeID { identity.node }
     package var incarnation: Incarnation { identity.incarnation }
-    /// The identity of this node's data directory.
     package var directoryID: StoreID { identity.directoryID }
     /// Index of the last metadata entry applied here.
     package var topologyApplied: LogIndex { isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied }
@@ -162,7 +161,6 @@ package final class Shard {
         trustEnforcer.restrict(replica)
     }
 
-    /// Returns the position in `groups` at which a group is or would be inserted.
     func position(of group: GroupID) -> Int { groups.partitioningIndex { $0 >= group } }
 
     /// Returns a group's leader and term, as far as this node knows. If this node has no replica and has not been told

@@ -1,7 +1,6 @@
 package import Primitives
 package import Topology
 
-/// The timeouts and limits of a shard.
 package struct ShardConfiguration: Sendable {
     /// The number of shards that host the node's queues; see `ShardLayout`. The other limits apply to each of them.
     package var shards = 1
@@ -40,7 +39,6 @@ package struct ShardConfiguration: Sendable {
     package var startDelay = Interval.milliseconds(100)
     /// `cluster.failure_timeout`.
     private(set) var failureTimeout = Interval.seconds(1)
-    /// The retransmission timeout for an unanswered append.
     package var retransmitAfter = Interval.milliseconds(200)
     /// A leader that is waiting for a quorum steps down after this long without progress.
     package var stallLimit = Interval.seconds(1)
@@ -65,7 +63,6 @@ package struct ShardConfiguration: Sendable {
     /// The delay before leaderships return, in batches, to a preferred leader that is back. The preferred leader is set
     /// by `x-queue-leader-locator` or by an operator.
     package var leaderReturnDelay = Interval.seconds(10)
-    /// The interval between batches of transfers to preferred leaders.
     package static let leaderReturnInterval = Interval.milliseconds(100)
     /// The longest time for which the records of volatile (non-durable) groups are deferred; see `RecordDeferral`.
     package static let volatileDelay = Interval.milliseconds(100)

@@ -36,7 +36,6 @@ package struct ShardOutput: Sendable {
     package var ticket: UInt64 = 0
     /// Payloads for peers; those of one peer are in order.
     package var payloads: [(to: NodeID, payload: Bytes)] = []
-    /// Groups whose leader changed, as far as this node knows.
     package var leaderChanges: [(group: GroupID, leader: NodeID?, term: Term)] = []
     /// The results of the metadata commands that the local replica applied.
     package var topologyApplied: [TopologyApplied] = []
@@ -73,7 +72,6 @@ package struct ShardOutput: Sendable {
     }
 }
 
-/// The previous leader of a group.
 package struct LostLeader: Hashable, Sendable {
     package let node: NodeID
     /// Whether the previous leader is still up, which means that it stepped down.

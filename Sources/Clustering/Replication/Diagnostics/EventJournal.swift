@@ -10,7 +10,6 @@ package enum JournalEvent: Hashable, Sendable {
     case nodeSuspected(NodeID, SuspicionReason)
     /// This node was stalled for the given time.
     case stoodStill(Interval)
-    /// This node started an election in this term.
     case campaigned(GroupID, Term)
     /// This node became the group's leader. `after` is the previous leader, if known.
     case elected(GroupID, Term, after: LostLeader?)

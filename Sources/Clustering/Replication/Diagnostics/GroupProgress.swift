@@ -18,7 +18,6 @@ package struct GroupProgress: Hashable, Sendable {
 }
 
 extension Shard {
-    /// The groups whose data this shard is copying to a new member.
     package var groupsBeingCopied: [GroupID] { idle.inUse.filter(membership.isCopying).map(\.group) }
 
     package func progress(of group: GroupID) -> GroupProgress? {

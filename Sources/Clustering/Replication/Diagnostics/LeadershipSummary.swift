@@ -61,7 +61,6 @@ package struct LeadershipSummary: Sendable {
         if let gap { lines[position].gaps.append(gap) }
     }
 
-    /// Removes and returns the lines that are ready to be logged.
     package mutating func takeDue(at now: Instant) -> [Line] {
         func isDue(_ line: Line) -> Bool {
             now - line.last >= LeadershipSummary.quietPeriod || now - line.began >= LeadershipSummary.maximumDelay
@@ -71,7 +70,6 @@ package struct LeadershipSummary: Sendable {
         return due
     }
 
-    /// Removes and returns all lines, for shutdown.
     package mutating func takeAll() -> [Line] {
         defer { lines = [] }
         return lines

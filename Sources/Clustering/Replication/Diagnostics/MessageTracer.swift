@@ -3,7 +3,6 @@ package import Primitives
 import Raft
 import Topology
 
-/// The replication progress of an entry that contains a traced message.
 struct TracedEntry {
     fileprivate let trace: String
     /// The number of command batches still to be appended, up to and including the one with the traced message.
@@ -11,7 +10,6 @@ struct TracedEntry {
     /// The index of the entry with the traced message; zero until it is appended.
     fileprivate var index = LogIndex.zero
     fileprivate var isCommitted = false
-    /// The members that have stored the traced entry.
     fileprivate var stored: [NodeID] = []
 }
 

@@ -35,7 +35,6 @@ package struct ReplicaState: Hashable, Sendable {
     }
 }
 
-/// Bytes of entries that a shard holds in memory.
 package struct ShardMemoryUse: Hashable, Sendable {
     /// The bytes of recent entries, including those that wait for the disk.
     package var cached = 0

@@ -69,7 +69,6 @@ package struct ShardInspector {
         shard.replicas[location.group]?.mayBeRead(location.index) ?? false
     }
 
-    /// Returns the damaged entries of a group, with their terms where these are known.
     package func damagedEntries(of group: GroupID) -> [LogIndex: Term?] { shard.replicas[group]?.damaged.terms ?? [:] }
 
     package func isReplaying(_ group: GroupID) -> Bool { shard.replicas[group]?.hasReplayBacklog ?? false }

@@ -14,7 +14,6 @@ package final class NodeDriver {
         case afterBreak
     }
 
-    /// The interval at which the shell calls `ticked`.
     package static let tickInterval = Interval.milliseconds(100)
     /// The maximum number of flush passes in a tick. Each pass handles the local work that the previous one caused.
     private static let passLimit = 4
@@ -202,7 +201,6 @@ package final class NodeDriver {
 
 /// Information about a data directory, read at startup from the files next to the log.
 package struct DirectoryInfo: Sendable {
-    /// The log positions of the peers' data directories, as saved by an earlier process.
     let peerLogPositions: [StoreID: ProcessLogPosition]
     /// Whether the data directory is a file-level copy; see `CopyDetectionStamp`.
     let isCopy: Bool

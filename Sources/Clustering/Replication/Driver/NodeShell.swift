@@ -12,7 +12,6 @@ package protocol NodeShell: AnyObject {
 
     /// Starts the log writes, disk reads and snapshot work of a tick of the main shard.
     func perform(_ output: ShardOutput)
-    /// The number of the log's last synced frame.
     var lastFrame: UInt64 { get }
     func setDiskAlarm(_ isRaised: Bool)
     func lendSegment()
@@ -23,7 +22,6 @@ package protocol NodeShell: AnyObject {
 
     /// Adds the shard's new peers to the peer links, and removes the peers that are not in `kept`.
     func updatePeers(keeping kept: [NodeID])
-    /// Sets the cluster information that this node sends in handshakes.
     func announce(_ report: DirectoryReport, cluster: ClusterID?)
     /// Sets, for each peer, the hash of the groups that this node leads, which heartbeats carry.
     func publish(digests: [NodeID: UInt64])

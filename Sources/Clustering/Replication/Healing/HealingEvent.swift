@@ -1,6 +1,5 @@
 package import Primitives
 
-/// A self-healing event that the metadata leader logs.
 package enum HealingEvent: Hashable, Sendable {
     case started(lost: [NodeID])
     /// All queues that could be rebuilt are done. The `remaining` queues are retried later.

@@ -23,7 +23,6 @@ package final class CopyVerifier {
 
     private unowned let shard: any CopyVerifierHost
     private var isCopy = false
-    /// The end of the wait for silent voters.
     private var silentVoterDeadline = Instant.zero
     private var confirmingNodes: Set<NodeID> = []
     /// The members according to the latest metadata log that a peer has reported, if that is ahead of the copy's.

@@ -53,7 +53,6 @@ package final class RollbackDetector {
     /// The peers' durable log positions, to be saved across a restart. Empty until rollback detection is enabled.
     package var peerLogPositions: [StoreID: ProcessLogPosition] { isEnabled ? highWaterMarks.known : [:] }
 
-    /// Restores the peers' log positions that an earlier process of this node saved.
     package func restore(_ saved: [StoreID: ProcessLogPosition]) { highWaterMarks.restore(saved) }
 
     /// Forgets how far a peer's log once reached, because an operator has recovered the peer's data directory.
@@ -116,7 +115,6 @@ package final class RollbackDetector {
         shard.output.events.append(.wentBack(node: process.node, directoryID: process.directoryID))
     }
 
-    /// Whether this node reaches a leader and a majority of the metadata group without counting `peer`.
     func hasMetadataMajority(without peer: NodeID) -> Bool {
         shard.replicas[.topology].map { hasMajority(in: $0, without: peer) } ?? false
     }

@@ -1,7 +1,6 @@
 package import PeerLink
 package import Primitives
 
-/// One start of a node on a data directory.
 package struct NodeStart: Hashable, Sendable {
     package var incarnation: Incarnation
     /// A random ID for this start of the node. The start counter is not unique, because a restore rolls it back.
@@ -65,7 +64,6 @@ package struct StartHistories: Hashable, Sendable {
         return filter { directoryID, start in first[directoryID].map { start.incarnation >= $0 } ?? true }
     }
 
-    /// The histories of the directories that have a pending start.
     var withPendingStarts: StartHistories {
         selecting { _, directoryStarts in directoryStarts.contains { !$0.hasLaterEntries } }
     }
@@ -99,7 +97,6 @@ package struct StartHistories: Hashable, Sendable {
         }
     }
 
-    /// Replaces the histories of the directories that `other` lists.
     mutating func overwrite(with other: StartHistories) { starts.merge(other.starts) { $1 } }
 
     func selecting(_ isKept: (StoreID, [NodeStart]) -> Bool) -> StartHistories {

@@ -147,7 +147,6 @@ package final class StartHistoryExchange {
         noteFrame(frame, of: process)
     }
 
-    /// Records the positions that the processes on a peer's data directory have reported.
     package func recordPosition(_ frames: [ProcessLogPosition], of peer: PeerIdentity) {
         for last in frames {
             recordPosition(

@@ -29,7 +29,6 @@ package final class IdleReplicas {
     /// Whether the shard has so many replicas that they can become idle.
     var isEnabled: Bool { shard.replicas.count > shard.configuration.sweepLimit }
 
-    /// Whether no replica is idle.
     var isEmpty: Bool { groupsInUse.count == shard.replicas.count }
 
     /// The replicas that are not idle, in the order of their groups.
@@ -100,7 +99,6 @@ package final class IdleReplicas {
         }
     }
 
-    /// Makes a replica idle, unless it is in use.
     func makeIdleIfUnused(_ replica: Replica) {
         guard !replica.workFlags.isIdle, isEnabled, canBecomeIdle(replica) else { return }
         markIdle(replica, after: lastNumber)

@@ -3,7 +3,6 @@ import Primitives
 /// The groups whose elections are under way. Their number is limited: if thousands of groups asked for votes at once,
 /// the answers would arrive after the next attempts had begun, and no election would succeed.
 struct ActiveCampaigns {
-    /// The deadline of each election.
     private var deadlines: [GroupID: Instant] = [:]
     private var expiryQueue = DeadlineQueue<GroupID>()
 

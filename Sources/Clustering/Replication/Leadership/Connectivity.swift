@@ -25,7 +25,6 @@ package struct Connectivity {
     /// How many more nodes a peer reaches than this node does; zero if the peer has not reported.
     func extraReachableNodes(of peer: NodeID) -> Int { reachedByPeer[peer].map { $0.count - own.count } ?? 0 }
 
-    /// The peers that have been connected to more nodes than the local node for at least `time`.
     func betterPeers(for time: Interval, now: Instant) -> [NodeID] {
         differences.filter { $0.value.isBetter && now - $0.value.since >= time }.keys.sorted()
     }
@@ -34,7 +33,6 @@ package struct Connectivity {
 
     mutating func report(_ nodes: Set<NodeID>, by peer: NodeID) { reachedByPeer[peer] = nodes }
 
-    /// The peers that have reported that they reach a node.
     func peersReaching(of node: NodeID) -> [NodeID] { reachedByPeer.filter { $0.value.contains(node) }.map(\.key) }
 
     func nodesAlsoReached(by peer: NodeID) -> Set<NodeID> { own.intersection(reachedByPeer[peer] ?? []) }

@@ -11,7 +11,6 @@ package struct DigestMismatch: Sendable {
     private var difference: UInt64 = 0
     /// When `difference`, the XOR of the reported and the expected digest, last changed.
     private var since = Instant.zero
-    /// When the digests began to differ.
     private var began = Instant.zero
 
     package init() {}

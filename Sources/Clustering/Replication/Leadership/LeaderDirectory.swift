@@ -62,7 +62,6 @@ package final class LeaderDirectory {
         shard.output.leaderChanges.append((group, nil, last.term))
     }
 
-    /// Tells a peer of all queues that this node leads and the peer has no replica of.
     func announceAll(to peer: NodeID) {
         shard.idle.record(.announcementDue(peer))
         announce(shard.idle.inUse, to: peer)
@@ -95,7 +94,6 @@ package final class LeaderDirectory {
 
     // MARK: Digests
 
-    /// Returns whether the digests for the heartbeats have changed since the last call.
     package func takeDigestChange() -> Bool {
         defer { haveDigestsChanged = false }
         return haveDigestsChanged
@@ -170,7 +168,6 @@ package final class LeaderDirectory {
         shard.peers[peer]?.digests.led ^= Self.digest(replica.group, replica.election.term)
     }
 
-    /// Adds a group to the digests for a new peer.
     func toggleDigest(of replica: Replica, for peer: NodeID) {
         guard replica.knownLeader == peer else { return toggleFollower(replica, peer) }
         haveDigestsChanged = true
@@ -232,7 +229,6 @@ package final class LeaderDirectory {
         }
     }
 
-    /// Decodes the groups and terms of a leadership request, denial or announcement.
     package static func decodeLeaderships(_ content: Bytes) throws(DecodingFailure) -> [(GroupID, Term)] {
         try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

@@ -36,7 +36,6 @@ package final class LeadershipBalancer {
     private var earliestReturn = NodeMap<Instant>()
     private var claims = LeadershipClaims()
     private var connectivity = Connectivity()
-    /// The leaderships that a draining node has yet to hand over.
     private var groupsToHandOver = Ring<GroupID>()
     /// The groups that a draining node has yet to scan for leaderships of idle replicas.
     private var unscannedGroups: ArraySlice<GroupID> = []
@@ -204,7 +203,6 @@ package final class LeadershipBalancer {
         shard.idle.broadcast(.campaignsAllowed)
     }
 
-    /// The number of groups with other members that this node leads.
     package var ledGroups: Int { shard.workers.sum { $0.allReplicas.count { $0.isLeader && !$0.isSoleVoter } } }
 
     /// Whether a draining node has leaderships left. With many replicas, it checks the digests instead of counting.
@@ -410,9 +408,7 @@ package final class LeadershipBalancer {
 
     /// Returns a voter that could take over and has reached more nodes than this leader for `requiredStableTime`.
     private func betterConnectedVoter(of replica: Replica) -> NodeID? {
-        guard replica.isServing, connectivity.hasBetterPeer, let voter = bestSuccessor(of: replica) else {
-            return nil
-        }
+        guard replica.isServing, connectivity.hasBetterPeer, let voter = bestSuccessor(of: replica) else { return nil }
         let betterNodes = connectivity.betterPeers(for: Connectivity.requiredStableTime, now: shard.now)
         return betterNodes.contains(voter) ? voter : nil
     }

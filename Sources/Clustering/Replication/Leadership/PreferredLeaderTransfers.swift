@@ -1,6 +1,5 @@
 package import Primitives
 
-/// Schedules leadership transfers to preferred leaders, in batches.
 package struct PreferredLeaderTransfers {
     private static let batchSize = 16
 

@@ -14,7 +14,6 @@ package struct GroupKind: Hashable, Sendable {
     package static let mqttStore = GroupKind(2)
 }
 
-/// A group has a kind for which no `MachineService` is registered.
 package struct UnknownGroupKind: Error, Hashable, CustomStringConvertible {
     package let group: GroupID
     package let kind: GroupKind

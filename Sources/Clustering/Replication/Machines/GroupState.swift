@@ -9,7 +9,6 @@ package protocol GroupState: Sendable {
     /// A side effect of applying an entry.
     associatedtype Effect
 
-    /// The state of a group that was just created.
     static var initial: Self { get }
     /// A no-op proposal whose entry only advances the state machine's time.
     static var tick: Proposal { get }

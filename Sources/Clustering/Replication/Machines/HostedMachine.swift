@@ -69,7 +69,6 @@ package protocol HostedMachine: AnyObject {
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>)
 }
 
-/// A change in the state of another node.
 package enum PeerChange: Sendable {
     /// The node's heartbeats have resumed, or it has a new data connection.
     case returned

@@ -39,13 +39,11 @@ package final class MachineHost {
 
     // MARK: Groups
 
-    /// Returns the lowest group ID at or above `group` that has a replica on this shard.
     package func firstGroup(from group: GroupID) -> GroupID? {
         let position = shard.position(of: group)
         return position < shard.groups.count ? shard.groups[position] : nil
     }
 
-    /// Whether this shard is the one that would host a group's replica.
     package func hosts(_ group: GroupID) -> Bool { shard.hosts(group) }
 
     package func hasReplica(of group: GroupID) -> Bool { shard.replicas[group] != nil }
@@ -78,12 +76,10 @@ package final class MachineHost {
     /// The feature level that another node supports; nil until it has connected.
     package func featureLevel(of other: NodeID) -> FeatureLevel? { shard.peers[other]?.featureLevel }
 
-    /// Whether a peer link is congested.
     package func isBackedUp(_ peer: NodeID) -> Bool { shard.peers[peer]?.isBackedUp ?? false }
 
     package var ownIncarnation: Incarnation { shard.incarnation }
 
-    /// The last known incarnation of a node.
     package func incarnation(of other: NodeID) -> Incarnation? {
         other == node ? shard.incarnation : shard.peers[other]?.incarnation
     }
@@ -91,7 +87,6 @@ package final class MachineHost {
     /// When a peer became unreachable; nil while it is up.
     package func downSince(_ peer: NodeID) -> Instant? { shard.peers[peer].flatMap { $0.isUp ? nil : $0.lostAt } }
 
-    /// Whether the process of a peer has certainly ended.
     package func hasEnded(_ peer: NodeID) -> Bool { shard.hasEnded(peer) }
 
     /// Sends a payload to the client-facing layer of an event loop on any node. It is lost if the peer link fails.

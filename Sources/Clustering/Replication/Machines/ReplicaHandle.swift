@@ -77,7 +77,6 @@ package final class ReplicaHandle {
     /// Records that this leader has confirmed its first message, which ends the timeline of a failover.
     package func noteFirstConfirm() { shard.reports.note(.firstConfirm(term), of: replica, at: shard.now) }
 
-    /// Resumes a membership change that was waiting for the state machine.
     package func resumeMembershipChange() { shard.membership.reconcileIfNeeded(replica) }
 
     /// Asks the followers to confirm the leadership. `readIndexAnswered` reports the result, possibly at once.
@@ -89,7 +88,6 @@ package final class ReplicaHandle {
 
     // MARK: Entries
 
-    /// The size of the log on disk.
     package var logByteCount: Int { replica.locations.byteCount }
 
     package func byteCount(in ranges: [ClosedRange<LogIndex>]) -> Int { replica.locations.byteCount(in: ranges) }
@@ -97,7 +95,6 @@ package final class ReplicaHandle {
     /// Returns an entry that is recent or has been prefetched.
     package func entry(at index: LogIndex) -> Entry? { replica.entry(at: index, for: .delivery) }
 
-    /// Returns an entry that is recent enough to be in the cache.
     package func cachedEntry(at index: LogIndex) -> Entry? { replica.tail[index] }
 
     /// Starts to load entries from `index` on from disk. The state machine's `flush` is called when they are in memory.
@@ -123,7 +120,6 @@ package final class ReplicaHandle {
         if id == nil { done([:]) }
     }
 
-    /// Whether entries, or bodies for this gateway, are being prefetched.
     package func isPrefetching(for gateway: GatewayID) -> Bool { shard.entryLoader.isLoading(replica, for: gateway) }
 
     /// Returns bodies that have been prefetched as exactly this range.
@@ -143,7 +139,6 @@ package final class ReplicaHandle {
 
     package func location(of index: LogIndex) -> EntryLocation? { replica.locations[index] }
 
-    /// Whether the entry is known to be damaged at its location.
     package func isDamaged(_ index: LogIndex) -> Bool { replica.damaged.contains(index) }
 
     /// Starts reading entries from disk, and returns the request ID that `entriesRead` will be called with.

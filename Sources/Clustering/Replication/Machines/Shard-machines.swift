@@ -8,7 +8,6 @@ extension Shard {
         return nil
     }
 
-    /// Returns the state type of a kind; nil if the kind is not registered.
     func stateType(of kind: GroupKind) -> (any GroupState.Type)? {
         kind == .metadata ? Topology.self : service(for: kind).map { type(of: $0).stateType }
     }

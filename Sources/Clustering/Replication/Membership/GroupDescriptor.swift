@@ -40,7 +40,6 @@ package struct GroupDescriptor: Hashable, Sendable {
 
     /// The group's members, sorted by node.
     package var members: [Member]
-    /// The node that should lead first.
     package var preferredLeader: NodeID
     /// The version number of the queue's member list. Cluster metadata with a lower number is stale for this group. In
     /// a replica's creation record, this is the version that added the replica.
@@ -161,8 +160,7 @@ extension GroupDescriptor {
             throw .invalid("voter count")
         }
         guard !isVolatile || count == 1 else { throw .invalid("volatile group") }
-        self.init(
-            members: members, preferredLeader: preferred, revision: revision, isVolatile: isVolatile, kind: kind)
+        self.init(members: members, preferredLeader: preferred, revision: revision, isVolatile: isVolatile, kind: kind)
     }
 }
 

@@ -29,7 +29,6 @@ struct Reconciliation {
     fileprivate(set) var isRunning = false
     /// Whether the leader has yet to start replicating to nodes that have new data directories.
     fileprivate var needsFirstAppend = false
-    /// The membership revision that was last reported to the metadata as complete.
     fileprivate var reportedRevision: UInt64 = 0
     fileprivate var nextReport = Instant.zero
 }
@@ -136,7 +135,6 @@ final class MembershipReconciler {
         }
     }
 
-    /// Whether the group has its target members, and the metadata has recorded that.
     private func isSettled(_ replica: Replica, _ target: GroupDescriptor) -> Bool {
         replica.descriptor.members == target.members && replica.descriptor.revision == target.revision
             && report(on: replica, target) == nil
@@ -328,7 +326,6 @@ final class MembershipReconciler {
         return replica.raft.configurationIndex > indexBefore
     }
 
-    /// Records that a member has reported that it may not vote.
     func noteVoteless(_ member: NodeID, _ replica: Replica) {
         guard replica.isLeader, !replica.isVolatile, shard.isMember(member, of: replica),
             let process = shard.peers[member]?.process

@@ -3,7 +3,6 @@ package import Primitives
 package enum ServiceBlockingReason: Hashable, Sendable {
     /// The local metadata is missing, or has not recorded this start of the node yet.
     case metadataBehind
-    /// The metadata group has no leader that this node can reach.
     case noMetadataLeader
     /// The metadata does not name the node's data directory, or the node has not joined the metadata group yet.
     case notTakenIn

@@ -13,7 +13,6 @@ extension Shard {
         return member.directoryID == directoryID || planted(.acceptsAnyStore)
     }
 
-    /// Whether a node is a connected member of the group.
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool {
         peers[node]?.isLinked ?? false && isMember(node, of: replica)
     }
@@ -34,7 +33,6 @@ extension Shard {
         replica.raft.configuration.voters.filter { $0 != node && isUp($0) && isReachable($0, of: replica) }
     }
 
-    /// Whether a quorum of the group's voters is up.
     func isMajorityUp(_ replica: Replica) -> Bool {
         upVoters(of: replica, among: replica.raft.configuration.voters) >= replica.quorum
     }
@@ -109,7 +107,6 @@ extension Shard {
         perform(replica, incoming: [entry])
     }
 
-    /// Writes the replica's `ReplicaMetadata`, which the next start needs in addition to the log.
     func writeReplicaMetadata(_ replica: Replica) {
         replica.needsMetadataWrite = false
         var metadata = ReplicaMetadata(replica.unverified)

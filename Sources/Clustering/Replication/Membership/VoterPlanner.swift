@@ -7,7 +7,6 @@ package import Primitives
 package struct VoterPlanner {
     package typealias Member = GroupDescriptor.Member
 
-    /// A member's health, as observed by the leader.
     package enum Health: Hashable, Sendable, CaseIterable {
         /// Reachable and caught up for at least the replacement delay.
         case steady
@@ -48,7 +47,6 @@ package struct VoterPlanner {
         voters = current.members.filter { $0.role == .voter }
     }
 
-    /// The number of voters in a cluster of this size.
     package static func voterCount(ofNodes count: Int) -> Int { count >= 5 ? 5 : min(count, 3) }
 
     var hasLiveQuorum: Bool { hasLiveQuorum(among: voters) }
@@ -94,7 +92,6 @@ package struct VoterPlanner {
         return .configure(changing(leavingVoter, to: .learner))
     }
 
-    /// Returns the members that should vote.
     private func chooseVoters(_ count: Int) -> [Member] {
         var candidates = current.members.filter { isTargetMember($0) && ($0.role == .voter || isLive($0)) }
         var chosen: [Member] = []

@@ -11,7 +11,6 @@ final class VoterReconciler {
 
     private unowned let shard: any MembershipReconcilerHost
     private(set) var nextDeadline = Instant.distantFuture
-    /// The term in which `observations` and `stableSince` were recorded.
     private var term = Term.zero
     private var observations: [NodeID: (isLive: Bool, since: Instant)] = [:]
     /// Since when the voters have been committed and have had a live quorum.

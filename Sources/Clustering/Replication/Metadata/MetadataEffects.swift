@@ -108,7 +108,6 @@ struct MetadataEffects {
         }
     }
 
-    /// Replaces the local metadata by the snapshot at `index`.
     func replace(by newer: Topology, at index: LogIndex) {
         let changes = shard.topology.changes(to: newer)
         let older = shard.topology

@@ -20,7 +20,6 @@ final class MetadataProposer {
     /// The highest feature level that this node has proposed as the metadata leader in `proposalTerm`.
     private var proposedLevel = FeatureLevel.first
     private var proposalTerm = Term.zero
-    /// When the latest proposal of this node's zone expires.
     private var zoneDeadline: Instant?
 
     init(_ shard: any MetadataProposerHost) { self.shard = shard }
@@ -47,7 +46,6 @@ final class MetadataProposer {
         return id
     }
 
-    /// Records that the local metadata has applied one of this process's requests.
     func requestApplied(_ counter: UInt64) { requests.applied(counter) }
 
     /// Answers the pending requests that a metadata snapshot has already applied, and resends the others.

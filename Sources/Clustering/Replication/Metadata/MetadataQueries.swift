@@ -164,7 +164,6 @@ package final class MetadataQueries {
         completeIfReady(number)
     }
 
-    /// Decodes the query ID and the index of a request or response.
     package static func decodeQuery(_ content: Bytes) throws(DecodingFailure) -> (UInt64, LogIndex) {
         try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

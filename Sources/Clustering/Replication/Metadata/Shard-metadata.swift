@@ -3,7 +3,6 @@ import Raft
 package import Topology
 
 extension Shard {
-    /// The leader of the metadata group, as far as this node knows.
     package var topologyLeader: NodeID? { replicas[.topology]?.knownLeader }
 
     /// Proposes a change of the metadata. The outcome arrives as a `TopologyApplied` with the returned id once the

@@ -107,13 +107,9 @@ package final class AbsenceDetector {
             guard let probe = probes[peer] else { return startProbe(about: peer) }
             let timeout = state.end == .probable && hasMostAnswers(probe) ? Self.stragglerTimeout : Self.answerTimeout
             let awaitsAnswers = probe.open.contains { shard.isUp($0) } && shard.now - probe.askedAt < timeout
-            if awaitsAnswers && !probe.isHeard {
-                return schedule(peer, at: probe.askedAt + timeout)
-            }
+            if awaitsAnswers && !probe.isHeard { return schedule(peer, at: probe.askedAt + timeout) }
             if probe.isHeard { redeclaredQueues[peer] = nil }
-            if probe.isHeard || !probe.hasWitnesses && silence < shard.configuration.lossDelay {
-                return watch(peer)
-            }
+            if probe.isHeard || !probe.hasWitnesses && silence < shard.configuration.lossDelay { return watch(peer) }
             if isLost && state.end == .probable && probe.hasWitnesses { shard.nodeEnded(peer) }
         }
         guard let incarnation = incarnationWithQueues(peer) else { return }

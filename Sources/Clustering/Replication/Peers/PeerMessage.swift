@@ -63,11 +63,9 @@ package enum PeerMessageKind: UInt8, Sendable {
     var groupKind: GroupKind? { self == .client || self == .leader || self == .leaderToLoop ? .queue : nil }
 }
 
-/// Collects the messages of one loop tick for one peer.
 package struct PeerOutbox: ~Copyable {
     private var writer = ByteWriter()
     private var completedPayloads: [Bytes] = []
-    /// The total size of the completed payloads.
     private var completedBytes = 0
     /// Whether the outbox holds a message for the peer's replication layer, and not only for its client-facing layer.
     private(set) var hasShardMessages = false
@@ -105,7 +103,6 @@ package struct PeerOutbox: ~Copyable {
         completedPayloads.append(writer.take())
     }
 
-    /// Returns the tick's payloads and empties the outbox.
     package mutating func take() -> [Bytes] {
         closePayload()
         defer {

@@ -1,7 +1,6 @@
 import Primitives
 import Topology
 
-/// A shard's state for one other node.
 struct PeerState {
     /// Whether a process whose heartbeats have stopped is known to have ended.
     enum End {
@@ -51,7 +50,6 @@ struct PeerState {
     var directoryID: StoreID?
     /// The feature level of the peer's release; nil before the first connection.
     var featureLevel: FeatureLevel?
-    /// The failure timeout in the peer's last heartbeat.
     var failureTimeout: Interval?
     /// Whether the peer's data directory is retired, so its messages are ignored.
     var isRetiredDirectory = false

@@ -23,9 +23,7 @@ extension Shard {
     }
 
     /// Handles one message from a peer whose data directory has passed the rollback checks.
-    func receive(
-        _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
-    ) throws(DecodingFailure) {
+    func receive(_ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
         if !workers.isEmpty, try workers.forward(kind, content, group: group, from: node) { return }
         switch kind {
         case .mark, .workerConnection: throw .invalid("peer message kind")

@@ -46,7 +46,6 @@ extension Shard {
         }
     }
 
-    /// Whether a node is a member of the metadata group, as a voter or a learner.
     func isMetadataMember(_ peer: NodeID) -> Bool { replicas[.topology]?.descriptor.member(peer) != nil }
 
     func removePeer(_ peer: NodeID) {

@@ -80,7 +80,6 @@ package final class EntryLoader {
         return id
     }
 
-    /// Frees old read buffers and starts waiting reads.
     func startReads(now: Instant) {
         layouts.expire(now: now)
         while let key = budget.evictBuffer(limit: halfReadBackLimit, now: now) {
@@ -205,7 +204,6 @@ extension EntryLoader {
         pending.done(id, outcome.bodies)
     }
 
-    /// Returns the layout of an entry that is in memory, and caches it.
     func layout(of entry: Entry, parser: BodyLayout.Parser) -> BodyLayout {
         let now = shard.now
         if let layout = layouts.layout(for: .init(entry), now: now) { return layout }

@@ -11,7 +11,6 @@ struct ReadBudget {
     private static let bufferLifetime = Interval.seconds(2)
 
     private var waitingReads = Ring<ReadRequest>()
-    /// Bytes of the reads that were started and have not finished.
     private(set) var readingBytes = 0
     /// The ID and size of the last read into each buffer. The size counts until eviction, even if it was freed earlier.
     private var buffers: [BufferKey: (read: UInt64, bytes: Int)] = [:]

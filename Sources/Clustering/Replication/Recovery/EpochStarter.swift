@@ -48,7 +48,6 @@ package final class EpochStarter {
 
     func peerLinkDown(_ peer: NodeID) { reports[peer] = nil }
 
-    /// - Parameter ownHistories: this node's start histories.
     func startEpochIfDue(with ownHistories: StartHistories) -> ClusterEpoch? {
         guard nextDeadline <= shard.now, let metadata = shard.replicas[.topology] else { return nil }
         nextDeadline = shard.now + Self.reviewInterval

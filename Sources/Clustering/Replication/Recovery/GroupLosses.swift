@@ -128,8 +128,8 @@ extension GroupDescriptor {
         return 2 * voters.count(where: isLost) >= voters.count
     }
 
-    /// Returns the configuration that the replica in `directoryID` uses. If a group with permanent learners has lost its
-    /// quorum, each survivor regards itself as the only voter, and `LossRecovery` lets just one of them campaign.
+    /// Returns the configuration that the replica in `directoryID` uses. If a group with permanent learners has lost
+    /// its quorum, each survivor regards itself as the only voter, and `LossRecovery` lets just one of them campaign.
     func after(_ losses: [Member], in group: GroupID, on directoryID: StoreID) -> GroupDescriptor {
         guard !losses.isEmpty, hasPermanentLearners(in: group),
             members.contains(where: { $0.directoryID == directoryID }),

@@ -56,7 +56,6 @@ package struct DamagedEntries {
         return true
     }
 
-    /// Removes the entries that the log no longer contains.
     package mutating func forget(_ isGone: (LogIndex) -> Bool) {
         for index in terms.keys.sorted() where isGone(index) {
             terms[index] = nil

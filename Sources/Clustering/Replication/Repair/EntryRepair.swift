@@ -40,7 +40,6 @@ package final class EntryRepair {
     private static let requestLimit = 64
     /// No more entries are added to a reply once it reaches this size.
     private static let replyBytes = 1 << 20
-    /// The timeout of a repair request, after which the next member is asked.
     private static let requestTimeout = Interval.milliseconds(100)
     /// How long a damaged replica waits for the intact ones to elect a leader before it campaigns itself.
     private static let damagedLeaderDelay = Interval.seconds(1)
@@ -79,7 +78,6 @@ package final class EntryRepair {
         shard.activate(replica)
     }
 
-    /// Handles a damaged entry that a read or the scrub has found.
     func noteDamage(_ replica: Replica, _ location: EntryLocation) {
         guard replica.needs(location) else { return }
         shard.output.events.append(.entryDamaged(replica.group, location.index, at: location))
@@ -149,7 +147,6 @@ package final class EntryRepair {
 
     // MARK: Fetching entries
 
-    /// Requests the damaged entries from the next connected member.
     func requestEntries(_ replica: Replica) {
         replica.damaged.forget { index in
             index > replica.raft.lastIndex || (index > .zero && !replica.mayBeRead(index))
@@ -187,7 +184,6 @@ package final class EntryRepair {
         }
     }
 
-    /// Completes the repair of a fetched entry once it is durable.
     func entryDurable(_ location: EntryLocation, _ replica: Replica) {
         if let old = replica.locations[location.index] {
             if replica.move(old, to: location) { shard.release(old) } else { shard.release(location) }
@@ -229,7 +225,6 @@ package final class EntryRepair {
 
     // MARK: Answering other members
 
-    /// Reads the entries that another member has requested.
     func receive(repairRequest content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
         let requestedEntries = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             guard buffer.count <= 16 * Self.requestLimit else { throw .invalid("repair request length") }

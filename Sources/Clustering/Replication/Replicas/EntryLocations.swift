@@ -33,7 +33,6 @@ package struct EntryLocations {
             ? retained[offsetInRetained] : nil
     }
 
-    /// Returns the location of the first entry at or after `index`.
     package func first(from index: LogIndex) -> EntryLocation? {
         if index <= base {
             let offsetInRetained = retained.position(from: index)
@@ -87,7 +86,6 @@ extension EntryLocations {
         if retained.isEmpty { retained = [] }
     }
 
-    /// Removes and returns the locations from `index` on.
     package mutating func truncate(from index: LogIndex) -> [EntryLocation] {
         guard index < end, index > base else { return [] }
         let kept = Int(index - base) - 1

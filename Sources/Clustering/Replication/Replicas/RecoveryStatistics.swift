@@ -47,7 +47,6 @@ package struct GroupRecovery: Hashable, Sendable {
     }
 }
 
-/// The recovery statistics of the groups found at startup.
 package struct RecoveryStatistics: Sendable {
     package private(set) var groups: [GroupRecovery]
     private let start: Instant

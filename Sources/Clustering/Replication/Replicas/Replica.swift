@@ -6,7 +6,6 @@ import Raft
 /// machine. Only its shard accesses it.
 final class Replica {
     let group: GroupID
-    /// The members at the group's creation.
     let initialDescriptor: GroupDescriptor
     /// The contents of the configuration entries by index. `adoptConfiguration` prunes old ones.
     var descriptors: [LogIndex: GroupDescriptor]
@@ -37,7 +36,6 @@ final class Replica {
     }
     /// Whether committed entries are left to replay after startup, so that the replica could not serve yet.
     var hasReplayBacklog: Bool { isCatchingUp && applied < raft.commit }
-    /// The entries read back from disk and the read in progress, for each purpose.
     var readBuffers: [ReadPurpose: ReadBackBuffer] = [:]
 
     /// The leader's state, which exists exactly while the Raft core is the leader.
@@ -258,7 +256,6 @@ struct ReadBackBuffer {
     var bodies: [BodyRange: BodyRun] = [:]
     /// The ID of the read in progress. The result of any other read is stale.
     var reading: UInt64?
-    /// The earliest time at which a failed read may be retried.
     var retryAt = Instant.zero
 
     subscript(index: LogIndex) -> Entry? {

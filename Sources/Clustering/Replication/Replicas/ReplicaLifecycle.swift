@@ -54,7 +54,6 @@ package final class ReplicaLifecycle {
 
     // MARK: Restoring
 
-    /// Restores the replica of a group that the node log holds.
     func restore(_ recovered: RecoveredGroup) {
         guard let created = recovered.created, let initialDescriptor = try? GroupDescriptor(decoding: created) else {
             awaitingDescriptor[recovered.group] = recovered
@@ -120,8 +119,7 @@ package final class ReplicaLifecycle {
         restored.mayVote = hasOrderedTerms && unverified.lostThrough == .zero
         restored.isLogVerified = unverified == .none
         let log = TermLog(restored)
-        let configurations =
-            metadata?.configurations(base: restored.snapshotIndex) { log.term(at: $0) } ?? []
+        let configurations = metadata?.configurations(base: restored.snapshotIndex) { log.term(at: $0) } ?? []
         let threshold = shard.configuration.snapshotThreshold
         let replica = Replica(
             group: group, initialDescriptor: memberLists.share(initialDescriptor), stateType: stateType,
@@ -178,7 +176,7 @@ package final class ReplicaLifecycle {
     // MARK: Creating
 
     /// Creates a replica, with an empty log unless the disk held one. Its creation record is written first. If
-    /// `initialDescriptor` lists this node with a different data directory, the replica is no member until a leader adds it.
+    /// `initialDescriptor` lists this node with another directory, the replica is no member until a leader adds it.
     func create(_ group: GroupID, _ initialDescriptor: GroupDescriptor) {
         guard shard.replicas[group] == nil, let stateType = shard.stateType(of: initialDescriptor.kind(of: group)),
             !unknownGroups.contains(where: { $0.group == group })
@@ -211,7 +209,6 @@ package final class ReplicaLifecycle {
         for record in shard.topology.groups { createIfAssigned(record) }
     }
 
-    /// Creates the replica of a queue, if this node should have one and does not.
     func createIfAssigned(_ record: QueueRecord) {
         guard shard.hosts(record.group) else { return }
         removeIfUnassigned(record, at: shard.topology.lastApplied)
@@ -309,7 +306,6 @@ package final class ReplicaLifecycle {
 }
 
 extension Replica {
-    /// Whether the replica depends on the entry at this location.
     func needs(_ location: EntryLocation) -> Bool {
         if locations.holds(location) || reception.needs(location) { return true }
         // Also keep an entry that is on disk but whose write completion has not been handled yet.

@@ -5,8 +5,8 @@ package import Primitives
 ///
 /// A leader's snapshot comes with the old entries that it refers to, and these are written among the replica's own.
 /// After a crash, recovery cannot tell whether the mix is a valid log. The replica therefore does not lead until it
-/// knows that the whole range is committed (`RestoredLog.isLogVerified`). If part of the log is lost, the replica also does
-/// not vote until the range that it had acknowledged is committed locally.
+/// knows that the whole range is committed (`RestoredLog.isLogVerified`). If part of the log is lost, the replica also
+/// does not vote until the range that it had acknowledged is committed locally.
 ///
 /// Startup does not read entries, so this record repeats the configuration entries. It is written before each such
 /// entry, and again after a truncation that drops one. All configurations at or below the snapshot index are therefore

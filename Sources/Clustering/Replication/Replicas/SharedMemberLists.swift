@@ -5,7 +5,6 @@ struct SharedMemberLists {
 
     private var lists: Set<[GroupDescriptor.Member]> = []
 
-    /// Returns an equal descriptor whose member list is interned.
     mutating func share(_ descriptor: GroupDescriptor) -> GroupDescriptor {
         if lists.count >= SharedMemberLists.limit { lists = [] }
         var shared = descriptor

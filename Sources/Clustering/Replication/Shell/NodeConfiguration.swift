@@ -6,7 +6,6 @@ package struct NodeConfiguration: Sendable {
     package var node: NodeID
     /// The directory of the node log; created when missing.
     package var directory: String
-    /// Where this node listens for its peers.
     package var listen: PeerAddress
     /// The port to listen on, if a proxy forwards the advertised peer port to it.
     package var bindPort: UInt16?
@@ -25,9 +24,7 @@ package struct NodeConfiguration: Sendable {
     package var scrub = ScrubConfiguration()
     package var liveness = LivenessConfiguration()
 
-    package init(
-        node: NodeID, directory: String, listen: PeerAddress, peers: [PeerEndpoint], secrets: [PeerSecret]
-    ) {
+    package init(node: NodeID, directory: String, listen: PeerAddress, peers: [PeerEndpoint], secrets: [PeerSecret]) {
         self.node = node
         self.directory = directory
         self.listen = listen

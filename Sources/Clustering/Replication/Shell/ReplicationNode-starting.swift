@@ -35,7 +35,6 @@ package enum NodeStartFailure: Error, CustomStringConvertible {
     }
 }
 
-/// The timing and the result of opening a data directory.
 package struct DirectoryOpening: Sendable {
     package let startedAt: WallTime
     package let duration: Interval

@@ -106,7 +106,6 @@ package final class ReplicationNode {
     /// How long bootstrapping may wait for the other nodes before a notice is logged.
     private static let formationNoticeDelay = Interval.seconds(5)
 
-    /// Starts the periodic timer for housekeeping and `NodeEvent.tick`.
     func startTicking() {
         let nodeReference = UncheckedReference(self)
         let interval = TimeAmount.nanoseconds(Int64(NodeDriver.tickInterval.nanoseconds))
@@ -179,7 +178,6 @@ package final class ReplicationNode {
 
     // MARK: Interface for the delegate
 
-    /// The latency of node log writes, including their syncs, and the number of bytes written.
     package var logTotals: (syncs: BucketHistogram, bytes: UInt64) { io.writer.totals }
 
     package var scrubTotals: ScrubTotals { io.writer.scrubTotals }

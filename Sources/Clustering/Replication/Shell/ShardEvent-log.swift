@@ -64,8 +64,7 @@ extension ShardEvent {
         // Events that make the node restart are not logged here, because the restart is.
         case .staleIncarnation, .historyAbandoned: break
         case .storeReplaced(let node, let directoryID) where directoryID.isAwaited:
-            logger.warning(
-                "the cluster continues without the permanently lost data directory of \(name(of: node))")
+            logger.warning("the cluster continues without the permanently lost data directory of \(name(of: node))")
         case .storeReplaced(let node, let directoryID):
             let isEarlierDirectory = shard.topology.dataDirectories(of: node).dropLast().contains {
                 $0.directoryID == directoryID
@@ -114,8 +113,7 @@ extension ShardEvent {
         case .snapshotTaken(let group, let index):
             logger.debug("snapshot taken", metadata: ["group": "\(group)", "index": "\(index)"])
         case .snapshotInstalled(let group, let index, let leader):
-            logger.info(
-                "snapshot installed", metadata: ["group": "\(group)", "index": "\(index)", "from": "\(leader)"])
+            logger.info("snapshot installed", metadata: ["group": "\(group)", "index": "\(index)", "from": "\(leader)"])
         case .snapshotRefused(let group, let leader, let reason):
             logger.error(
                 "cannot read the snapshot received from the leader",
@@ -164,7 +162,6 @@ extension Topology {
     /// The node's name for log messages; its number if the metadata has no name for it.
     func name(of node: NodeID) -> String { self.node(node)?.name ?? "node \(node.rawValue)" }
 
-    /// The log fields that identify a group to an operator.
     fileprivate func logMetadata(of group: GroupID, in term: Term) -> Logger.Metadata {
         let queue = self.queue(group: group)
         let name = group == .topology ? "the cluster's metadata" : queue?.name ?? ""

@@ -13,7 +13,6 @@ extension WallClock {
 extension WallTime {
     package static var now: WallTime { WallTime(milliseconds: nanoseconds / 1_000_000) }
 
-    /// The system's wall clock in nanoseconds since 1970.
     fileprivate static var nanoseconds: UInt64 {
         var time = timespec()
         clock_gettime(CLOCK_REALTIME, &time)

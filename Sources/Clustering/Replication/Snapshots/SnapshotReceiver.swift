@@ -171,9 +171,7 @@ final class SnapshotReceiver {
         resume(replica)
     }
 
-    func receiveChunk(
-        _ bytes: Bytes, _ name: SnapshotID, offset: Int, _ replica: Replica, from node: NodeID
-    ) {
+    func receiveChunk(_ bytes: Bytes, _ name: SnapshotID, offset: Int, _ replica: Replica, from node: NodeID) {
         guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isOpen,
             incoming.through == name.index, offset == incoming.stateByteCount, !bytes.isEmpty,
             bytes.count <= incoming.byteCount - offset, node == replica.knownLeader

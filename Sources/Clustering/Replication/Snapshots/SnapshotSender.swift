@@ -78,7 +78,6 @@ final class SnapshotSender {
         return GroupConfiguration(index: indexed.index, descriptor: descriptor)
     }
 
-    /// Sends the offer to the followers that waited for the state to be encoded.
     func stateEncoded(_ replica: Replica, _ name: SnapshotID, _ state: Bytes?) {
         guard let outgoing = replica.leadership?.transmission.snapshot, outgoing.name == name, outgoing.state == nil
         else { return }
@@ -93,9 +92,7 @@ final class SnapshotSender {
     }
 
     /// Queues a follower's request for a part of the snapshot, subject to flow control (`CatchUpWindow`).
-    func partRequested(
-        _ replica: Replica, _ name: SnapshotID, after: LogIndex, offset: Int, to node: NodeID
-    ) {
+    func partRequested(_ replica: Replica, _ name: SnapshotID, after: LogIndex, offset: Int, to node: NodeID) {
         guard replica.isLeader, isSending(replica), let outgoing = replica.leadership?.transmission.snapshot,
             outgoing.name == name, outgoing.state != nil
         else { return }
@@ -138,9 +135,7 @@ final class SnapshotSender {
     }
 
     /// Returns the next log entries that the snapshot refers to, as many as fit into one message.
-    private func livePart(
-        of outgoing: OutgoingSnapshot, in replica: Replica, after: LogIndex
-    ) -> [EntryLocation] {
+    private func livePart(of outgoing: OutgoingSnapshot, in replica: Replica, after: LogIndex) -> [EntryLocation] {
         var locations: [EntryLocation] = []
         var size = 0
         for range in outgoing.live where range.upperBound > after {

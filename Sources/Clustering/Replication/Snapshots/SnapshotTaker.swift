@@ -166,7 +166,6 @@ final class SnapshotTaker {
         shard.output.records.append(.snapshotCurrent(mark))
     }
 
-    /// Compacts the log once the replica's own snapshot is durable.
     func snapshotDurable(_ replica: Replica) {
         guard let snapshot = replica.snapshots.writing else { return }
         replica.snapshots.writing = nil

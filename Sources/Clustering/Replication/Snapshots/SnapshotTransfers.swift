@@ -16,12 +16,10 @@ struct OutgoingSnapshot {
     var waiting: Set<NodeID> = []
     /// The ID of the disk read in progress for each follower's snapshot part.
     var reading: [NodeID: UInt64] = [:]
-    /// The furthest snapshot part that each follower asked for.
     private var furthestRequests: [NodeID: PartStart] = [:]
 
     /// Each follower's request for a part of the snapshot that is waiting for flow control (`CatchUpWindow`).
     var requested: [NodeID: PartStart] = [:]
-    /// The snapshot part that each follower was sent last, and when.
     private var lastSentParts: [NodeID: (position: PartStart, at: Instant)] = [:]
 
     /// Where a snapshot part begins: after an entry, or at an offset in the state.
@@ -33,10 +31,7 @@ struct OutgoingSnapshot {
     /// The snapshot transfer is abandoned after this time without progress, so that the log can be compacted.
     static let timeout = Interval.seconds(5)
 
-    init(
-        name: SnapshotID, live: [ClosedRange<LogIndex>], configuration: GroupConfiguration?,
-        lastProgress: Instant
-    ) {
+    init(name: SnapshotID, live: [ClosedRange<LogIndex>], configuration: GroupConfiguration?, lastProgress: Instant) {
         self.name = name
         self.live = live
         self.configuration = configuration
@@ -83,7 +78,6 @@ package struct IncomingSnapshot {
     private(set) var stateByteCount = 0
     /// The received entries that are being written: the last index that their batch covers, and the term of each.
     package var writing: (through: LogIndex, entries: [LogIndex: Term])?
-    /// Whether the snapshot is complete, and its state is being decoded.
     var isDecoding = false
     /// The installation in progress, once the snapshot is complete and its final record is being written.
     var install: SnapshotInstall?

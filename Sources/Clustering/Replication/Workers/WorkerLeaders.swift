@@ -3,7 +3,6 @@ import Topology
 
 /// The main thread's cache of who leads the groups on worker threads, so that looking up a leader never blocks.
 struct WorkerLeaders {
-    /// The groups that have a replica on a worker.
     private var hostedGroups: Set<GroupID> = []
     private var leaders: [GroupID: (node: NodeID?, term: Term)] = [:]
 

@@ -27,7 +27,6 @@ package struct WorkerBatch: Sendable {
     package internal(set) var byteCount = 0
 }
 
-/// An input that the main shard passes on to a worker.
 enum WorkerInput: Sendable {
     /// A peer link has opened or closed. If the route is nil, the main shard relays the worker's messages to the peer.
     case peerLink(NodeID, number: UInt64?, PeerRoute?)
@@ -59,7 +58,6 @@ enum WorkerInput: Sendable {
     case task(@Sendable (Shard) -> Void)
 }
 
-/// A request or notification from a worker to the main shard.
 enum WorkerRequest: Sendable {
     case propose(TopologyCommand)
     /// Asks the main shard to write or send the lists of past node starts, which expose a disk restored from a backup.

@@ -25,7 +25,6 @@ package final class WorkerShards {
         var backedUp: [Int: Int] = [:]
         /// For each worker shard, the bytes that the main shard has relayed to the peer and not yet reported back.
         var relayed: [Int: Int] = [:]
-        /// The bytes of this tick's commands for the peer.
         var commandBytes = 0
     }
 
@@ -77,7 +76,6 @@ package final class WorkerShards {
         shard.hosts(group) ? try body(shard) : try ports[layout.shard(of: group) - 1].withShard(body)
     }
 
-    /// Returns the results of `body` for this shard and each of its workers.
     package func fromAll<Value>(_ body: (Shard) -> Value) -> [Value] {
         whileStopped { [body(shard)] + ports.map { $0.withShard(body) } }
     }
