@@ -143,7 +143,6 @@ package struct BackendConfiguration: Sendable {
 
     // MARK: Backends
 
-    /// Creates each backend once, and installs the chains in the login options.
     package func install(in logins: inout LoginOptions, logger: Logger) throws(ConfigurationError) {
         var backends: [String: any Authenticator] = [BackendConfiguration.internalName: InternalAuthenticator()]
         for kind in BackendConfiguration.kinds where namesInUse.contains(kind.names[0]) {

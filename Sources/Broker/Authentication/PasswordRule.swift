@@ -7,7 +7,6 @@ package enum PasswordRule: Hashable, Sendable {
     case minimumLength(Int)
     case pattern(PermissionPattern)
 
-    /// Returns why a password is refused, if it is.
     package func objection(to password: String) -> String? {
         switch self {
         case .minimumLength(let length) where password.utf8.count < length:

@@ -3,9 +3,7 @@ package import Topology
 
 /// The limits and names of a broker. The defaults are RabbitMQ's where it has the same limit.
 package struct BrokerConfiguration: Sendable {
-    /// The value of `frameMax` that stands for no limit.
     package static let unlimitedFrameMax: UInt32 = 1 << 30
-    /// The value of `channelMax` that stands for no limit.
     package static let unlimitedChannelMax = UInt16.max
     /// `product` of the server properties.
     package static let product = "Warren"
@@ -17,7 +15,6 @@ package struct BrokerConfiguration: Sendable {
     package var clusterName = Topology.defaultClusterName
     /// The maximum frame size offered to clients, in bytes, including the framing; at least 8,192.
     package var frameMax: UInt32 = 131_072
-    /// Highest channel number offered to clients.
     package var channelMax: UInt16 = 2_047
     /// Heartbeat offered to clients, in seconds; 0 turns heartbeats off.
     package var heartbeatSeconds: UInt16 = 60
@@ -46,7 +43,6 @@ package struct BrokerConfiguration: Sendable {
     package var outputHighWater = 1 << 20
     /// Once a slow socket has this many unsent bytes, further deliveries to it wait in their queues.
     package var backlogLimit = 16 << 20
-    /// The maximum number of in-flight dead letters per queue.
     package var deadLetterWindow: UInt32 = 512
     /// The maximum number of deliveries to an auto-acknowledging consumer that its socket has not accepted yet.
     package var autoAckWindow: UInt32 = 2_000
@@ -66,7 +62,6 @@ package struct BrokerConfiguration: Sendable {
     package var topicBridge: (any TopicBridge.Type)?
     package var stream = StreamProtocolOptions()
 
-    /// The virtual host of the exchange that receives cluster events.
     package var eventVirtualHost = "/"
 
     /// How the server was compiled, which clients learn from its server properties. Nil leaves the property out.

@@ -60,7 +60,6 @@ package protocol BrokerNode: AnyObject {
     /// Reports that the latest commands for a queue that this node leads contain a traced message.
     func trace(_ trace: String, in group: GroupID)
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool)
-    /// Reports which nodes of the cluster have an alarm.
     func setAlarmedNodes(_ nodes: [NodeID])
     /// Counts, for each replica on this node, the deduplication keys that it remembers for delivered messages.
     func countKeys(_ done: @escaping ([Int]) -> Void)

@@ -13,7 +13,6 @@ package struct ReplyAddress: Hashable, Sendable {
     private static let prefix = "amq.rabbitmq.reply-to."
 
     package let node: NodeID
-    /// The channel's serial number.
     package let channel: UInt64
 
     package init(node: NodeID, channel: UInt64) {

@@ -12,6 +12,5 @@ extension GatewayID {
         self.init(node: node, loop: UInt16(UInt8(truncatingIfNeeded: serial >> GatewayID.shift)))
     }
 
-    /// Combines this loop's index and a loop-local number into a serial number.
     func serial(_ number: UInt64) -> UInt64 { UInt64(loop) << GatewayID.shift | number }
 }

@@ -29,7 +29,6 @@ package final class GatewayLoop {
     package var queueAlarms: QueueAlarms { QueueAlarms(gateway: self) }
     package var clientBudget: ClientBudget { alarms.clientBudget }
     var clientMemory: ClientMemory { connectionCount.memory }
-    /// Whether this node's own memory alarm is raised.
     package var isShortOfMemory: Bool { clientMemory.hasMemoryAlarm }
     var largeBodies: LargeBodies
 
@@ -62,7 +61,6 @@ package final class GatewayLoop {
 
     var flushing = FlushState()
     package var listeners: [Listener] = []
-    /// Whether the node is shutting down and refuses new clients.
     package var isShuttingDown = false
     package internal(set) var statistics = Statistics()
 
@@ -233,7 +231,6 @@ package final class GatewayLoop {
         channel.announce("channel.closed")
     }
 
-    /// Returns a number that is unique on this event loop.
     func nextNumber() -> UInt64 { identifiers.nextNumber() }
 
     /// Returns a number that is unique on this node in this incarnation; see `GatewayID.init(of:on:)`.

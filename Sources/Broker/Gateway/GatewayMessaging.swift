@@ -81,7 +81,6 @@ package final class GatewayMessaging {
         }
     }
 
-    /// Discards the unsent messages for a node whose peer link was reset.
     func discardMessages(for lostNode: NodeID) {
         guard lostNode != node.nodeID else { return }
         outboxes = outboxes.filter { $0.key.node != lostNode }

@@ -51,7 +51,6 @@ package final class NodeRequests {
         }
     }
 
-    /// Fails the requests that have timed out or were sent to `lostNode`.
     func fail(sentTo lostNode: NodeID? = nil) {
         guard !pending.isEmpty else { return }
         for (number, request) in pending.sorted(by: { $0.key < $1.key })

@@ -11,7 +11,6 @@ package enum QueueAvailability: String {
     case minority
 }
 
-// Derives a queue's availability from the state of its replicas.
 extension WiredNode {
     package func state(of queue: QueueRecord) -> QueueAvailability {
         guard queue.isTransient || hasQuorum(queue) else { return .minority }
@@ -42,7 +41,6 @@ extension WiredNode {
             || queue.membership?.isSettled == false && hasOnlineLeader(queue.group)
     }
 
-    /// Whether this node knows a leader of the queue's group, and that leader is online.
     private func hasOnlineLeader(_ group: GroupID) -> Bool {
         leader(of: group).node.map { isServing($0) && !topology.isReplicaLost(ofQueue: group.rawValue, on: $0) }
             ?? false

@@ -148,7 +148,6 @@ struct ErlangParser {
         throw error("a closing quote")
     }
 
-    /// Reads the escape sequence after a backslash.
     private mutating func escape() throws(ErlangSyntaxError) -> [UInt8] {
         guard let first = rest.first else { throw error("a closing quote") }
         guard allowsControlEscapes || !"bdefvx^01234567".utf8.contains(first) else {

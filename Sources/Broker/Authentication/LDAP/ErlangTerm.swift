@@ -27,7 +27,6 @@ package enum ErlangTerm: Hashable, Sendable {
         }
     }
 
-    /// The parts of `{name, Value}`.
     package var pair: (name: String, value: ErlangTerm)? {
         guard case .tuple(let parts) = self, parts.count == 2, let name = parts[0].text else { return nil }
         return (name, parts[1])

@@ -3,9 +3,7 @@ package protocol LDAPDirectory {
     /// Returns nil if the server accepts the credentials, and otherwise why it does not.
     func bind(_ identity: LDAPIdentity) throws -> String?
 
-    /// Returns the values of an attribute in the entries found, or their DNs if `attribute` is nil.
-    ///
-    /// - Returns: nil if the base does not exist.
+    /// Returns an attribute's values in the entries found, or their DNs without one; nil if the base does not exist.
     func search(_ base: String, _ scope: LDAPScope, filter: String, attribute: String?) throws -> [String]?
 }
 
@@ -14,7 +12,6 @@ package enum LDAPScope: Int32, Sendable {
     case base, oneLevel, subtree
 }
 
-/// The credentials of a simple bind.
 package struct LDAPIdentity: Hashable, Sendable, CustomStringConvertible {
     package static let anonymous = LDAPIdentity()
 

@@ -15,7 +15,6 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
         var tokenParameters: [String: String] = [:]
     }
 
-    /// A resource server that the login page offers.
     struct Resource: Hashable, Sendable {
         var id: String
         var label: String?
@@ -67,9 +66,7 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
         }.filter { !$0.isDisabled && $0.client.id != nil }
     }
 
-    /// The errors that involve several settings. Each line begins with the key that it concerns.
-    ///
-    /// - Parameter backend: nil if it is not in use.
+    /// The errors that involve several settings, each beginning with its key. `backend` is nil if it is not in use.
     package func problems(with backend: OAuth2Options?) -> [String] {
         let prefix = ConsoleLoginOptions.keyPrefix
         let enabledKey = ConsoleLoginOptions.enablingKey

@@ -11,7 +11,6 @@ package struct OAuth2Options: BackendOptions {
     private var servers: [String: ResourceServerOptions] = [:]
     /// The identity providers by name. The provider that the top-level keys configure has the name nil.
     private var providers: [String?: ProviderOptions] = [:]
-    /// The interval at which downloaded signing keys are refreshed.
     private(set) var refreshInterval = Interval.seconds(60)
 
     package init() {}
@@ -83,7 +82,6 @@ package struct OAuth2Options: BackendOptions {
         provider(named: (resourceServers.first { $0.id == id }?.options ?? topLevel).provider)
     }
 
-    /// Returns the one resource server that a token is for.
     func resourceServer(for token: WebToken) throws(LoginRefusal) -> ResourceServer {
         let audience = token.claims["aud"]?.words ?? []
         let allServers = resourceServers

@@ -28,7 +28,6 @@ struct ProviderOptions: Sendable {
     private(set) var issuer: String?
     private(set) var endpoints = OAuth2Endpoints()
     private(set) var tls = ClientTLSOptions()
-    /// The paths of key files, by key ID.
     private(set) var keyFiles: [String: String] = [:]
     /// The ID of the key for tokens that name none.
     private(set) var defaultKey: String?

@@ -9,9 +9,7 @@ import Topology
 struct BackendHTTPClient: Sendable {
     private let client: HTTPClient
 
-    /// Reads the files that the options name.
-    ///
-    /// - Parameter section: the prefix of the options' keys, for error messages.
+    /// Reads the files that the options name. `section` is the prefix of their keys, for error messages.
     init(_ tls: ClientTLSOptions, section: String) throws(ConfigurationError) {
         do {
             client = HTTPClient(tls: try TLSClient(tls), eventLoop: BackendLoop.eventLoop)

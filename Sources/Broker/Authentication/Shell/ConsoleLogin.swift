@@ -23,7 +23,6 @@ package final class ConsoleLogin: Sendable {
         }
     }
 
-    /// The ID of the resource server.
     package let id: String
     package let label: String
     private let client: ConsoleLoginOptions.Client

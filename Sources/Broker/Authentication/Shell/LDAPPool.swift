@@ -22,7 +22,6 @@ final class LDAPPool: Sendable {
     ]
 
     private let options: LDAPOptions
-    /// Nil without TLS.
     private let tls: ClientTLSOptions?
     private let limiter: RequestLimiter
     private let threads: NIOThreadPool

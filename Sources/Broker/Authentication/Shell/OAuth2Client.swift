@@ -37,8 +37,6 @@ package final class OAuth2Client: Sendable {
     }
 
     /// Posts a form to the token endpoint, at most once, because a code or a refresh token may work only once.
-    ///
-    /// - Parameter origin: the value of an `Origin` header.
     func post(form: [String: String], to url: HTTPURL, origin: String?) async throws(LoginRefusal) -> HTTPResponse {
         var request = HTTPRequest(
             post: url, form: form.sorted { $0.key < $1.key }.map { ($0.key, Array($0.value.utf8)) })

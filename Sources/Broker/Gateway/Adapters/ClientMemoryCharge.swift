@@ -9,7 +9,6 @@ struct ClientMemoryCharge {
 
     private(set) var bytes = 0
     private(set) var hasUnread = false
-    /// The sum of the changes since the last update.
     private var pendingChange = 0
     /// How much of the output the socket had accepted at the last progress, and when that was.
     private var acceptedBytes = 0

@@ -16,7 +16,6 @@ package struct ConnectionDeadlines: Sendable {
 }
 
 extension GatewayConnection {
-    /// Schedules the connection for the next tick.
     @inline(__always)
     func wake() {
         if deadlines.tickSlot > gateway.schedule.nextSlot { gateway.reschedule(self, at: .zero) }

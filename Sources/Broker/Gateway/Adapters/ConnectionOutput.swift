@@ -30,7 +30,6 @@ package final class ConnectionOutput {
     package var backlog: (any VolatileBacklog)?
     /// The bytes of partly sent messages that the client's flow control has stopped. They are charged as shared bodies.
     package var interruptedBytes = 0 { didSet { adjustMemoryCharge(interruptedBytes - oldValue) } }
-    /// Subscriptions that are throttled until the client reads again.
     var throttled: [Subscription] = []
 
     private let socket: SocketQueue
@@ -103,9 +102,7 @@ package final class ConnectionOutput {
         return !awaitsWritability
     }
 
-    /// Closes the socket once the output is written.
-    ///
-    /// - Parameter afterClient: see ``ConnectionTransport/closeAfterClient()``.
+    /// Closes the socket once the output is written. For `afterClient`, see ``ConnectionTransport/closeAfterClient()``.
     package func finish(afterClient: Bool = false) {
         isFinished = true
         waitsForClientToClose = afterClient
@@ -182,9 +179,7 @@ package final class ConnectionOutput {
         if autoAcks.isEmpty { swap(&subscriptionsToSettle, &autoAcks) }
     }
 
-    /// Releases the buffer of an idle connection.
-    ///
-    /// - Returns: when to call again, or nil if no buffer is held.
+    /// Releases the buffer of an idle connection. Returns when to call again, or nil if no buffer is held.
     func releaseIdleMemory(now: Instant) -> Instant? {
         guard hasAllocatedBuffer else { return nil }
         guard bytes.isEmpty && now - lastSent > ConnectionOutput.idleTime else {

@@ -1,11 +1,8 @@
 /// The socket of a client connection. The server implements it with NIO; the simulator and the tests have their own.
 package protocol ConnectionTransport: AnyObject {
     func write(_ bytes: UnsafeRawBufferPointer)
-    /// As `write`, with one WebSocket message for each part.
-    ///
-    /// - Parameter ends: the ascending offsets at which parts end. Bytes after the last one are a part too.
+    /// As `write`, with one WebSocket message per part. Parts end at the ascending `ends`, and the rest is a part too.
     func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int])
-    /// Copies two buffers to the socket as one write.
     func write(_ head: UnsafeRawBufferPointer, followedBy body: UnsafeRawBufferPointer)
     /// False while more than `BrokerConfiguration.outputHighWater` bytes wait for the socket.
     var isWritable: Bool { get }

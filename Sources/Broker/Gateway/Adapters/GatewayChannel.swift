@@ -35,14 +35,12 @@ package final class GatewayChannel {
     package var adapter: (any AdapterChannel)?
     package private(set) lazy var publisher = Publisher(self)
     package private(set) lazy var subscriptions = SubscriptionTable(self)
-    /// Set while the channel is in transaction mode.
     package internal(set) var transaction: Transaction?
     var commit: PendingCommit?
     package var isCommitting: Bool { commit != nil }
     package internal(set) lazy var namedTransactions = NamedTransactions(self)
 
     var sessions: [GroupID: QueueSession] = [:]
-    /// Set if the client uses the stream protocol.
     var streams: StreamChannel?
     var streamSessions: [GroupID: StreamSession] = [:]
     /// The messages that `Operations.take` has taken, oldest first.
@@ -169,7 +167,6 @@ package final class GatewayChannel {
         delayReply(until: goal, session)
     }
 
-    /// Makes the reply to a close wait for the session's commands so far.
     private func delayReply(until goal: PendingCloses.Goal?, _ session: QueueSession) {
         guard let goal, !connection.output.hasLostSocket, !gateway.planted(.confirmsCloseEarly) else { return }
         let countdowns = [closing, connection.closing]

@@ -160,7 +160,6 @@ package final class GatewayConnection {
         if !output.isFinished { output.transport.setReading(true) }
     }
 
-    /// Counts a message of a client without a channel.
     package func notePublish(bodySize: Int) { gateway.statistics.messageSizes[clientProtocol].note(UInt64(bodySize)) }
 
     /// Whether the client has tried to publish during the current alarm.
@@ -190,7 +189,6 @@ package final class GatewayConnection {
     /// Whether an alarm or a lost majority blocks publishers.
     package var isPublishingSuspended: Bool { alarmReason != nil || isInMinority }
 
-    /// The reason of the alarm that applies to this connection.
     var alarmReason: String? {
         applicableAlarmReason(gateway.alarms.reason)
             ?? alarmedQueue.flatMap { applicableAlarmReason(gateway.queueAlarms.perNodeAlarms(of: $0).reason) }
@@ -218,7 +216,6 @@ package final class GatewayConnection {
         return true
     }
 
-    /// Updates the alarm state after the alarms or the replicas of `alarmedQueue` have changed.
     func updateAlarmState() {
         if alarmReason == nil {
             alarmedQueue = nil
@@ -280,7 +277,6 @@ package final class GatewayConnection {
 
     // MARK: Ending
 
-    /// Closes the connection on the broker's behalf.
     func shutDown(_ reason: String) {
         if let adapter { adapter.shutDown(reason) } else { output.finish() }
     }

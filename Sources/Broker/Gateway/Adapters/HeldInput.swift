@@ -6,7 +6,6 @@ import Topology
 /// A publish waits during an alarm, or for an unresponsive queue. The connection is still read, so that its
 /// acknowledgements, pings and other channels are served, until the buffered input exceeds its limit.
 package final class HeldInput {
-    /// The limit while the node is short of memory.
     private static let lowMemoryLimit = 64 << 10
 
     /// The connection owns this object, and everything that holds it also holds the connection.
@@ -35,8 +34,7 @@ package final class HeldInput {
 
     package var isWaiting: Bool { !waiters.isEmpty }
 
-    /// Calls `resume` in a later turn, after `recheckWaiters` has found `isOver` true. Until then `size` bytes are
-    /// counted.
+    /// Calls `resume` in a turn after `recheckWaiters` has found `isOver` true, and counts `size` bytes until then.
     func wait(holding size: Int, until isOver: @escaping () -> Bool, _ resume: @escaping () -> Void) {
         waiters.append((size, isOver, resume))
         add(size)

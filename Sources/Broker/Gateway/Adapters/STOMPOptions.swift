@@ -4,11 +4,9 @@ package import Primitives
 package struct STOMPOptions: Sendable {
     package var defaultUser = "guest"
     package var defaultPassword = "guest"
-    /// The virtual host of a client that sends no `host` header.
     package var defaultVirtualHost = "/"
     /// The exchange behind `/topic/…` destinations.
     package var topicExchange = "amq.topic"
-    /// Whether a NACK without a `requeue` header requeues its message.
     package var nackRequeues = true
     /// Whether a client may omit the CONNECT frame, and is then logged in as the default user.
     package var connectsImplicitly = false

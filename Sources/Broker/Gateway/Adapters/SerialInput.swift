@@ -93,7 +93,6 @@ package final class SerialInput {
         start = 0
     }
 
-    /// Returns a refusal if the pending operation has timed out.
     package func timeoutRefusal(now: Instant) -> Refusal? {
         pausedSince.flatMap { channel?.timeoutRefusal(since: $0, now: now) }
     }

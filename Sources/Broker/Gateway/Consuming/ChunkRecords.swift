@@ -21,9 +21,7 @@ struct ChunkRecords {
 
     var isAtEnd: Bool { offset >= chunk.endOffset }
 
-    /// Returns the next step of a chunk that is not at its end.
-    ///
-    /// - Parameter data: the memory of the chunk's data.
+    /// Returns the next step of a chunk that is not at its end, given the memory of the chunk's data.
     mutating func next(in data: UnsafeRawBufferPointer) -> Step {
         if chunk.format == .envelopes {
             return record(position..<position + Int(chunk.lengths[Int(offset - chunk.firstOffset)]))

@@ -4,12 +4,9 @@ import QuorumQueue
 import Topology
 
 package protocol CreditObserver: AnyObject {
-    /// A drain is complete: all messages for it have been delivered, and no credit is left.
-    ///
-    /// - Parameter available: the messages that are still ready, if that is known.
+    /// A drain has delivered all its messages and left no credit. `available` counts the ready messages, if known.
     func drained(available: UInt64?)
-    /// Reports whether the subscription is its queue's single active consumer. The first call follows the first grant
-    /// of credit.
+    /// Reports whether this is the queue's single active consumer. The first call follows the first grant of credit.
     func activityChanged(isActive: Bool)
 }
 
@@ -83,9 +80,7 @@ package final class Credit {
 
     // MARK: The client's side
 
-    /// Replaces the client's credit.
-    ///
-    /// - Parameter drains: the credit is to be used up now; see ``CreditObserver/drained(available:)``.
+    /// Replaces the client's credit. `drains` asks to use it up now; see ``CreditObserver/drained(available:)``.
     package func grant(_ count: UInt64, drains: Bool = false) {
         remaining = count
         drain = drains ? .requestedByClient : .none
@@ -154,7 +149,6 @@ package final class Credit {
 
     var wantsDrain: Bool { if case .requestedByClient = drain { true } else { false } }
 
-    /// Called when the stream has no more messages for now.
     func streamIsExhausted() {
         if case .requestedByClient = drain, waiting.isEmpty { finishDrain(available: 0) }
     }

@@ -8,7 +8,6 @@ struct RevokedDeliveries {
     private var tags = TagSet()
     /// Revoked tags up to this one may have been forgotten.
     private var forgottenThrough: UInt64 = 0
-    /// The number of the channel's consumers that a queue has replaced.
     var replacedConsumers = 0
 
     var isEmpty: Bool { tags.isEmpty }

@@ -3,16 +3,13 @@ import Primitives
 import StreamLog
 import Topology
 
-/// The validated consumer arguments for reading a stream or a queue's history.
 struct StreamArguments {
     static let offsetName = "x-stream-offset"
 
     let position: StreamPosition
     let filter: StreamFilter?
 
-    /// Checks a subscription in the order in which RabbitMQ does.
-    ///
-    /// - Parameter now: the time from which an age such as `1h` counts back.
+    /// Checks a subscription in the order in which RabbitMQ does. An age such as `1h` counts back from `now`.
     init(_ options: SubscriptionOptions, for queue: QueueRecord, now: WallTime) throws(Refusal) {
         let resource = TopologyResource.queue(queue.name, vhost: queue.vhost)
         let log = queue.type == .stream ? "stream \(resource)" : "the history of \(resource)"

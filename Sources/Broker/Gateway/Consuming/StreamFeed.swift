@@ -163,8 +163,7 @@ final class StreamFeed {
         }
     }
 
-    /// Returns the rest of the next chunk that may have a wanted record. Only chunks of stream protocol clients have a
-    /// filter.
+    /// The rest of the next chunk that may have a wanted record. Only stream protocol clients' chunks have a filter.
     private func nextChunk() -> ChunkRecords? {
         if let rest = records.take() {
             cursor.noteUse()
@@ -178,9 +177,7 @@ final class StreamFeed {
         return nil
     }
 
-    /// Adds a record to the run, unless the filter excludes it.
-    ///
-    /// - Parameter maxSize: the size of the largest properties that the client can receive.
+    /// Adds a record to the run, unless the filter excludes it. The client can receive properties of up to `maxSize`.
     private func append(_ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, maxSize: Int) {
         let start = run.count
         if format == .amqp10 {

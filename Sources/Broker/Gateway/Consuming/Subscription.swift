@@ -36,7 +36,6 @@ package final class Subscription: QueueConsumer {
     var subscriber: (any Subscriber)?
     /// Nil when the queue or the channel is gone, and for a consumer with a `feed`.
     var session: QueueSession?
-    /// Set for a consumer of a stream, or of a queue's history.
     var feed: StreamFeed?
     /// The consumer's number in the session; 0 for a get.
     var consumer: UInt32 = 0
@@ -47,7 +46,6 @@ package final class Subscription: QueueConsumer {
     package private(set) var credit: Credit?
     /// The current limit for a consumer without a prefetch count; nil if the queue's limit applies. See `slideLimit`.
     var slidingLimit: UInt32?
-    /// Completes the pending `Operations.subscribe`.
     var onAttached: Operations.Answer<Subscription>?
     private(set) var outstanding = 0
     /// No delivery of this subscription up to this tag is unsettled.

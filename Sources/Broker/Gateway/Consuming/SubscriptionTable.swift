@@ -12,7 +12,6 @@ struct AcknowledgedRun {
 
 /// The subscriptions of one channel and their unsettled deliveries, which share one sequence of delivery tags.
 package final class SubscriptionTable {
-    /// How long a cancellation waits for the queue's leader.
     private static let cancelTimeout = Interval.seconds(1)
 
     /// The channel owns the table, and everything that holds the table also holds the channel.
@@ -333,7 +332,6 @@ package final class SubscriptionTable {
         subscription.credit?.end()
     }
 
-    /// Ends a subscription on the broker's behalf, and tells its adapter.
     func stop(_ subscription: Subscription, because reason: SubscriptionEnd) {
         let subscriber = subscription.subscriber
         stop(subscription)
@@ -364,9 +362,7 @@ package final class SubscriptionTable {
 
     // MARK: Time
 
-    /// Enforces the time limits and samples the consumers' rates.
-    ///
-    /// - Returns: whether the next tick is needed.
+    /// Enforces the time limits and samples the consumers' rates. Returns whether the next tick is needed.
     func tick(now: Instant) -> Bool {
         expireDeliveries()
         var isActive = unacked.count > 0 || !cancellations.isEmpty
@@ -382,9 +378,7 @@ package final class SubscriptionTable {
                 at: now, delivered: subscription.deliveredCount, acknowledged: subscription.acknowledgedCount,
                 held: subscription.outstanding)
             if subscription.credit?.tick(now: now) == true { isActive = true }
-            if !subscription.withheld.isEmpty || subscription.ackRate.needsSample {
-                isActive = true
-            }
+            if !subscription.withheld.isEmpty || subscription.ackRate.needsSample { isActive = true }
         }
         for (_, pending) in cancellations.sorted(by: { $0.key < $1.key }) where now > pending.deadline {
             pending.done()

@@ -39,7 +39,6 @@ package struct UnackedRing: Sendable {
     private(set) var heldTags: [UInt64] = []
     /// Every tag up to this one is acknowledged, so a `multiple` acknowledgement can start after it.
     private var acknowledgedThrough: UInt64 = 0
-    /// The number of unacknowledged deliveries.
     package private(set) var count = 0
 
     package init() {}
@@ -213,7 +212,6 @@ extension UnackedRing {
             ? compactedItems[index].item.source : nil
     }
 
-    /// The index of the first item in `compactedItems` whose tag is not below `tag`.
     private func compactedIndex(of tag: UInt64) -> Int {
         var low = 0
         var high = compactedItems.count

@@ -11,7 +11,6 @@ struct WithheldDeliveries {
 
     fileprivate var numbers: [UInt64] = []
     fileprivate var requeueTime = Instant.zero
-    /// How long the next messages are withheld.
     fileprivate var delay = WithheldDeliveries.delays.lowerBound
 
     /// The converted sizes of oversized messages, by fingerprint. A requeued message returns with a new delivery

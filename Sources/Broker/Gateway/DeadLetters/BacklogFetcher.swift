@@ -83,13 +83,11 @@ final class BacklogFetcher {
         if !source.backlog.scan.remaining.isEmpty {
             dueByTarget[BacklogFetcher.scanKey] = source.backlog.scan.remaining
         }
-        guard let nextTarget = dueByTarget.keys.filter({ $0 > source.lastFetchTarget }).min() ?? dueByTarget.keys.min(),
-            let numbers = dueByTarget[nextTarget]
+        guard let target = dueByTarget.keys.filter({ $0 > source.lastFetchTarget }).min() ?? dueByTarget.keys.min(),
+            let numbers = dueByTarget[target]
         else { return nil }
-        source.lastFetchTarget = nextTarget
-        guard nextTarget != BacklogFetcher.scanKey else { return (nil, source.backlog.batch(of: numbers)) }
-        return (
-            nextTarget, source.backlog.batch(of: numbers, limit: publisher.outbox(for: nextTarget).demand(from: source))
-        )
+        source.lastFetchTarget = target
+        guard target != BacklogFetcher.scanKey else { return (nil, source.backlog.batch(of: numbers)) }
+        return (target, source.backlog.batch(of: numbers, limit: publisher.outbox(for: target).demand(from: source)))
     }
 }

@@ -14,7 +14,6 @@ struct DeadLetter {
     private var brokerHeaders = FieldTable()
     /// The routing keys that the message was published with, including those of its `CC` header.
     private let keys: [Bytes]
-    /// The routing keys of the `BCC` header.
     private let bccKeys: [Bytes]
     /// Whether an earlier queue's dead-letter routing key has replaced the `CC` keys.
     private let hasReplacedCCKeys: Bool
@@ -24,7 +23,7 @@ struct DeadLetter {
     private(set) var ownDeaths: Int
 
     /// - Parameters:
-    ///   - history: nil to set no delivery count headers.
+    ///   - deliveryRecord: nil to set no delivery count headers.
     ///   - isMarked: whether stored messages record how many `x-death` entries the broker wrote.
     /// - Throws: if the stored properties are malformed.
     init(
@@ -61,7 +60,6 @@ struct DeadLetter {
         return writer.take()
     }
 
-    /// The properties that exchanges route this dead letter by.
     func routingProperties(of envelope: MessageView) -> BasicProperties {
         guard envelope.format != .amqp091, var converted = envelope.routingProperties else { return properties }
         var headers = converted.headers ?? FieldTable()
@@ -105,8 +103,7 @@ struct DeadLetter {
         properties.expiration = nil
     }
 
-    /// Returns `override` if it is set, or else the message's own routing keys.
-    /// - Parameter override: the queue's `x-dead-letter-routing-key`.
+    /// Returns `override`, the queue's `x-dead-letter-routing-key`, if it is set, or else the message's own keys.
     func routingKeys(override: Bytes?) -> [Bytes] { override.map { [$0] } ?? keys + bccKeys }
 
     /// The data that the target queue stores to reproduce `routingKeys` later; nil if the headers are sufficient.

@@ -31,7 +31,6 @@ struct DeadLetterBacklog {
 
     var isEmpty: Bool { count == 0 }
 
-    /// The queue that the oldest dead letter waits for.
     var blockingQueue: GroupID? {
         waiting.min { ($0.value.lowest, $0.key) < ($1.value.lowest, $1.key) }?.key ?? lastBlockingQueue
     }
@@ -46,9 +45,7 @@ struct DeadLetterBacklog {
         if deadLetter.message.count > DeadLetterBacklog.smallSize { largeSizes[number] = deadLetter.message.count }
     }
 
-    /// Removes a dead letter that was settled, or that its queue has recalled.
-    ///
-    /// - Parameter bodyLength: nil if it is unknown; the mean length is then used.
+    /// Removes a dead letter that was settled, or recalled by its queue. A nil `bodyLength` counts as the mean length.
     mutating func remove(_ number: UInt64, bodyLength: @autoclosure () -> Int?) {
         guard numbers.contains(number) else { return }
         bodyBytes = max(0, bodyBytes - (bodyLength() ?? bodyBytes / count))
@@ -107,7 +104,6 @@ struct DeadLetterBacklog {
 }
 
 extension RangeSet<UInt64> {
-    /// The lowest number, or `UInt64.max` if the set is empty.
     var lowest: UInt64 { ranges.first?.lowerBound ?? .max }
 
     mutating func insert(_ number: UInt64) { insert(contentsOf: number..<number + 1) }

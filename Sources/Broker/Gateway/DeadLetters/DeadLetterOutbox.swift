@@ -23,7 +23,6 @@ final class DeadLetterOutbox {
     private static let backoff = Interval.milliseconds(50)...Interval.milliseconds(950)
     /// A queue that has not answered for this long is treated as unavailable.
     private static let stallTimeout = Interval.seconds(1)
-    /// The limit on the sum of `stalledBytes` over all outboxes.
     private static let stalledLimit = 16 << 20
 
     private let group: GroupID

@@ -31,11 +31,8 @@ final class DeadLetterPublisher {
     let moves = MoveFinisher()
     private var sources: [GroupID: DeadLetterSource] = [:]
     private var outboxes: [GroupID: DeadLetterOutbox] = [:]
-    /// The sum of the `bytes` of all sources.
     var bytes = 0
-    /// The sum of the `stalledBytes` of all outboxes.
     var stalledBytes = 0
-    /// The sum of the `bridgedBytes` of all sources.
     private var bridgedBytes = 0
     /// The last topology generation whose changes were passed to the backlogs.
     private var announcedGeneration: UInt64 = 0
@@ -242,9 +239,7 @@ final class DeadLetterPublisher {
     func topologyChanged(_ changes: [TopologyChange]) {
         let topology = gateway.node.topology
         announcedGeneration = topology.generation
-        for source in fetcher.sources {
-            source.routes?.note(changes, in: topology, backlog: &source.backlog)
-        }
+        for source in fetcher.sources { source.routes?.note(changes, in: topology, backlog: &source.backlog) }
     }
 
     var drainingOutboxCount: Int { outboxes.values.count { $0.isDraining } }

@@ -24,7 +24,6 @@ final class DeadLetterSource {
     var unrouted = Ring<UInt64>()
     /// Dead letters whose metadata check has succeeded. They are routed before `unrouted`.
     var metadataChecked = Ring<UInt64>()
-    /// Whether the publisher lists this source as having dead letters to route.
     var isQueuedForRouting = false
     /// Dead letters that wait for a metadata check, in order.
     var awaitingSync: [UInt64] = []
@@ -38,12 +37,10 @@ final class DeadLetterSource {
     var backlog = DeadLetterBacklog()
     /// Kept up to date only while the `BacklogFetcher` lists this source.
     var routes: DeadLetterRouteTracker?
-    /// The backlog as last reported to the queue.
     private var reportedBacklog = BlockedDeadLetters()
     private(set) var fetch: BacklogFetch?
     /// No fetch starts before this time.
     private(set) var nextFetch = Instant.zero
-    /// The delivery number for the next copy.
     private var nextCopyNumber: UInt64 = 1
     /// Whether the `BacklogFetcher` lists this source. `lastFetchTarget` is the target of the source's last fetch.
     var isListedInFetcher = false
@@ -216,8 +213,6 @@ final class DeadLetterSource {
     }
 
     /// Replaces the result of a dead letter's last routing.
-    ///
-    /// - Parameter isIncomplete: the dead letter must wait for a topology change.
     func noteRouted(_ number: UInt64, awaitsTopologyChange: Bool) {
         deadLetters[number]?.awaitsTopologyChange = awaitsTopologyChange
         deadLetters[number]?.routedGeneration = handle.gateway.node.topology.generation

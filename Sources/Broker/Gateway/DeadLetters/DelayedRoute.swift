@@ -13,7 +13,6 @@ package struct DelayedRoute {
     /// A placeholder for the MQTT subscribers in `receivers`.
     private static let bridge: UInt64 = 0
 
-    /// The delayed-message exchanges on the message's route.
     let exchanges: [String]
     /// The hashes (`queueHash(of:byIdentity:)`) of the queues that already have the message.
     private var receivers: Set<UInt64> = []
@@ -73,7 +72,7 @@ package struct DelayedRoute {
 
     /// The current targets of the exchanges that do not have the message yet.
     func remainder(in topology: Topology, route: (String, [RouteDecision]) -> Routing?) -> DeadLetterTargets {
-        var remainingTargets = DeadLetterTargets()
+        var targets = DeadLetterTargets()
         var (visited, queues, reachesBridge) = (Set<Bytes>(), Set<GroupID>(), false)
         let keptDecisions = decisions.filter {
             guard case .queue(let group) = $0.destination, temporaryQueueIDs.contains(group.rawValue) else {
@@ -84,15 +83,13 @@ package struct DelayedRoute {
         for exchange in exchanges where !visited.contains(Bytes(exchange)) {
             guard let routing = route(exchange, keptDecisions) else { continue }
             visited.formUnion(routing.delayedExchanges.map { Bytes($0) })
-            if !routing.queues.isEmpty || routing.bridgeSubscribers == .present {
-                remainingTargets.hasKnownTarget = true
-            }
+            if !routing.queues.isEmpty || routing.bridgeSubscribers == .present { targets.hasKnownTarget = true }
             queues.formUnion(routing.queues.filter { !hasReceived($0, in: topology) })
             if routing.reachesBridge && !receivers.contains(DelayedRoute.bridge) { reachesBridge = true }
         }
-        remainingTargets.queues = queues.sorted() + (reachesBridge ? [DeadLetterPublisher.bridge] : [])
-        remainingTargets.countsAsRouted = remainingTargets.hasKnownTarget || !keptDecisions.isEmpty
-        return remainingTargets
+        targets.queues = queues.sorted() + (reachesBridge ? [DeadLetterPublisher.bridge] : [])
+        targets.countsAsRouted = targets.hasKnownTarget || !keptDecisions.isEmpty
+        return targets
     }
 
     /// Converts copies for a backup. The durable queues that have a message are restored with it, and can then be

@@ -7,7 +7,6 @@ import Topology
 /// A dead letter, or a due message of the delay queue, converted and routed by the current topology.
 struct OutgoingDeadLetter {
     enum Failure: Error {
-        /// The queue no longer has a dead-letter exchange.
         case noExchange
         case unreadable
         /// Stored arguments may predate the length check, and a message cannot carry longer names.

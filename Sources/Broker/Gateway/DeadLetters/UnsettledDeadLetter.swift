@@ -19,7 +19,6 @@ struct UnsettledDeadLetter {
     var pending: [GroupID] = []
     /// Whether the dead letter has no route, or a target cannot take it until the topology changes.
     var awaitsTopologyChange = false
-    /// Whether the dead letter counts against the byte limits of its source and of the node.
     var countsTowardsByteLimit = true
     /// The result of its last routing, and the generation of the topology at that time.
     var routed: RoutedDeadLetter?
@@ -67,9 +66,7 @@ struct RoutedDeadLetter {
     /// False for a message of the delay queue.
     var isDeadLetter = true
 
-    /// Calls `use` with the head and the body.
-    ///
-    /// - Parameter message: the message as the source queue stored it.
+    /// Calls `use` with the head and the body, given the message as the source queue stored it.
     func withParts<Result>(of message: Bytes, _ use: (borrowing EnvelopeHead, UnsafeRawBufferPointer) -> Result)
         -> Result
     {

@@ -42,9 +42,7 @@ package struct MessageEditor {
         }
     }
 
-    /// Answers with the outcome of each edit, and otherwise behaves like `edit`.
-    ///
-    /// - Parameter readsFloor: whether to add the queue's `DeadLetterFloor` as a last outcome.
+    /// Like `edit`, but answers with each edit's outcome, and with `readsFloor` the queue's `DeadLetterFloor` last.
     package func send(
         _ edits: [MessageEdit], readsFloor: Bool = false, while isAwaited: @escaping () -> Bool = { true },
         _ answer: @escaping ([Outcome]?) -> Void

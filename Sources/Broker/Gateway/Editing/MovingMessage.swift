@@ -14,9 +14,7 @@ package struct MovingMessage: Sendable {
     /// Identifies the move if it has no number.
     package var receipt: MoveReceipt?
 
-    /// Nil if the message cannot be read, or lacks the address.
-    ///
-    /// - Parameter delay: in milliseconds.
+    /// Nil if the message cannot be read, or lacks the address. `delay` is in milliseconds.
     package init?(_ stored: Bytes, id: MessageID, delay: UInt64?, to queue: String, _ address: MoveOrder.Address) {
         guard let moved = MovedMessage(stored, to: queue, address),
             let content = try? RestoredMessage(moved.envelope, due: .zero, now: .zero, id: nil)

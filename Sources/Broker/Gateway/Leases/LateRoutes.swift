@@ -7,7 +7,6 @@ struct LateRoutes {
 
     /// The index of each exchange's last such route, by its virtual host and name.
     private var lastIndexByExchange: [[Bytes]: LogIndex] = [:]
-    /// The index of the last new route that may affect any exchange.
     private var lastGlobalIndex = LogIndex.zero
     /// The cached results of `affects` since the last topology change.
     private var cachedResults: [UnleasedRoute.Origin: Bool] = [:]

@@ -48,7 +48,6 @@ package final class LoopLease {
     private unowned let gateway: GatewayLoop
     package private(set) var status = LeaseStatus()
     private var hasHeldCommands = false
-    /// The deletions that are not fenced yet.
     private var unfencedDeletions: [QueueName: LogIndex] = [:]
     /// The index of the last snapshot. It does not say which queues were deleted, so any name may be affected.
     private var snapshotIndex: LogIndex

@@ -11,8 +11,6 @@ extension GatewayLoop {
     package func shutDown(reason: String = "broker forced connection closure with reason 'shutdown'") {
         isShuttingDown = true
         stopListening()
-        for connection in connections.values.sorted(by: { $0.id < $1.id }) {
-            connection.shutDown(reason)
-        }
+        for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.shutDown(reason) }
     }
 }

@@ -22,7 +22,6 @@ package struct TLSOptions: Hashable, Sendable {
     package var versions: Set<TLSVersionName> = [.tls12, .tls13]
     /// `ciphers.N`: OpenSSL's names of the suites for TLS 1.2 and older; empty for the default.
     package var ciphers: [String] = []
-    /// Whether `versions.N` was set explicitly.
     package var hasVersions = false
     /// The values of `ciphers.N` exactly as configured.
     package var configuredCiphers: [String] = []

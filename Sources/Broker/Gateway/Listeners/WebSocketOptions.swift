@@ -1,12 +1,10 @@
 import Primitives
 
 package struct WebSocketOptions: Hashable, Sendable {
-    /// The path of the HTTP request that opens a WebSocket.
     package var path = "/ws"
     /// The subprotocols that the listener serves, the preferred one first. A client may also name none.
     package var subprotocols: [String]
-    /// The origins of web pages that may connect, or `*` for all. If it is empty, only pages from the host that the
-    /// browser connects to may.
+    /// The origins of web pages that may connect: `*` for all, empty for only the host that the browser connects to.
     package var allowedOrigins: [String] = []
     /// Whether output that is valid UTF-8 goes in text frames. Other output always goes in binary frames.
     package var prefersText: Bool

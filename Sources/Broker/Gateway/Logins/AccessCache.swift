@@ -62,9 +62,7 @@ package struct AccessCache {
         }
         if isRenewal { lastFailedRenewal = now } else { store(decision, on: request, now: now) }
         // A failed new request must not extend expired answers, because a client may be able to provoke the failure.
-        guard isRenewal || (nextRenewal != nil && now < lastFailedRenewal + AccessCache.delayLimit) else {
-            return nil
-        }
+        guard isRenewal || (nextRenewal != nil && now < lastFailedRenewal + AccessCache.delayLimit) else { return nil }
         nextRenewal = now + AccessCache.renewalDelay
         return nextRenewal
     }

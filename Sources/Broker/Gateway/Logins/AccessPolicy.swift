@@ -51,9 +51,7 @@ package protocol AccessPolicy: Sendable {
     /// Lines that describe the permissions to an operator.
     var summary: [String] { get }
 
-    /// Decides without waiting. It may be called on any thread.
-    ///
-    /// - Returns: nil if the backend has to be asked.
+    /// Decides without waiting, on any thread. Returns nil if the backend has to be asked.
     func decision(on request: PermissionRequest, for client: LoginClient) -> Bool?
 
     /// Asks the backend, within a time limit. The failure `unavailable` is temporary; others deny the access.

@@ -1,7 +1,6 @@
 package import Primitives
 import Topology
 
-/// The details of a client, besides its credentials, that a login backend may use.
 package struct LoginClient: Hashable, Sendable {
     package var clientProtocol: ClientProtocol
     package var address: String
@@ -27,8 +26,7 @@ package struct LoginRequest: Sendable {
     }
 }
 
-/// A backend that checks credentials. ``LoginOptions/backends`` lists the backends in the order in which
-/// they are asked.
+/// A backend that checks credentials. Backends are asked in the order of ``LoginOptions/backends``.
 package protocol Authenticator: Sendable {
     /// The backend's name in `auth_backends`, for logs.
     var name: String { get }
@@ -59,7 +57,6 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
     case unavailable(String)
     /// The credentials are invalid for another reason than a wrong password, such as an expired token.
     case refused(String)
-    /// Every backend of a chain has refused.
     indirect case byAll([BackendRefusal])
 
     package struct BackendRefusal: Hashable, Sendable {

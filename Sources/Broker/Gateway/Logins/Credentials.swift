@@ -46,7 +46,6 @@ package enum Credentials: Sendable {
         }
     }
 
-    /// Parses an HTTP `Authorization` header of the scheme Basic (RFC 7617).
     package init?(httpAuthorization header: String) {
         let words = header.split(separator: " ")
         guard words.count == 2, words[0].lowercased() == "basic", let bytes = Base64.decode(String(words[1])),

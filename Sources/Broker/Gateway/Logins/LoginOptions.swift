@@ -10,7 +10,6 @@ package struct LoginOptions: Sendable {
     /// The part of a client's certificate that is the user's name.
     package var certificateName = CertificateLogin.distinguishedName
     package var loopbackUsers: Set<String> = ["guest"]
-    /// `default_user`, if it is set.
     package var configuredUser: String?
     /// Whether `guest` gets `loopbackTag`, however it is created.
     package var limitsNewGuest = false

@@ -76,7 +76,6 @@ package struct Principal: Hashable, Sendable {
         (grants == .stored ? topology.user(name)?.tags ?? [] : tags).contains(tag)
     }
 
-    /// Returns whether this is the user that is stored in the metadata under this name.
     package func isStoredUser(_ user: String) -> Bool { grants == .stored && name.hasSameBytes(as: user) }
 }
 

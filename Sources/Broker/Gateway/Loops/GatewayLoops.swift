@@ -145,6 +145,5 @@ package final class GatewayLoops {
 
     private func haveAllApplied(_ steps: UInt64) -> Bool { channels.allSatisfy { $0.appliedSteps >= steps } }
 
-    /// Stops the exchange of requests and events with the other loops.
     package func stop() { for channel in channels { channel.stop() } }
 }

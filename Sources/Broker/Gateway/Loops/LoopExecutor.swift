@@ -12,7 +12,6 @@ package protocol LoopExecutor: Sendable {
     var wallTime: WallTime { get }
     /// See ``BrokerNode/newSecret()``.
     func newSecret() -> String
-    /// Returns a seed for the names that a gateway generates.
     func newSeed() -> UInt64
 }
 

@@ -32,7 +32,6 @@ struct PeerStates: Equatable, Sendable {
     var ended: [NodeID] = []
 }
 
-/// A request from a client loop to the node's main loop.
 enum LoopRequest: Sendable {
     case send(OutboundMessage, to: NodeID, PeerLinkEpoch)
     case propose(UInt64, TopologyCommand)

@@ -30,7 +30,6 @@ package struct Access {
 
     // MARK: Lookup
 
-    /// Returns the name under which a queue exists or would be created.
     package func normalizedName(queue name: String) -> String { topology.normalizedName(queue: name, vhost: vhost) }
     func normalizedName(exchange name: String) -> String { topology.normalizedName(exchange: name, vhost: vhost) }
 

@@ -2,7 +2,6 @@ import AMQP
 import Primitives
 import Topology
 
-/// The valid values of a `queue.declare` argument.
 package enum ArgumentRule: Sendable {
     case number(ClosedRange<Int64>)
     case text

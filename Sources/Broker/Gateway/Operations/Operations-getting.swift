@@ -41,8 +41,7 @@ extension Operations {
     /// The maximum number of messages that a get skips because the client cannot receive them.
     private static let skipLimit = 100
 
-    /// Takes the next message of a queue; nil if there is none. The adapter must pass it to
-    /// ``SubscriptionTable/track(_:isAutoAck:)``.
+    /// Takes a queue's next message, if any. The adapter must pass it to ``SubscriptionTable/track(_:isAutoAck:)``.
     package func get(from name: String, autoAck: Bool, _ answer: @escaping Answer<FetchedMessage?>) {
         guard !access.normalizedName(queue: name).hasPrefix(ReplyAddress.queue) else {
             let queue = TopologyResource.queue(name, vhost: vhost)

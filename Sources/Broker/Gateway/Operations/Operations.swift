@@ -106,7 +106,6 @@ package struct Operations {
         }
     }
 
-    /// Refuses an operation that would take messages out of a stream.
     static func checkNotStream(_ record: QueueRecord, for operation: String) throws(Refusal) {
         guard record.type == .stream else { return }
         throw .unsupported(

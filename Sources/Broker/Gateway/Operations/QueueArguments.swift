@@ -117,9 +117,7 @@ struct QueueArguments {
 }
 
 extension FieldValue {
-    /// Returns this declaration argument as an exchange name.
-    ///
-    /// - Throws: RabbitMQ's error text if the value is not a string.
+    /// Returns this declaration argument as an exchange name, or throws RabbitMQ's error text if it is not a string.
     func exchangeName(for argument: String, in resource: TopologyResource) throws(Refusal) -> String {
         if let text { return text }
         throw .invalid("invalid type '\(typeName)' for arg '\(argument)' in \(resource)")

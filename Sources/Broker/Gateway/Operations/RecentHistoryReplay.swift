@@ -26,9 +26,7 @@ struct RecentHistoryReplay {
                 guard let copy = try? RestoredMessage(message, due: .zero, now: gateway.node.wallTime, id: nil) else {
                     continue
                 }
-                for group in targetQueues(of: message) {
-                    byQueue[group, default: []].append(copy)
-                }
+                for group in targetQueues(of: message) { byQueue[group, default: []].append(copy) }
             }
             let replayedCount = replayedCount + peekedMessages.count
             let isLast = peekedMessages.count < Self.batchSize || replayedCount >= exchange.historyLength ?? 0
@@ -46,7 +44,6 @@ struct RecentHistoryReplay {
         }
     }
 
-    /// The queues that a stored message reaches through a binding's destination.
     private func targetQueues(of message: Bytes) -> [GroupID] {
         let (topology, vhost) = (gateway.node.topology, exchange.vhost)
         switch destination {

@@ -5,14 +5,12 @@ import Primitives
 /// A publish is answered when every queue it was routed to has answered. Complete publishes without a gap from the
 /// oldest unconfirmed one are answered in ranges of equal outcome. The others are answered one by one.
 package struct ConfirmLedger: Sendable {
-    /// For each publish, the number of queues yet to answer and the flags below. The first is publish
-    /// `firstPendingTag`.
+    /// For each publish from `firstPendingTag` on, the number of queues yet to answer and the flags below.
     private var pending = Ring<UInt32>()
     private var firstPendingTag: UInt64 = 1
     /// The publishes in `pending` that were answered out of order.
     private var answeredCount = 0
-    /// The unanswered publishes below `firstPendingTag`. They were moved out of `pending` so that it can drop later,
-    /// answered ones.
+    /// The unanswered publishes below `firstPendingTag`, moved out of `pending` so it can drop later answered ones.
     private var olderUnanswered: [UInt64: UInt32] = [:]
     private var completedOlder: [UInt64] = []
     /// Publishes that completed out of order since the last `drain`, in order of completion.
@@ -127,7 +125,6 @@ package struct ConfirmLedger: Sendable {
         }
     }
 
-    /// Emits the answers for all completed publishes.
     package mutating func drain(_ emit: (ConfirmAnswer) -> Void) {
         invariant(answeredCount >= 0 && answeredCount <= pending.count, "the answered publishes are among the pending")
         for tag in completedOlder {
@@ -227,14 +224,12 @@ package struct PublishRuns: Sendable {
     /// Removes the entries up to sequence number `through`, and emits their publish numbers as ranges.
     package mutating func applied(through: UInt64, _ emit: (ClosedRange<UInt64>) -> Void) {
         while let first = runs.first, first.sequence <= through {
-            let appliedCount = min(first.count, through - first.sequence + 1)
-            emit(first.tag...first.tag + appliedCount - 1)
-            if appliedCount == first.count {
+            let count = min(first.count, through - first.sequence + 1)
+            emit(first.tag...first.tag + count - 1)
+            if count == first.count {
                 runs.popFirst()
             } else {
-                runs[0] = Run(
-                    sequence: first.sequence + appliedCount, tag: first.tag + appliedCount,
-                    count: first.count - appliedCount)
+                runs[0] = Run(sequence: first.sequence + count, tag: first.tag + count, count: first.count - count)
             }
         }
     }

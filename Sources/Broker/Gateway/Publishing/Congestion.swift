@@ -8,7 +8,6 @@ package struct Congestion {
     fileprivate var queues: [ObjectIdentifier: QueueHandle] = [:]
     fileprivate var pausesReading = false
     package fileprivate(set) var hasStalledQueue = false
-    /// The number of messages sent to a congested queue.
     package fileprivate(set) var messageCount: UInt64 = 0
 }
 

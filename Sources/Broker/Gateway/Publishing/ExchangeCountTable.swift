@@ -9,7 +9,6 @@ package struct ExchangeCounts: Sendable {
     /// The number of copies that were routed to queues.
     package fileprivate(set) var routed: UInt64 = 0
     package fileprivate(set) var unroutable: UInt64 = 0
-    /// The routing key of the first unroutable message.
     package fileprivate(set) var unroutableKey: String?
 }
 

@@ -18,7 +18,6 @@ struct HeldPublishes {
         var size: Int { head.count + body.count }
     }
 
-    /// The messages and settlements for one queue.
     struct QueuePart {
         let session: QueueSession
         /// Positions in `messages`, ascending; no range is empty.

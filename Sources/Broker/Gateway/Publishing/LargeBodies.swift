@@ -43,7 +43,6 @@ struct LargeBodies {
     /// Whether the unanswered commands alone exceed the limit.
     var isFull: Bool { unanswered &+ unflushed > limit }
 
-    /// Whether `bytes` more bytes of commands fit within the limit.
     func hasCapacity(forCopies bytes: Int) -> Bool { unanswered + unflushed + bytes <= limit }
 
     private func hasCapacity(for size: Int) -> Bool {
@@ -51,9 +50,7 @@ struct LargeBodies {
         return used <= limit / 2 || used + size <= limit
     }
 
-    /// Reserves `size` more bytes if that is possible now, and otherwise queues the publisher.
-    ///
-    /// - Parameter isForced: whether to reserve them in any case.
+    /// Reserves `size` more bytes if that is possible now or `isForced` is set, and otherwise queues the publisher.
     mutating func admit(_ size: Int, for publisher: Publisher, isForced: Bool, now: Instant) -> Bool {
         guard isForced || isExempt(publisher) || (waiters.isEmpty && hasCapacity(for: size)) else {
             waiters.append((publisher, now))
@@ -101,9 +98,7 @@ struct BodyReservation {
 }
 
 extension Publisher {
-    /// Extends the reservation of an incomplete body so that it exceeds the bytes received so far.
-    ///
-    /// - Parameter size: the maximum size of the body.
+    /// Extends an incomplete body's reservation to exceed the bytes received so far. `size` is the body's maximum size.
     package func reserve(received: Int, of size: Int) {
         guard received >= reservation.reserved else { return }
         reserveMemory(min(size, 2 * received))

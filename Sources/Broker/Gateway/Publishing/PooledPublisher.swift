@@ -73,7 +73,6 @@ package final class PooledPublisher {
         return route
     }
 
-    /// Counts a client's message in the statistics of its exchange.
     package func count(_ route: Route, hasSubscribers: Bool) {
         guard let counterIndex = route.counterIndex else { return }
         let copies = route.queues.count + (hasSubscribers ? 1 : 0)

@@ -43,8 +43,7 @@ extension Publisher {
         return mustWait ? { [self] done in whenReady { done(nil) } } : nil
     }
 
-    /// Checks that properties fit into the largest AMQP 0-9-1 frame that the node offers, so that consumers of that
-    /// protocol can receive them.
+    /// Checks that properties fit the node's largest AMQP 0-9-1 frame, so that such consumers can receive them.
     func checkSize(ofProperties size: Int) throws(Refusal) {
         // A content header also holds the class, the weight and the body's size.
         let maxSize = Int(gateway.configuration.frameMax) - 12

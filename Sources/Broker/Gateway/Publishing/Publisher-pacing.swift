@@ -60,7 +60,6 @@ extension Publisher {
         gateway.pausedPublishers.append(self)
     }
 
-    /// Calls `done` when the last message has been sent to all of its targets.
     func whenDistributed(_ done: @escaping () -> Void) {
         if flowControl.distribution == nil { done() } else { whenReady(done) }
     }

@@ -9,9 +9,7 @@ extension Publisher {
     /// The maximum number of messages in a transaction, which equals the number of refusals that a queue remembers.
     private static let countLimit = 65_536
 
-    /// Holds the complete message until the commit.
-    ///
-    /// - Throws: if this transaction, or all transactions on the node together, would be too large.
+    /// Holds the complete message until the commit. Throws if this transaction, or all on the node, would be too large.
     func holdUntilCommit(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
         precondition(flowControl.distribution == nil, "nothing is published during a commit")
         defer { publish.unleasedRoute = nil }

@@ -9,7 +9,6 @@ struct PublishState {
     var bodySize = 0
     var options = PublishOptions()
     var hasHeaders = false
-    /// The name of the message's trace; nil if it is not traced.
     var trace: String?
     /// `MetadataFreshness.routeGeneration` when it was routed.
     var routeGeneration: UInt64 = 0
@@ -59,7 +58,6 @@ package final class Publisher {
     package var refusesForDeletedTransientQueues = true
     var publish = PublishState()
     private var lastStep = Step.finish
-    /// Set if the client is a shovel or a federation link.
     var linkRound: LinkRound?
     /// The exchange and the routing key that a link's next message is stored with.
     var linkOrigin: (exchange: Bytes, key: Bytes)?
@@ -189,8 +187,7 @@ package final class Publisher {
     /// Finishes the envelope head with the headers that the broker sets or rewrites.
     private func finishAnnotatedHead(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer) throws(Refusal) {
         var brokerHeaders: [(name: StaticString, value: Int64)] = []
-        // As in RabbitMQ's plugin, the delay is negated, so a message republished with its headers is not delayed
-        // again.
+        // As in RabbitMQ's plugin, the delay is negated, so republishing with these headers does not delay again.
         if let delay = publish.options.delay { brokerHeaders.append(("x-delay", -Int64(clamping: delay))) }
         if !isAnswered { publish.options.exemptDelayedFromLimit(in: gateway.node.topology) }
         // The ID is negated too, so a republished message is not dropped as a duplicate.
@@ -225,8 +222,8 @@ package final class Publisher {
             !connection.principal.hasTag("impersonator", gateway.node.topology)
         else { return }
         throw .invalid(
-            "user_id property set to '\(String(decoding: claimedUserID, as: UTF8.self))' but authenticated user was '\(user)'"
-        )
+            "user_id property set to '\(String(decoding: claimedUserID, as: UTF8.self))' "
+                + "but authenticated user was '\(user)'")
     }
 
     /// Routes the message with its complete body and passes it to its targets.
@@ -348,9 +345,7 @@ package final class Publisher {
 
     // MARK: Confirms
 
-    /// Records one queue's answer to the publishes in `tags`.
-    ///
-    /// - Parameter isStored: false when the queue was deleted instead.
+    /// Records one queue's answer to the publishes in `tags`. `isStored` is false if the queue was deleted instead.
     func confirm(_ tags: ClosedRange<UInt64>, isStored: Bool = true) {
         ledger.applied(tags, isStored: isStored)
         if !isAdapterNotified { notifyAdapter() }

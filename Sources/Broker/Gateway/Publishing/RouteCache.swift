@@ -17,8 +17,7 @@ struct Route {
     var counterIndex: Int
 }
 
-/// A channel's recent routes, valid for one topology generation. Lookups compare bytes, so a publish needs no string
-/// and no hash.
+/// A channel's recent routes, valid for one topology generation. Lookups compare bytes, and need no string or hash.
 struct RouteCache {
     private static let capacity = 16
     private var routes: [Route] = []

@@ -9,7 +9,6 @@ package struct IgnoredSettings {
 
     private var logged: Set<String> = []
 
-    /// Returns one warning for each ignored setting.
     package static func of(_ queue: QueueRecord, in topology: Topology, _ configuration: BrokerConfiguration)
         -> [String]
     {
@@ -33,7 +32,6 @@ package struct IgnoredSettings {
         return warnings
     }
 
-    /// Logs each warning once, naming the first queue that it applies to.
     mutating func log(_ warnings: [String], of queue: QueueRecord, to logger: Logger) {
         for sentence in warnings where logged.count < IgnoredSettings.logLimit && logged.insert(sentence).inserted {
             logger.warning("\(sentence)", metadata: ["queue": "\(queue.name)", "vhost": "\(queue.vhost)"])

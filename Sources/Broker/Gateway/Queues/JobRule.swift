@@ -11,7 +11,6 @@ struct JobRule {
     /// The action for `x-cancel`. If the queue does not cancel jobs, the message must not block the next job's key.
     private let cancelAction: JobHeader.Action
 
-    /// Nil if the queue does not deduplicate.
     init?(of queue: QueueRecord, in topology: Topology) {
         let settings = topology.deduplication(of: queue)
         guard settings.isActive, let source = GroupKeySource("header:" + settings.header) else { return nil }

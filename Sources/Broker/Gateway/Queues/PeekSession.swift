@@ -12,7 +12,6 @@ package struct PeekedMessage: Sendable {
     package let remaining: UInt64
 }
 
-/// A session that collects the messages of one peek request.
 private final class PeekSession: QueueSessionDelegate {
     private let handle: QueueHandle
     private let session: SessionID

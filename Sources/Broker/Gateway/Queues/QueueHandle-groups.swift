@@ -77,9 +77,7 @@ extension QueueHandle {
         }
     }
 
-    /// The `PublishOptions.group` of a message for this queue.
-    ///
-    /// - Parameter body: nil if the envelope includes it.
+    /// The `PublishOptions.group` of a message for this queue. `body` is nil if the envelope includes it.
     @inline(never)
     func messageGroup(of envelope: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer? = nil) -> UInt32 {
         guard let traits = workQueue, let source = traits.keySource else { return 0 }

@@ -23,7 +23,6 @@ final class QueueHandle {
     var cachedWorkQueueTraits: WorkQueueTraits?
     /// This queue's contribution to `LargeBodies.unanswered`.
     private var countedBytes = 0
-    /// Traced messages to announce to the leader, in order.
     var pendingTraces: [PendingTrace] = []
     /// Publishers that wait for the queue to catch up; see `Congestion`.
     var waiters: [Publisher] = []
@@ -71,7 +70,6 @@ final class QueueHandle {
 
     // MARK: Sessions
 
-    /// Opens a session for the delegate that `make` returns.
     func open<Delegate: QueueSessionDelegate>(_ make: (SessionID) -> Delegate) -> Delegate {
         invariant(
             client.isGone || gateway.queues.byGroup[group] === self,
@@ -117,7 +115,6 @@ final class QueueHandle {
         if !isDirty { gateway.scheduleFlush(self) }
     }
 
-    /// Brings the gateway's sum of unanswered bytes up to date.
     func updateUnansweredBytes() {
         var bytes = client.unansweredBytes
         if let ownerMonitor { bytes -= ownerMonitor.bufferedBytes(among: bytes) }
@@ -139,7 +136,6 @@ final class QueueHandle {
         client.unansweredBytes >= 3 * QueueClient.byteLimit || client.unansweredCommands >= 3 * QueueClient.commandLimit
     }
 
-    /// Stops reading a connection until the queue has caught up.
     func pauseReading(of connection: GatewayConnection) {
         guard heldConnections.last !== connection else { return }
         heldConnections.append(connection)

@@ -20,8 +20,7 @@ final class QueueOwnerMonitor {
     /// Set from the first confirm that is needed while the node is unreachable, until the queue has answered.
     private(set) var spool: SpoolWriter?
     private let memory: ClientMemory
-    /// The unanswered bytes that count as the node's `ClientMemory.unreachableQueueBytes`, instead of against the
-    /// loop's budget.
+    /// The unanswered bytes that count as `ClientMemory.unreachableQueueBytes` instead of against the loop's budget.
     private var bufferedBytes = 0 { didSet { memory.addUnreachableQueueBytes(bufferedBytes - oldValue) } }
 
     init(_ handle: QueueHandle, owner: NodeID) {
@@ -34,7 +33,6 @@ final class QueueOwnerMonitor {
 
     private var gateway: GatewayLoop { handle.gateway }
 
-    /// Updates `isOwnerUnreachable`, and returns whether it has just become true.
     func updateReachability() -> Bool {
         if spool?.finish() == true { spool = nil }
         guard let since = gateway.messaging.unreachableSince[owner] else {

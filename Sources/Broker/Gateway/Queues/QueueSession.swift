@@ -16,7 +16,6 @@ protocol QueueConsumer: AnyObject {
     func endedByQueue()
 }
 
-/// One channel's session with one queue.
 final class QueueSession: QueueSessionDelegate {
     /// The result of a sequenced command other than a publish.
     enum Result {
@@ -204,7 +203,6 @@ final class QueueSession: QueueSessionDelegate {
     /// Whether every node supports `setPaused`.
     var canPause: Bool { channel.access.topology.isEnabled(.pausedDeliveries) }
 
-    /// Asks the queue's leader to pause or resume a consumer's deliveries.
     func setPaused(_ consumer: UInt32, _ isPaused: Bool) {
         precondition(canPause || !isPaused, "a node of the previous release would reset the link")
         handle.client.setPaused(id, consumer: consumer, isPaused)
@@ -245,7 +243,6 @@ final class QueueSession: QueueSessionDelegate {
         if let watch = handle.ownerMonitor, watch.isOwnerUnreachable, watch.hasRoom { ownerBecameUnreachable() }
     }
 
-    /// Calls `done` when `whenCommitted` has completed for all of the sessions.
     static func whenCommitted(_ sessions: [QueueSession], _ done: @escaping () -> Void) {
         let commits = Countdown()
         for session in sessions {
@@ -341,18 +338,14 @@ final class QueueSession: QueueSessionDelegate {
             }
             return
         }
-        var otherCallbacks = Ring<PendingCallback>()
-        var matchingCallback: PendingCallback?
+        var others = Ring<PendingCallback>()
+        var match: PendingCallback?
         while let first = pendingCallbacks.popFirst() {
             // Later waiters for the same command only wait for its commit.
-            if matchingCallback == nil && first.sequence == sequence {
-                matchingCallback = first
-            } else {
-                otherCallbacks.append(first)
-            }
+            if match == nil && first.sequence == sequence { match = first } else { others.append(first) }
         }
-        pendingCallbacks = otherCallbacks
-        matchingCallback?.answer(.outcome(outcome))
+        pendingCallbacks = others
+        match?.answer(.outcome(outcome))
     }
 
     func delivered(consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {

@@ -20,7 +20,6 @@ final class SpoolRounds {
     private var dueHandles: [QueueHandle] = []
     private var isWriting = false
 
-    /// Includes a queue's `SpoolWriter` in the next round.
     func addToNextRound(_ handle: QueueHandle) {
         dueHandles.append(handle)
         guard !isWriting else { return }

@@ -29,7 +29,6 @@ final class SpoolWriter {
     /// The commands that the current round will confirm, and the spool's length after that round.
     private var roundConfirms: [(session: SessionID, last: UInt64, confirm: (_ through: UInt64) -> Void)] = []
     private var lengthAfterRound = 0
-    /// The sessions whose messages were confirmed from the spool.
     private var confirmedSessions: [SessionID: ConfirmedSession] = [:]
     /// False if the queue has lost or refused a message that was confirmed from the spool.
     private var isDelivered = true

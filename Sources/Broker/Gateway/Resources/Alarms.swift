@@ -53,7 +53,6 @@ package final class Alarms {
         broadcastResources()
     }
 
-    /// Logs and announces the alarms of this node that were raised or cleared.
     private func announce(_ changed: ResourceAlarms) {
         let raised = monitor.state.alarms.resources
         for alarm in changed.resources {

@@ -17,7 +17,6 @@ package final class ClientBudget {
     private let memory: ClientMemory
     private let limit: Int
     private let loops: Int
-    /// The connections with a nonzero charge, by ID.
     private var chargedConnections: [UInt64: GatewayConnection] = [:]
     /// The newest shared body of each fingerprint. A body removes itself when its last receiver has it.
     private var bodies: [SharedBody.Fingerprint: Unmanaged<SharedBody>] = [:]
@@ -106,7 +105,6 @@ package final class SharedBody {
     package let bytes: Bytes
     fileprivate let fingerprint: Fingerprint
     private let budget: ClientBudget
-    /// The number of references to this body in volatile backlogs.
     package var volatileUses = 0 {
         didSet { budget.volatileBytes += bytes.count * (volatileUses.signum() - oldValue.signum()) }
     }

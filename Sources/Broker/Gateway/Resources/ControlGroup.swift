@@ -1,4 +1,3 @@
-/// A Linux control group that limits the process.
 package struct ControlGroup {
     let directory: String
     let isVersion2: Bool

@@ -4,9 +4,7 @@ package enum ResourceLimit: Hashable, Sendable {
     case relative(Double)
     case absolute(UInt64)
 
-    /// In bytes, at most `UInt64.max`.
-    ///
-    /// - Parameter memory: bytes available to the process.
+    /// In bytes, at most `UInt64.max`, for a process that has `memory` bytes available.
     package func bytes(memory: UInt64) -> UInt64 {
         switch self {
         case .absolute(let bytes): return bytes

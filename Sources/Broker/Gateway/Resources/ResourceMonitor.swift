@@ -31,7 +31,6 @@ package struct ResourceReading: Hashable, Sendable {
 
 /// A node's resource measurements and limits in bytes, and its alarms.
 package struct NodeResources: Hashable, Sendable {
-    /// The last measurement of each resource.
     package var reading: ResourceReading
     package var limits: ResourceLimits
     package var alarms: ResourceAlarms

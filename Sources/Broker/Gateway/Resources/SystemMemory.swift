@@ -19,9 +19,7 @@ package enum SystemMemory {
         return lowestLimit
     }
 
-    /// Resident bytes of a process.
-    ///
-    /// - Parameter statm: the text of its `/proc/…/statm`.
+    /// Resident bytes of a process, from the text of its `/proc/…/statm`.
     package static func resident(statm: String, pageSize: UInt64) -> UInt64? {
         let fields = statm.split(whereSeparator: \.isWhitespace)
         guard fields.count > 1, let pages = UInt64(fields[1]) else { return nil }

@@ -16,9 +16,7 @@ final class UsageLimiter {
     private var node: any BrokerNode { gateway.node }
     private var usage: UsageCount { gateway.usage }
 
-    /// Counts a new connection.
-    ///
-    /// - Throws: if its user or virtual host has reached the connection limit.
+    /// Counts a new connection, or throws if its user or virtual host has reached the connection limit.
     func admit(_ name: String, to vhost: String) throws(Refusal) {
         let topology = node.topology
         let vhostUsage = Usage(.connections, of: .virtualHost(vhost))
@@ -38,9 +36,7 @@ final class UsageLimiter {
         }
     }
 
-    /// Counts a new channel.
-    ///
-    /// - Throws: if the user has reached the channel limit.
+    /// Counts a new channel, or throws if the user has reached the channel limit.
     func admitChannel(of user: String) throws(Refusal) {
         let limit = node.topology.limits(of: .user(user)).maximum(.channels)
         guard usage.enter(Usage(.channels, of: .user(user)), maximumCount: limit) else {

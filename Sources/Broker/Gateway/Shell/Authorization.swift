@@ -59,7 +59,6 @@ package final class Authorization: Hashable, Sendable {
     /// Whether the policy denies the access without asking its backend.
     func revokes(_ request: PermissionRequest) -> Bool { policy.decision(on: request, for: client) == false }
 
-    /// Why the backend last failed to answer a request, if it has.
     package var lastFailure: LoginRefusal? { state.withLock { $0.lastFailure } }
 
     /// Whether the backend was unavailable for any request since the login.

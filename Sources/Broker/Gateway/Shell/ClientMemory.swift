@@ -19,7 +19,6 @@ final class ClientMemory: Sendable {
     /// The bytes of messages that wait for node-local queues on unreachable nodes; see `QueueOwnerMonitor`.
     var unreachableQueueBytes: Int { unreachableQueueCounter.load(ordering: .relaxed) }
 
-    /// Whether this node's own memory alarm is raised.
     var hasMemoryAlarm: Bool {
         get { alarmFlag.load(ordering: .relaxed) }
         set { alarmFlag.store(newValue, ordering: .relaxed) }

@@ -1,6 +1,5 @@
 import Synchronization
 
-/// Counts the client connections of a node across all of its event loops.
 package final class ConnectionCount: Sendable {
     private let count = Atomic<Int>(0)
     /// The number of commits that continue after their clients have disconnected.

@@ -28,7 +28,6 @@ package struct ConnectionSnapshot: Sendable {
 
 package struct MQTTClientSnapshot: Hashable, Sendable {
     package var clientID = ""
-    /// Whether the client's session outlives the connection.
     package var isPersistent = false
     package var subscriptions = 0
     /// The messages that have been sent and not acknowledged, and those that wait on this node.

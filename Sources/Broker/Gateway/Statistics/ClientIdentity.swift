@@ -4,7 +4,6 @@ import Topology
 package struct ClientIdentity: Sendable {
     /// The name in RabbitMQ's format: `127.0.0.1:40000 -> 127.0.0.1:5672`.
     package var connectionName = ""
-    /// The name that the client gave its connection.
     package var providedName: String?
     /// The protocol with its version and transport: `AMQP 0-9-1`, `Web STOMP 1.2`.
     package var protocolName = ""

@@ -1,6 +1,5 @@
 package import Topology
 
-/// Counts the deliveries and acknowledgements for queues of one type.
 package struct DeliveryTraffic: Hashable, Sendable {
     package var toConsumers: UInt64 = 0
     package var toAutoAckConsumers: UInt64 = 0
@@ -43,7 +42,6 @@ package struct MessageTraffic: Hashable, Sendable {
     package var returned: UInt64 = 0
     /// Unroutable messages that were dropped because their publishers did not request a return.
     package var dropped: UInt64 = 0
-    /// Dead letters that were dropped to break a dead-letter cycle.
     package var droppedInCycle: UInt64 = 0
     /// Dead letters that all their target queues have confirmed.
     package var deadLettered: UInt64 = 0

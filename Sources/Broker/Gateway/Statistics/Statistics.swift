@@ -5,7 +5,6 @@ package struct Statistics {
     /// The two latest samples, taken every `sampleInterval`.
     fileprivate var olderSample = TrafficSample()
     fileprivate var newerSample = TrafficSample()
-    /// The traffic of channels that have ended.
     var endedTraffic = ByProtocol(repeating: MessageTraffic())
     /// The dead letters that this loop has published. They belong to no client.
     package internal(set) var deadLetters = MessageTraffic()
@@ -55,7 +54,6 @@ extension GatewayLoop {
             virtualHosts: trafficByVirtualHost, at: now)
     }
 
-    /// Returns and resets the per-exchange publish counters.
     package func takeExchangeCounts() -> [ExchangeCounts] { statistics.exchanges.take() }
 
     func takeSample() {

@@ -1,7 +1,6 @@
 package import Primitives
 import Topology
 
-/// The traffic of one virtual host's clients since the node started.
 package struct VirtualHostTraffic: Hashable, Sendable {
     package var messages = MessageTraffic()
     package var receivedBytes: UInt64 = 0
@@ -30,7 +29,6 @@ extension GatewayLoop {
         return hosts
     }
 
-    /// Counts messages of clients that have no channel.
     package func count(_ traffic: MessageTraffic, of clientProtocol: ClientProtocol, in vhost: String) {
         statistics.endedTraffic[clientProtocol] += traffic
         recordEndedTraffic(in: vhost) { $0.messages += traffic }

@@ -21,9 +21,7 @@ extension Operations {
         }
     }
 
-    /// Finds out which streams exist, are available, and can be read or written by the user.
-    ///
-    /// - Parameter answer: gets nil for each such stream, and a refusal for each other name.
+    /// Answers nil for each stream that exists, is available and that the user can read or write, and else a refusal.
     package func findStreams(_ names: [String], _ answer: @escaping Answer<[Refusal?]>) {
         attempt(answer) { () throws(Refusal) in
             let refusals = names.map { name -> Refusal? in

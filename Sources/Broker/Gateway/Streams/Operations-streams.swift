@@ -59,7 +59,6 @@ extension Operations {
         resolve(.next, in: name) { answer($0.map(\.status)) }
     }
 
-    /// Finds the offset that a consumer has stored under its name.
     package func storedOffset(of consumer: String, in name: String, _ answer: @escaping Answer<UInt64?>) {
         queryNumber(.storedOffset(name: consumer), named: consumer, in: name, answer)
     }

@@ -37,7 +37,6 @@ package final class StreamChannel {
     var traffic = MessageTraffic()
 
     private var writers: [GroupID: StreamWriter] = [:]
-    /// Publishers whose batch may have entries.
     private var batchingPublishers: [StreamPublisher] = []
     /// Subscriptions that may have both credit and chunks, in the order of their turns.
     private var readySubscriptions = Ring<ChunkSubscription>()
@@ -56,7 +55,6 @@ package final class StreamChannel {
 
     private var outages: StreamOutages { channel.gateway.streams.outages }
 
-    /// Returns the reason to give up on a request that has been unanswered since `start`.
     package func reasonToGiveUp(onRequestTo name: String?, since start: Instant) -> Refusal? {
         let waited = channel.gateway.now - start
         if waited > channel.gateway.configuration.operationTimeout {
@@ -140,7 +138,6 @@ package final class StreamChannel {
         }
     }
 
-    /// Calls `done` after a publisher's last confirm.
     package func whenConfirmed(_ publisher: StreamPublisher, _ done: @escaping () -> Void) {
         publisher.sendBatch()
         if outages.isUnavailable(publisher.stream) { return done() }

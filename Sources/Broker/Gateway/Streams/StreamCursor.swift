@@ -29,7 +29,6 @@ package final class StreamCursor {
     /// The run that holds `position`, and the index of that chunk in it.
     private var current: (run: ChunkRun, index: Int)?
     private var nextRun: ChunkRun?
-    /// The offset of the run that the cursor waits for.
     private var awaitedOffset: UInt64?
     /// The bytes to request per read. It shrinks when runs are evicted unconsumed, and grows when they are consumed.
     private var readSize = StreamCursor.readSizes.upperBound
@@ -121,9 +120,7 @@ package final class StreamCursor {
 
     private func dropRuns() {
         if let offset = awaitedOffset.take() { readers.cancelFetch(offset, of: stream, for: self) }
-        for run in [current.take()?.run, nextRun.take()] {
-            if let run { readers.release(run, of: stream, by: self) }
-        }
+        for run in [current.take()?.run, nextRun.take()] { if let run { readers.release(run, of: stream, by: self) } }
     }
 
     // MARK: Events

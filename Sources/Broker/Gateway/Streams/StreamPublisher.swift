@@ -68,7 +68,6 @@ package final class StreamPublisher {
         return true
     }
 
-    /// Counts entries that the adapter has answered with an error.
     package func noteErrors(_ count: Int) { errorCount += UInt64(count) }
 
     func sendBatch() {
@@ -94,9 +93,7 @@ package final class StreamPublisher {
 
     var unconfirmed: Int { Int(sentCount - confirmedCount) }
 
-    /// Releases the buffer if no batch has been sent since the last call.
-    ///
-    /// - Returns: whether the publisher still holds a buffer.
+    /// Releases the buffer if no batch has been sent since the last call. Returns whether a buffer is still held.
     func releaseIdleMemory() -> Bool {
         defer { hasSentRecently = false }
         guard !hasSentRecently && batch.isEmpty else { return true }

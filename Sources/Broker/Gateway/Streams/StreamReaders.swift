@@ -24,8 +24,7 @@ final class StreamReaders {
         private var firstOffset: UInt64 = 0
         fileprivate var cursors: [UInt64: StreamCursor] = [:]
         fileprivate var reads: [UInt64: Read] = [:]
-        /// The largest chunk size in the last read, as an estimate of how far a read may exceed its limit. Nil before
-        /// the first read.
+        /// The largest chunk size in the last read, if any: an estimate of how far a read may exceed its limit.
         fileprivate var chunkSize: Int?
 
         fileprivate init(_ group: GroupID) { self.group = group }

@@ -30,7 +30,6 @@ final class StreamRequests {
         /// The node that was asked; nil while the request waits for its next round.
         var node: NodeID?
         var retryAt = Instant.distantFuture
-        /// The nodes that have been asked in this round.
         var triedNodes: [NodeID] = []
         var backoff = StreamRequests.minBackoff
     }

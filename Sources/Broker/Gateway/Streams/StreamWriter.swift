@@ -49,9 +49,7 @@ final class StreamWriter {
         streamChannel.checkMemory()
     }
 
-    /// Adds a consumer to a group.
-    ///
-    /// - Parameter done: gets false if the stream has too many group members, or if the session ends first.
+    /// Joins a consumer group. `done` gets false if the stream has too many group members or the session ends first.
     func join(_ group: String, consumer: UInt64, partition: UInt32?, _ done: @escaping (Bool) -> Void) {
         let sequence = session.perform(.join(group: group, consumer: consumer, partition: partition))
         if sequence == 0 { done(false) } else { pendingJoins[sequence] = done }

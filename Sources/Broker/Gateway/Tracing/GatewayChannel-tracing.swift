@@ -2,7 +2,6 @@ package import Messages
 import NodeTypes
 import Topology
 
-/// A channel's traced messages whose confirm or settlement has yet to be recorded.
 struct TracedMessages {
     fileprivate struct Delivery {
         var tag: UInt64
@@ -37,9 +36,7 @@ struct TracedMessages {
 }
 
 extension GatewayChannel {
-    /// Starts tracing the current publish.
-    ///
-    /// - Returns: the trace number, for the header `x-trace`.
+    /// Starts tracing the current publish, and returns the trace number for the header `x-trace`.
     func beginTrace() -> Int64 {
         // The number is below 2^53, so that JSON parsers read it without loss of precision.
         let number = Int64(gateway.randomNumber() >> 11)

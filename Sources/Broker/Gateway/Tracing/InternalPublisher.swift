@@ -15,7 +15,6 @@ final class InternalPublisher {
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
-    /// Whether the event exchange may route events to any destination.
     var hasEventSubscribers: Bool {
         if checkedGeneration != gateway.topologyGeneration {
             checkedGeneration = gateway.topologyGeneration

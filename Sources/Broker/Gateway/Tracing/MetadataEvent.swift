@@ -136,7 +136,6 @@ extension TopicPermissions {
 }
 
 extension TopologyArguments {
-    /// The arguments formatted as Erlang terms, as in RabbitMQ's events.
     var erlangTerms: FieldValue {
         .array(fields.map { .string("{<<\"\($0.name)\">>,\($0.value.typeName),\($0.value.term)}") })
     }

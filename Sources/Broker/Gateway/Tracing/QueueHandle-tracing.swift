@@ -2,10 +2,8 @@ import Primitives
 import QueueClient
 import Topology
 
-/// A traced message that its queue has not answered yet.
 struct PendingTrace {
     let trace: String
-    /// The number of the batch that contains the message.
     let batch: UInt64
     /// The queue client's epoch when the leader was last notified of the trace; nil until then.
     var epoch: UInt64?

@@ -13,7 +13,6 @@ package struct Tracing {
     private(set) var interval: UInt64 = 0
     private var publishesSinceSample: UInt64 = 0
     private var firehoseHosts: Set<Bytes> = []
-    /// Whether the firehose tracer is on for any virtual host.
     package private(set) var isFirehoseOn = false
 
     mutating func reloadParameters(_ topology: Topology) {
@@ -28,7 +27,6 @@ package struct Tracing {
 
     func isFirehoseOn(_ vhost: String) -> Bool { isFirehoseOn && firehoseHosts.contains(Bytes(vhost)) }
 
-    /// Counts a publish, and returns whether it is sampled for tracing.
     mutating func isDue() -> Bool {
         publishesSinceSample += 1
         guard publishesSinceSample >= interval else { return false }
@@ -42,7 +40,6 @@ extension Topology {
     package static let traceIntervalParameter = "trace_every"
     /// The parameter that names the virtual hosts whose messages are copied to `amq.rabbitmq.trace`.
     package static let copiedVirtualHostsParameter = "trace_vhosts"
-    /// The parameter that names the virtual hosts that are protected from deletion.
     package static let protectedVirtualHostsParameter = "protected_vhosts"
 
     fileprivate var firehoseVirtualHosts: Set<Bytes> {
@@ -87,6 +84,5 @@ extension HeaderValue {
 }
 
 extension MessageView {
-    /// The trace name in the header `x-trace`; nil without one.
     var trace: String? { header("x-trace")?.traceName }
 }

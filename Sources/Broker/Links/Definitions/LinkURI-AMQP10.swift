@@ -2,7 +2,6 @@ import AMQP10
 
 extension LinkURI {
     package struct AMQP10Settings: Hashable, Sendable {
-        /// The SASL mechanism, if the URI asks for one.
         package enum Mechanism: String, Sendable { case anon, plain, external }
 
         package var mechanism: Mechanism?

@@ -71,7 +71,6 @@ package struct ShovelDefinition: Hashable, Sendable {
     package var addsTimestampHeader = false
     /// The properties that replace those of each message. They never include headers.
     package var publishProperties = BasicProperties()
-    /// The sections to change in each message for an AMQP 1.0 target.
     package var sectionChanges = SectionChanges()
     /// Whether messages enter the target queue with their own exchange and routing key (`dest-keep-routing`).
     package var keepsRouting = false

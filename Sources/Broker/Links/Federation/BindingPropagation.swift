@@ -30,7 +30,6 @@ package struct BindingPropagation {
     private var toResend: Set<Key> = []
     private var additions = Ring<Key>()
     private var removals = Ring<Key>()
-    /// The keys in `additions` and in `removals`.
     private var queuedAdditionKeys = Set<Key>()
     private var queuedRemovalKeys = Set<Key>()
 
@@ -116,7 +115,6 @@ package struct BindingPropagation {
     }
 }
 
-/// The changes of bindings that the links of a node have not seen yet.
 struct BindingChanges {
     private struct Source: Hashable {
         var vhost: Bytes

@@ -3,7 +3,6 @@ import Gateway
 import Primitives
 package import Topology
 
-/// How federation links record a message's route in its headers.
 package enum FederationHeaders {
     /// Adds a hop of an exchange link.
     ///

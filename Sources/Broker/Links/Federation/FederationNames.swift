@@ -13,7 +13,6 @@ package struct ClusterVhost: Hashable, Sendable {
         self.vhost = vhost
     }
 
-    /// The upstream of a connection.
     init(serverProperties: FieldTable, vhost: String) {
         let name = serverProperties["federation_name"] ?? serverProperties["cluster_name"]
         if case .string(let cluster)? = name { self.cluster = cluster }
@@ -68,7 +67,6 @@ package enum FederationNames {
         return arguments
     }
 
-    /// The arguments of an internal exchange of the type `x-federation-upstream`.
     package static func exchangeArguments(maxHops: Int16, downstream: ClusterVhost) -> FieldTable {
         [
             "x-max-hops": .int64(Int64(maxHops)), "x-downstream-name": .string(downstream.cluster ?? ""),

@@ -29,7 +29,6 @@ struct FederationPlans {
             .flatMap { FederationPlans($0, in: topology).plans }
     }
 
-    /// Whether a change of the metadata can add, change or remove links.
     static func areAffected(by change: TopologyChange, in topology: Topology) -> Bool {
         switch change {
         // `LinkStateSweeper` finds out whether a changed parameter is a definition.

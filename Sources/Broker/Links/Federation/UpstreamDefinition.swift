@@ -1,7 +1,6 @@
 package import Primitives
 package import Topology
 
-/// A `federation-upstream` parameter after validation.
 package struct UpstreamDefinition: Hashable, Sendable {
     /// The keys that a member of an upstream set may override. The last four are accepted and have no effect.
     static let optionKeys: Set = [
@@ -37,7 +36,6 @@ package struct UpstreamDefinition: Hashable, Sendable {
 
     fileprivate init() {}
 
-    /// Replaces the options that the fields contain.
     fileprivate mutating func readOptions(_ fields: DefinitionFields) throws(InvalidDefinition) {
         // Forms send an empty name for the default.
         func name(_ key: String) throws(InvalidDefinition) -> String? {
@@ -66,14 +64,12 @@ package struct UpstreamDefinition: Hashable, Sendable {
     }
 }
 
-/// A `federation-upstream-set` parameter after validation.
 package struct UpstreamSet {
     /// An upstream in a set. The same upstream may appear several times with different exchanges or queues.
     package struct Member {
         package let upstream: String
         fileprivate let overrides: DefinitionFields
 
-        /// The upstream's definition with the member's options.
         package func applied(to definition: UpstreamDefinition) -> UpstreamDefinition {
             var definition = definition
             try? definition.readOptions(overrides)

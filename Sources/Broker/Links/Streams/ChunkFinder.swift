@@ -29,7 +29,6 @@ final class ChunkFinder {
     private let context: LinkContext
     private var socket: (any LinkSocket)?
     private var input: [UInt8] = []
-    /// The bytes of the current chunk that are still to be skipped.
     private var bytesToSkip = 0
     private var isExpectedCluster = false
     private var isOpen = false

@@ -16,7 +16,6 @@ final class PositionCheckpointer {
     private var lastWrite: Instant?
     private var isWriting = false
     private var hasFailed = false
-    /// The last position that this runner has stored.
     private(set) var saved: StreamPosition?
     /// The number of records that were moved after `saved`.
     var unsavedCount = 0
@@ -36,7 +35,6 @@ final class PositionCheckpointer {
         return storedPosition.epoch < epoch && storedPosition != loadedPosition
     }
 
-    /// Returns the stored position, if it belongs to this source.
     func load(for source: StreamSource) -> StreamPosition? {
         loadedPosition = storedPosition
         guard var position = loadedPosition, position.source == source.digest, !context.planted(.forgetsPosition) else {

@@ -1,12 +1,10 @@
 import Gateway
 package import Topology
 
-/// The stored definition and position of a shovel whose source may be a stream.
 package struct StoredShovel {
     let parameter: LinkParameter
     let source: StreamSource
     let position: StreamPosition?
-    /// The source, if it is in this cluster.
     let localSource: QueueRecord?
     private let isRemote: Bool
 

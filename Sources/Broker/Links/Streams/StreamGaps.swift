@@ -51,7 +51,6 @@ final class StreamGaps {
 
     var isChecking: Bool { !uncheckedGaps.isEmpty }
 
-    /// Why the shovel stops at `blockedOffsets`.
     var blockingReason: String? {
         blockedOffsets.map {
             "RabbitMQ does not deliver the compressed messages between the offsets \($0.lowerBound) and "
@@ -59,7 +58,6 @@ final class StreamGaps {
         }
     }
 
-    /// Forgets the gaps of a consumer that has ended.
     func reset() {
         finder.take()?.close()
         uncheckedGaps = Ring()

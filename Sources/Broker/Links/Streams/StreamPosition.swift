@@ -1,6 +1,5 @@
 import Topology
 
-/// A shovel's position in its source stream, as the metadata stores it.
 struct StreamPosition: Equatable {
     /// See `StreamSource.digest` and `StreamSource.filter`.
     var source: Int64

@@ -33,7 +33,6 @@ final class StreamProgress {
     /// The source has refused an offset, although its messages carry one.
     private var refusesOffsets = false
 
-    /// The state of the current consumer.
     private struct ConsumerState {
         weak var connection: (any EndConnection)?
         /// Whether the consumer began at the definition's start, within `firstSubscriptionWindow`.
@@ -43,7 +42,6 @@ final class StreamProgress {
         var isUndecided = false
         /// The record that has to arrive first, and when the link began to wait for it.
         var landmark: (record: StreamRecord, since: Instant)?
-        /// The offset that follows the last delivery.
         var expectedOffset: Int64?
         /// The first record of a pass. It becomes the position once nothing is known to be missing before it.
         var first: StreamRecord?
@@ -57,9 +55,7 @@ final class StreamProgress {
     private var consumerState = ConsumerState()
     private var landmarkTimeouts: UInt64 = 0
 
-    /// Nil for a link whose source cannot be a stream.
-    ///
-    /// - Parameter advance: called when `blocksPublishing` or `isSaved` may have changed.
+    /// Nil if the source cannot be a stream. Calls `advance` when `blocksPublishing` or `isSaved` may have changed.
     init?(
         _ id: LinkID, _ options: LinkOptions, token: UInt64, epoch: UInt64, _ context: LinkContext,
         advance: @escaping () -> Void
@@ -112,7 +108,6 @@ final class StreamProgress {
 
     // MARK: Subscribing
 
-    /// Makes a consumer's arguments continue at the position.
     func resume(_ arguments: inout FieldTable) {
         endReading()
         consumerState.beganAtStart =
@@ -219,9 +214,7 @@ final class StreamProgress {
 
     // MARK: Records
 
-    /// Notes a batch of deliveries, and removes the landmark if it was moved before.
-    ///
-    /// - Returns: false if it has failed the connection.
+    /// Notes a batch of deliveries, and removes the landmark if it was moved before. False if it fails the connection.
     func handle(_ messages: inout [LinkMessage], from connection: any EndConnection) -> Bool {
         guard !consumerState.isQueue, let head = messages.first else { return true }
         consumerState.isUndecided = false
@@ -266,7 +259,6 @@ final class StreamProgress {
         return true
     }
 
-    /// The start of the current pass.
     private var start: StreamGaps.Start? {
         position?.next.map { .offset($0) } ?? position?.since.map { .time($0) } ?? source.fixedStart
     }

@@ -58,9 +58,7 @@ package struct LinkPlan: Hashable, Sendable {
             if let uri = shovel.sourceURIs.first, uri.host == nil, let name = shovel.source.queue {
                 return topology.queue(name, vhost: uri.vhost ?? "/")
             }
-            guard let uri = shovel.targetURIs.first, uri.host == nil, let name = shovel.target.queue else {
-                return nil
-            }
+            guard let uri = shovel.targetURIs.first, uri.host == nil, let name = shovel.target.queue else { return nil }
             return topology.queue(name, vhost: uri.vhost ?? "/")
         }
     }

@@ -29,7 +29,6 @@ struct LinkState {
 }
 
 extension LinkState {
-    /// Returns the states that belong to none of the plans any more.
     static func obsolete(in topology: Topology, plans: [LinkPlan]) -> [LinkState] {
         let storedStates = topology.parameters.filter { isState($0.name) }
         guard !storedStates.isEmpty else { return [] }

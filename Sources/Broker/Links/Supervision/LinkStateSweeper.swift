@@ -12,7 +12,6 @@ final class LinkStateSweeper {
 
     func noteParameterChange() { hasParameterChanged = true }
 
-    /// Whether a definition or the placement has changed since the last call.
     func takeDefinitionChange(in topology: Topology) -> Bool {
         guard hasParameterChanged else { return false }
         hasParameterChanged = false

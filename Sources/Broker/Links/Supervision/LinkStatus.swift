@@ -3,9 +3,7 @@ package import Primitives
 package struct LinkID: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {
         case shovel
-        /// A federation link of an exchange.
         case exchange
-        /// A federation link of a queue.
         case queue
     }
 
@@ -19,7 +17,6 @@ package struct LinkID: Hashable, Sendable, Codable {
     package var source = ""
 
     package var isStatic: Bool { vhost == StaticShovel.vhost }
-    /// RabbitMQ's name for the kind of shovel.
     package var shovelType: String { isStatic ? "static" : "dynamic" }
 
     package init(_ kind: Kind, vhost: String, name: String, upstream: String = "") {
@@ -59,7 +56,6 @@ package struct LinkStatus: Hashable, Sendable, Codable {
     package var state = State.starting
     /// When the state last changed, in milliseconds since 1970.
     package var since: UInt64
-    /// Why the link has failed or is blocked.
     package var reason: String?
     /// The addresses in use or last tried.
     package var sourceURI = ""

@@ -32,7 +32,6 @@ package struct SavedLinkState: Sendable {
         return positions + names.map { SavedLinkState(.exchangeLink(key: $0.name), value: $0.value) }
     }
 
-    /// The action that a restore takes for one link.
     package enum Restoration: Sendable {
         case store(TopologyCommand)
         /// A warning, to be printed after the shovel's name.

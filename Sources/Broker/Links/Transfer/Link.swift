@@ -41,14 +41,12 @@ package final class Link {
     private var window = TransferWindow()
     private var limit: TransferLimit
     private var phase = Phase.running
-    /// The next message needs a new round at the target.
     private var needsRound = true
     /// The last fingerprint that was generated for a message without a source identity.
     private var lastFingerprint: UInt64
     private var retries = RetrySchedule()
     private var recovery = SourceRecovery()
     private var loopGuard: LoopGuard?
-    /// The link has asked for its source's length, and has no answer yet.
     private var isQueryingLength = false
     private var startedAt: Instant
     private var lastDelivery: Instant

@@ -8,7 +8,6 @@ struct LinkReporter {
     private static let repeatAfter = Interval.seconds(60)
 
     var status: LinkStatus
-    /// The name of the link's connections.
     let name: String
     private let context: LinkContext
     private var lastLoggedAt: [String: Instant] = [:]

@@ -37,14 +37,12 @@ package enum CleanUpReason: Sendable {
     case sourceChanged
 }
 
-/// The settings that all kinds of link have.
 package struct LinkOptions: Hashable, Sendable {
     /// Not empty, like `targetURIs`. A URI without a virtual host means `/`.
     package var sourceURIs: [LinkURI]
     package var targetURIs: [LinkURI]
     /// The consumer settings of an AMQP 1.0 source, with its address as the name; nil for AMQP 0-9-1.
     package var amqp10Source: SourceQueue?
-    /// Set for a shovel whose source may be a stream.
     var streamSource: StreamSource?
     /// The address of an AMQP 1.0 target; nil for AMQP 0-9-1.
     package var amqp10Target: String?
@@ -86,7 +84,6 @@ package final class LinkContext {
     private var lastNumber: UInt64 = 0
     /// Replaced whenever the definitions have changed.
     var localShovels = LocalShovels()
-    /// The binding changes since the last call of `LinkRole.update`.
     var bindingChanges = BindingChanges()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<TransferBug>()
@@ -99,7 +96,6 @@ package final class LinkContext {
     }
 
     package var now: Instant { gateway.node.instant }
-    /// The cluster name that is reported to clients.
     package var clusterName: String { gateway.node.topology.clusterName ?? gateway.configuration.clusterName }
 
     /// Returns a number that increases with every call in this process.

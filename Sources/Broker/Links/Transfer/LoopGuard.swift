@@ -150,14 +150,12 @@ struct LoopGuard {
 }
 
 extension LinkMessage {
-    /// The properties that an exchange sees.
     fileprivate var routingProperties: BasicProperties {
         var converted = [self]
         if format == .amqp10 { converted.convertToAMQP091() }
         return (try? converted[0].properties.withUnsafeBytes { try BasicProperties(decoding: $0) }) ?? BasicProperties()
     }
 
-    /// The routing keys in the header `CC` or `BCC` of an AMQP 0-9-1 message.
     func routingKeys(inHeader name: String) -> [Bytes] {
         var isPresent = false
         properties.withUnsafeBytes { raw in

@@ -12,7 +12,7 @@ package struct RetrySchedule {
 
     /// Plans the next attempt, and returns the time until then.
     ///
-    /// - Parameter mayCopy: whether other queues may have stored the refused message, and will store it again.
+    /// - Parameter mayDuplicate: whether other queues may have stored the refused message, and will store it again.
     package mutating func plan(mayDuplicate: Bool, at now: Instant) -> Interval {
         backoff =
             mayDuplicate

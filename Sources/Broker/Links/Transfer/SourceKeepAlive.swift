@@ -24,7 +24,6 @@ final class SourceKeepAlive {
     /// The link's connection and its queue; nil while there is nothing to keep.
     private var keptSource: (source: LinkConnection, queue: String)?
     private var nextProbe = Instant.zero
-    /// The connection with an unanswered request.
     private var awaitedConnection: LinkConnection?
     /// A second connection for the probes, while the source connection is not being read.
     private var probeConnection: (connection: LinkConnection, isOpen: Bool)?
@@ -38,7 +37,6 @@ final class SourceKeepAlive {
     /// Why the queue is not protected.
     private(set) var problem: String?
 
-    /// - Parameter name: the name of the link's connections.
     init(name: String, _ context: LinkContext) {
         self.name = "\(name) (waiting)"
         self.context = context

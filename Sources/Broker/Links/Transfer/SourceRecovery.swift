@@ -12,7 +12,6 @@ struct SourceRecovery {
     /// A message that has waited this long shows that the target is slow, even if it refuses nothing.
     private static let stallTime = Interval.seconds(1)
 
-    /// How many more deliveries are taken one at a time.
     private var remainingSingleDeliveries = 0
     /// Like `remainingSingleDeliveries`, after a failure in the middle of redeliveries. A first delivery resets it.
     private var remainingRedeliveries = 0

@@ -34,7 +34,7 @@ package struct TransferLimit {
         return !isExceeded
     }
 
-    /// - Parameter fresh: how many of the acknowledged messages were first deliveries.
+    /// - Parameter firstDeliveries: how many of the acknowledged messages were first deliveries.
     package mutating func acknowledged(_ count: Int, firstDeliveries: Int) {
         guard let before = remaining else { return }
         let countedMessages = UInt64(isQueueLengthLimit ? firstDeliveries : count)

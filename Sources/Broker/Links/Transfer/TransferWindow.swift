@@ -38,7 +38,6 @@ package struct TransferWindow {
 
     package var count: Int { messages.count }
     package var isEmpty: Bool { messages.isEmpty }
-    /// The sequence number that the next message gets.
     private var end: Int { firstSequence + messages.count }
 
     package mutating func append(_ message: LinkMessage) {
@@ -79,7 +78,6 @@ package struct TransferWindow {
         (0..<slots.count).first { slots[$0].state != .confirmed }.map { messages[$0] }
     }
 
-    /// The size of the message that `findNext` has found.
     var nextSize: Int { messages[cursor - firstSequence].size }
 
     /// Returns the next message to publish, and whether the target may have it already.

@@ -294,7 +294,6 @@ extension AMQP10EndConnection: LinkSocketDelegate {
         owner?.received(from: self)
     }
 
-    /// Returns the reason if the event ends the connection.
     private func handle(_ event: AMQP10ClientEvent) -> String? {
         switch event {
         case .opened:

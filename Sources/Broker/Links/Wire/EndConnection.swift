@@ -67,9 +67,7 @@ protocol EndConnection: AnyObject {
 
     /// Sends heartbeats and enforces the time limits.
     func tick()
-    /// Closes the connection because of a problem. The link reconnects.
-    ///
-    /// - Parameter reason: one line for an operator, without credentials.
+    /// Closes the connection, and the link reconnects. `reason` is one line for an operator, without credentials.
     func fail(_ reason: String)
     /// Closes the connection gracefully, and calls `done` when the broker has agreed or the socket has failed.
     func close(then done: @escaping () -> Void)

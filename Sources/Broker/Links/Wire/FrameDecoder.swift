@@ -21,14 +21,12 @@ package struct FrameDecoder: ~Copyable {
     /// The size at which `input` holds a whole frame.
     private var neededBytes = 0
     private var progress = ContentProgress()
-    /// The delivery whose frames are arriving.
     private var message = LinkMessage()
     private var isReturn = false
     private var body = ByteWriter()
 
     package init() {}
 
-    /// The buffered bytes of incomplete frames and bodies.
     var partialBytes: Int { input.count + body.count }
 
     /// Appends the events that the bytes complete. After an error, the decoder must not be used again.

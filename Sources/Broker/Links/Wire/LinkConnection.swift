@@ -22,7 +22,6 @@ package final class LinkConnection: BaseEndConnection {
 
     static let dataChannel: UInt16 = 1
     private static let controlChannel: UInt16 = 2
-    /// The largest frame that a link offers to receive.
     static let frameLimit: UInt32 = 1 << 20
     private static let replyTimeout = Interval.seconds(60)
 
@@ -48,7 +47,6 @@ package final class LinkConnection: BaseEndConnection {
     }
 
     var isOpen: Bool { phase == .open }
-    /// The broker's properties from `connection.start`.
     package var serverProperties: FieldTable { handshake.serverProperties }
     /// Whether the broker is a Warren cluster that supports `LinkFrame`s.
     package var supportsLinks: Bool { handshake.supportsLinks }

@@ -22,6 +22,5 @@ package protocol LinkSocketDelegate: AnyObject {
 
 /// Opens sockets to other brokers. The server implements it with NIO, and the simulator with its virtual network.
 package protocol LinkDialer: AnyObject {
-    /// - Parameter uri: an address that has a host.
     func dial(_ uri: LinkURI, for delegate: any LinkSocketDelegate) -> any LinkSocket
 }
