@@ -47,9 +47,9 @@ class Operation(NamedTuple):
     name: str
     #: Maps each permission to the resource that needs it. `write key` and `read key` are topic permissions.
     needs: dict
-    #: Performs the operation over AMQP, given a channel and the stage.
+    #: Performs the operation over AMQP, given a channel and the objects to use.
     amqp: object = None
-    #: Returns the HTTP request's method, path and body, given the stage.
+    #: Returns the HTTP request's method, path and body, given the objects to use.
     http: object = None
     #: A setup step that a user with all permissions runs over AMQP.
     before: object = None
@@ -195,7 +195,7 @@ class Case(NamedTuple):
     operation: Operation
     protocol: str
     rights: frozenset
-    #: `ok` if the user has only the needed permissions, `is_refused` if the user has all but a needed one.
+    #: `ok` if the user has only the needed permissions, `refused` if the user has all but a needed one.
     outcome: str
 
     def pattern(self, right, resource):
@@ -239,7 +239,7 @@ def stage_channel(broker, vhosts):
 
 
 def http_outcome(http, *request):
-    """Returns `ok`, `is_refused` or the error status, and the response body."""
+    """Returns `ok`, `refused` or the error status, and the response body."""
     status, body = http.request(*request)
     # RabbitMQ answers 400 to a user who may not publish.
     is_refused = status in (401, 403) or (status == 400 and "ACCESS_REFUSED" in str(body))

@@ -17,7 +17,7 @@ final class FrameOrder {
         let subjects: [Subject]
         fileprivate(set) var start = Instant.zero
         fileprivate(set) var isFinished = false
-        /// Set if the frame is still pending when its action returns. Calling it answers the frame with a refusal.
+        /// An action sets this to keep its frame pending. Calling it answers the frame with a refusal.
         var refuse: ((Refusal) -> Void)?
         fileprivate let size: Int
         fileprivate var action: ((Ticket) -> Void)?

@@ -45,6 +45,7 @@ struct QueueAccount: Sendable {
 
     var json: JSON {
         let members = zip(Self.columns.dropFirst(), counts).map { ($0, $1.map { JSON.count($0) } ?? .null) }
-        return .object(Dictionary(uniqueKeysWithValues: members + [("name", .string(name)), ("vhost", .string(vhost))]))
+        return .object(
+            Dictionary(uniqueKeysWithValues: members + [("name", .string(name)), ("vhost", .string(vhost))]))
     }
 }

@@ -14,7 +14,7 @@ protocol LogVerifierHost: ShardContext {
 struct LogVerification {
     /// The part of the log that may have missing or stale entries. Persisted in `ReplicaMetadata`.
     fileprivate(set) var unverified = UnverifiedLogRange.none
-    /// Whether the replica is barred from voting or leading until a leader has confirmed its possibly damaged log.
+    /// Whether a leader's confirmation of the possibly damaged log will lift the replica's ban on voting and leading.
     fileprivate(set) var isWaiting = false
     /// The latest term in which the replica can have received the entries that may now be missing or stale.
     fileprivate var term = Term.zero

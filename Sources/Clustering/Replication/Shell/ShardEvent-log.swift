@@ -113,7 +113,8 @@ extension ShardEvent {
         case .snapshotTaken(let group, let index):
             logger.debug("snapshot taken", metadata: ["group": "\(group)", "index": "\(index)"])
         case .snapshotInstalled(let group, let index, let leader):
-            logger.info("snapshot installed", metadata: ["group": "\(group)", "index": "\(index)", "from": "\(leader)"])
+            logger.info(
+                "snapshot installed", metadata: ["group": "\(group)", "index": "\(index)", "from": "\(leader)"])
         case .snapshotRefused(let group, let leader, let reason):
             logger.error(
                 "cannot read the snapshot received from the leader",

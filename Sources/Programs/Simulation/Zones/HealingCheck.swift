@@ -7,7 +7,7 @@ struct HealingCheck {
 
     private var operatorRequests: Set<TopologyRequestID> = []
     private var healingGroups: Set<GroupID> = []
-    /// The most queues that were being rebuilt at a time since `restartCount()`.
+    /// The most queues that were being rebuilt at a time since `resetPeak()`.
     private(set) var peakConcurrency = 0
 
     mutating func recordOperatorRequest(_ request: TopologyRequestID) { operatorRequests.insert(request) }

@@ -10,7 +10,7 @@ struct AwaitQuorumCommand: ReadingCommand {
             Run this command before you stop a node for maintenance. Exits with 1 if the timeout expires first.
             """)
 
-    /// How long a blocking reason must persist before the command gives up. Elections and reconnects take less time.
+    /// With `--before-stop`, how long a reason that waiting cannot resolve must last. Elections take less time.
     private static let giveUpDelay = Duration.seconds(3)
 
     @Option(help: "How long to wait, in seconds.")

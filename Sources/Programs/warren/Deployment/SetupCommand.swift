@@ -7,7 +7,9 @@ import ManagementFormat
 struct SetupCommand {
     typealias Action = (ManagementClient) async throws -> Void
 
-    private static let valueOptions = ["priority", "apply-to", "description", "default-queue-type", "tags", "formatter"]
+    private static let valueOptions = [
+        "priority", "apply-to", "description", "default-queue-type", "tags", "formatter",
+    ]
 
     private let name: String
     private var arguments: [String] = []

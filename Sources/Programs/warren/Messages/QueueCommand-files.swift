@@ -49,7 +49,7 @@ extension QueueCommand {
         private func export(_ messages: QueueMessages, write: (String) throws -> Void) async throws -> Int64 {
             var query = selection.query()
             if dryRun.isOn { query.members["truncate"] = .integer(0) } else { query.members["raw"] = true }
-            // With a count, the export has to select the same messages as the other commands.
+            // Only without a count: with one, the export must select the same messages as the other commands.
             if query.count == nil, await messages.supportsPlaceOrder() { query.members["order"] = "place" }
             var progress = ProgressReporter()
             var count: Int64 = 0

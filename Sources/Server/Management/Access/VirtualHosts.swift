@@ -144,7 +144,7 @@ struct VirtualHosts {
             let counts = messages[Bytes(host.name)] ?? HeldMessages()
             let zeros = ["recv_oct", "send_oct"].map { CountWithRate(name: $0, count: 0, rate: 0) }
             return try JSON(of: host).adding(counts.lengths).adding(JSON(summing: zeros + (counts.bytes ?? [])))
-            .adding(["message_stats": counts.messageStatistics])
+                .adding(["message_stats": counts.messageStatistics])
         }
     }
 
