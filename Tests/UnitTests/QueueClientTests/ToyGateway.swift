@@ -4,7 +4,7 @@ import QuorumQueue
 
 /// The record of the messages that all gateways published and received.
 struct Ledger {
-    /// The history of one message. `first` counts deliveries without the redelivered flag, and `redeliveries` those with it.
+    /// The deliveries of one message: `first` counts those without the redelivered flag, `redeliveries` the others.
     struct MessageHistory {
         var isConfirmed = false
         /// Whether the session closed before the message was confirmed, so that no confirm is expected.
