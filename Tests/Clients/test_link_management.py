@@ -209,7 +209,7 @@ def test_user_tags_have_the_access_that_the_manual_lists(api, host, new_vhost, n
             api_user.ask(method, path.format(one.name), *body)[0] not in (401, 404) for one in (host, other))
         return "all" if own and foreign else "permissions" if own else "?" if foreign else ""
 
-    manual = sections("reference/access-control")["Shovels and federation"]
+    manual = sections("shovels")["Who may manage links"]
     for name, requests in operations.items():
         words = [{access_scope(api_user, *request) for request in requests} for api_user in users]
         assert " ".join(f"| {' | '.join([name, *('/'.join(word) for word in words)])} |".split()) in manual, words

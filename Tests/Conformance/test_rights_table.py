@@ -11,7 +11,7 @@ import pytest
 from broker import Management, differs, outcome, path, wait_for, x
 from pika.exceptions import AMQPError
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/reference/access-control.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/reference/permissions.md"
 RIGHTS = ("configure", "write", "read")
 
 
