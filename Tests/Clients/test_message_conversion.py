@@ -235,10 +235,16 @@ def as_text(consumer, cell, names, value):
 DURABLE = {AMQP091: {"delivery_mode": 2}, AMQP10: {"durable": True}, STOMP: {"persistent": "true"}, MQTT: {"QoS": 1}}
 
 
+def documented_amqp10_types():
+    """Returns each AMQP 1.0 type with the manual's row for the AMQP 0-9-1 type that it becomes."""
+    rows = {row[AMQP091][-1]: row for row in manual_table("Types of AMQP 0-9-1")}
+    return [(kind, rows[row[AMQP091]]) for row in manual_table("Types of AMQP 1.0") for kind in row[AMQP10].split(", ")]
+
+
 def test_the_manual_has_a_row_for_each_sample():
     assert [row[AMQP091] for row in manual_table("Properties")] == list(PROPERTIES)
     assert [row[AMQP091][-1] for row in manual_table("Types of AMQP 0-9-1")] == list(AMQP091_VALUES)
-    assert [row[AMQP10] for row in manual_table("Types of AMQP 1.0")] == list(AMQP10_VALUES)
+    assert sorted(kind for kind, _ in documented_amqp10_types()) == sorted(AMQP10_VALUES)
     assert [row[AMQP10] for row in manual_table("Bodies")] == list(BODIES)
     attached_keys = {f"{row['Attached as']} {row['Name']}" for row in manual_table("Round trips")}
     assert attached_keys == ATTACHED_KEYS | {"Header x-opt-amqp-body"}
@@ -268,8 +274,8 @@ CONVERTED_PAIRS = [pair for pair in PAIRS if table_column(pair[0]) == AMQP10 != 
 @pytest.mark.parametrize(("publisher", "consumer"), CONVERTED_PAIRS)
 def test_amqp10_types_are_converted_as_documented(route, publisher, consumer):
     expected = {**DURABLE[consumer], "body": b""}
-    for row in manual_table("Types of AMQP 1.0"):
-        kind, cell = row[AMQP10], row[consumer]
+    for kind, row in documented_amqp10_types():
+        cell = row[consumer]
         _, value, value_as_text = AMQP10_VALUES[kind]
         names = [f"x-{kind}"] + ([] if kind in COMPOUND else [kind])
         if consumer == AMQP091:
