@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from chaos_run import Run
 from conftest import command
-from manual import code_blocks, sections
+from manual import code_blocks, page, sections
 
 REPORTED_BUGS = ["no_reconnection", "single_address", "no_confirms", "no_heartbeat", "automatic_acknowledgement",
             "no_prefetch", "no_resubscription", "unroutable"]
@@ -57,7 +57,7 @@ def test_the_programs_of_the_manual_get_no_finding(tmp_path, language, file):
     pytest.param("channel.confirm_delivery()", "no_confirms", marks=pytest.mark.long),
     pytest.param("pika.exceptions.AMQPError", "no_reconnection", marks=pytest.mark.long)])
 def test_manual_example_passes_only_with_its_confirms_and_retries(tmp_path, removed, finding):
-    text = sections("failure-testing")["Test your own application"]
+    text = page("testing-applications")
     source = code_blocks(text, "python")[0]
     (tmp_path / "test_orders.py").write_text(source.replace(removed, "()") if removed else source)
     options, words = re.fullmatch(r"warren chaos run (.*) -- (.*)\n?", code_blocks(text, "sh")[0]).groups()
