@@ -26,6 +26,11 @@ FAULTS = {
 }
 # The longest pause that the guide allows, in seconds. The programs' own timeouts take half of it.
 LONGEST_PAUSE = 10
+# The guide promises that its Python programs work in any thread, which rules out signals.
+IN_A_THREAD = """
+from concurrent.futures import ThreadPoolExecutor
+ThreadPoolExecutor().submit(exec, {source!r}, {{}}).result()
+"""
 
 
 @pytest.fixture
@@ -35,7 +40,8 @@ def programs(start, cluster, name, tmp_path):
         [source] = code_blocks(GUIDE[section], language)
         ports = [address.split(":")[1] for address in cluster.addresses]
         source = re.sub(r"\b567([234])\b", lambda found: ports[int(found[1]) - 2], source).replace("orders", name)
-        (tmp_path / file).write_text(source.replace("< 1000", f"< {count}"))
+        source = source.replace("< 1000", f"< {count}")
+        (tmp_path / file).write_text(IN_A_THREAD.format(source=source) if language == "python" else source)
         return start(tmp_path / file)
 
     return lambda language, count: (

@@ -43,7 +43,8 @@ import Topology
 
     @Test func everyQueueArgumentIsListed() throws {
         // The later tables of the stream guide have the arguments of consumers.
-        let text = try page("reference/queues") + page("streams").components(separatedBy: "## Consuming")[0]
+        let queueGuides = try page("queues") + page("work-queues")
+        let text = try queueGuides + page("streams").components(separatedBy: "## Consuming")[0]
         let documentedNames = rows(of: text).compactMap(\.first).filter { $0.hasPrefix("`x-") }.flatMap(codeSpans)
         let policyKeys = WorkQueueKey.allCases.map(\.rawValue) + DeduplicationKey.allCases.map(\.rawValue)
         let implementedNames = Self.argumentsWithoutRule.union(ArgumentRule.all.keys).union(
