@@ -9,8 +9,9 @@ from manual_site import WORKSTATION, Deployment, code_blocks, sections
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
 RUNBOOKS = {
-    int(title.split(".")[0]): code_blocks(text, "sh") for title, text in sections("recovery").items()
-    if title not in ("Take a backup", "Restore a backup")}
+    title: code_blocks(text, "sh")
+    for title, text in (sections("recovery") | sections("reference/rare-recoveries")).items()
+    if title not in ("Take a backup", "Before you delete data that was set aside")}
 CLUSTERING_COMMANDS = {title: code_blocks(text, "sh") for title, text in sections("clustering").items()}
 FIRST, LATER = [b"first %d" % number for number in range(20)], [b"later %d" % number for number in range(20)]
 LOST = "--lost 2 --lost 3"
@@ -65,12 +66,12 @@ def assert_healthy(deployment, bodies):
 
 def test_every_section_has_a_test():
     names = [*globals(), *vars(TestRoutineWork)]
-    assert {int(name.split("_")[2]) for name in names if name.startswith("test_runbook_")} == set(RUNBOOKS)
+    for title in RUNBOOKS:
+        assert any(name.startswith("test_" + title.lower().replace(" ", "_")) for name in names), title
     # test_discovery.py and test_pods.py in Tests/Clients cover the sections about discovery, which have no commands.
-    without_commands = {
-        "Find the nodes through DNS", "Find the nodes by their pod names", "Upgrades", "Sizing", "Production checklist"}
-    # test_zone_loss.py, test_zone_placement.py and test_voters.py cover these.
-    without_commands |= {"Let replicas heal themselves", "Zones", "Voters"}
+    without_commands = {"Find the nodes through DNS", "Find the nodes by their pod names", "Sizing"}
+    # test_zone_loss.py and test_zone_placement.py cover these.
+    without_commands |= {"Let replicas heal themselves", "Zones"}
     assert not any(CLUSTERING_COMMANDS[title] for title in without_commands)
     assert len(CLUSTERING_COMMANDS.keys() - without_commands) == 4
 
@@ -95,14 +96,14 @@ class TestRoutineWork:
         publish(shared_site, FIRST)
         return shared_site
 
-    def test_runbook_1_replaces_a_disk(self, deployment):
+    def test_replace_a_lost_disk(self, deployment):
         deployment.kill(3)
-        deployment.run(*RUNBOOKS[1])
+        deployment.run(*RUNBOOKS["Replace a lost disk"])
         assert_healthy(deployment, FIRST)
 
     @pytest.mark.parametrize("is_a_node_down", [pytest.param(False, marks=pytest.mark.long), True])
-    def test_runbook_3_moves_a_directory(self, deployment, is_a_node_down):
-        copy, start, accept = RUNBOOKS[3]
+    def test_move_a_data_directory(self, deployment, is_a_node_down):
+        copy, start, accept = RUNBOOKS["Move a data directory"]
         deployment.run(copy)
         deployment.shell(2, "rm -r /var/lib/warren; mv /mnt/new /var/lib/warren")
         if is_a_node_down:
@@ -113,15 +114,15 @@ class TestRoutineWork:
             deployment.run(start)
         assert_healthy(deployment, FIRST)
 
-    def test_runbook_4_refills_a_restored_node(self, deployment):
+    def test_handle_a_restored_node(self, deployment):
         deployment.shell(2, SAVE)
         publish(deployment, LATER)
         deployment.shell(2, RESTORE)
-        deployment.run(*RUNBOOKS[4])
+        deployment.run(*RUNBOOKS["Handle a restored node"])
         assert_healthy(deployment, FIRST + LATER)
 
-    def test_runbook_8_adds_an_administrator(self, deployment):
-        deployment.run(*RUNBOOKS[8])
+    def test_regain_administrator_access(self, deployment):
+        deployment.run(*RUNBOOKS["Regain administrator access"])
         deployment.shell(1, f"systemctl restart; {READY}")
         assert "rescue" in deployment.shell(2, "warren user list --user rescue --password choose-a-password")
         assert_healthy(deployment, FIRST)
@@ -136,9 +137,9 @@ class TestRoutineWork:
         assert_healthy(deployment, FIRST)
 
 
-def test_runbook_2_replaces_a_machine(deployment):
+def test_replace_a_lost_machine(deployment):
     deployment.kill(3)
-    forget, *rest = RUNBOOKS[2]
+    forget, *rest = RUNBOOKS["Replace a lost machine"]
     deployment.run(forget)
     deployment.prepare_fourth_node(without=3)
     deployment.run(*rest)
@@ -146,43 +147,52 @@ def test_runbook_2_replaces_a_machine(deployment):
     assert_healthy(deployment, FIRST)
 
 
-def test_runbook_5_recovers_from_one_node(deployment):
+def test_recover_from_a_lost_majority(deployment):
     deployment.kill(1, 2)
-    deployment.run(*RUNBOOKS[5])
+    deployment.run(*RUNBOOKS["Recover from a lost majority"])
     assert_healthy(deployment, FIRST)
 
 
-def test_runbook_6_continues_from_copies(deployment):
+def test_save_a_queue_with_two_replicas(deployment):
+    deployment.shell(1, "warren queue remove-member orders warren-2 --vhost shop")
+    deployment.kill(3)
+    deployment.shell(3, "find /var/lib/warren/ -mindepth 1 -delete; systemctl start")
+    deployment.run(*RUNBOOKS["Save a queue with two replicas"])
+    deployment.shell(1, "warren queue add-member orders warren-2 --vhost shop")
+    assert_healthy(deployment, FIRST)
+
+
+def test_recover_from_a_restored_majority(deployment):
     for node in deployment.nodes:
         deployment.shell(node, SAVE)
     publish(deployment, LATER)
     for node in deployment.nodes:
         deployment.shell(node, RESTORE)
-    deployment.run(*RUNBOOKS[6])
+    deployment.run(*RUNBOOKS["Recover from a restored majority"])
     assert_healthy(deployment, FIRST)
 
 
-def test_runbook_7_restores_a_backup(deployment):
+def test_rebuild_a_cluster_from_a_backup(deployment):
     # Over the loopback address, a node must not be mistaken for the queue's leader.
     deployment.shell(1, "warren queue transfer orders warren-3 --vhost shop")
     wait_for(lambda: "warren-3" in deployment.shell(1, "warren queue show orders --vhost shop --field leader"))
     [backup] = code_blocks(sections("recovery")["Take a backup"], "sh")
     deployment.shell(WORKSTATION, backup)
     deployment.kill(1, 2, 3)
-    deployment.run(*RUNBOOKS[7])
+    deployment.run(*RUNBOOKS["Rebuild a cluster from a backup"])
     assert_healthy(deployment, FIRST)
 
 
 def rescue(deployment, options=LOST):
     wait_for(deployment.path(1, "var/lib/warren/set-aside-1").exists, what="the old data to be set aside")
     deployment.shell(1, READY)
-    copy, *isolated, load = RUNBOOKS[9]
+    copy, *isolated, load = RUNBOOKS["Rescue messages that were set aside"]
     deployment.run(copy.replace(LOST, options))
     deployment.shell(1, "\n".join(["unshare --net sh -e <<'END'", *isolated, "END"]))
     deployment.run(load)
 
 
-def test_runbook_9_rescues_messages_missing_from_a_volume_snapshot(deployment):
+def test_rescue_messages_that_were_set_aside_after_a_volume_snapshot(deployment):
     deployment.shell(3, "systemctl stop")
     deployment.shell(2, SAVE)
     publish_confirmed(deployment, 1, LATER)
@@ -197,7 +207,7 @@ def test_runbook_9_rescues_messages_missing_from_a_volume_snapshot(deployment):
 
 
 @pytest.mark.long
-def test_runbook_9_rescues_messages_confirmed_by_a_standalone_copy_of_the_first_node(empty_deployment):
+def test_rescue_messages_that_were_set_aside_by_a_standalone_copy_of_the_first_node(empty_deployment):
     deployment = empty_deployment
     deployment.install(1)
     deployment.shell(1, SAVE)

@@ -35,5 +35,5 @@ def test_tutorial_commands_succeed(tmp_path):
 
 
 def test_lost_disk_rehearsal_restores_all_replicas(tmp_path):
-    done = run(code_blocks(sections("recovery")["1. Replace a lost disk"], "bash"), tmp_path)
+    done = run(code_blocks(sections("recovery")["Replace a lost disk"], "bash"), tmp_path)
     assert re.search(r"(?s)\b2/3\b.*\b3/3\b.*\bbefore\b.*\bduring\b", done.stdout)

@@ -49,7 +49,7 @@ def accept_differences(folder, expected, found, ledger, is_restored):
         # This release put a message whose delay had ended ahead of all messages that were published earlier.
         expected["messages"]["/ all"].sort(key=lambda message: ledger["/ all"].index(message["body"]))
         # This release counted all three messages of a lost consumer as failed. Later ones count only the oldest.
-        # The release notes allow either rule for a consumer that the upgrade disconnects.
+        # Either rule may apply to a consumer that the upgrade disconnects.
         for index in (1, 2, 4, 5, 7, 8):
             if "x-delivery-count" not in held_headers(found, index):
                 del held_headers(expected, index)["x-delivery-count"]
