@@ -102,9 +102,21 @@ def test_results_of_a_slow_build_are_labelled_and_not_published(results, build):
         tables.rewrite("<!-- benchmark: network -->\n<!-- end -->\n", results)
 
 
-def test_every_section_is_published():
+def test_the_main_sections_are_published():
     pages = (ROOT / "README.md").read_text() + (ROOT / "docs/benchmarks.md").read_text()
-    assert {match[2] for match in tables.MARKED_TABLE.finditer(pages)} == {*SECTIONS, "behind"}
+    published = {match[2] for match in tables.MARKED_TABLE.finditer(pages)}
+    assert published == {"headline", "failover", "reconnect", "queues", "everyday", "behind"} <= {*SECTIONS, "behind"}
+
+
+def test_an_unpublished_section_adds_only_the_rows_where_warren_trails(results):
+    page = (ROOT / "docs/benchmarks.md").read_text()
+    old, new = set(page.splitlines()), set(tables.rewrite(page, results).splitlines())
+    assert old < new and all(line.startswith("| Network delay |") for line in new - old)
+
+
+def test_the_headline_has_no_empty_cells():
+    section = SECTIONS["headline"]
+    assert all({*section.brokers} <= {*row.case.brokers} for row in section.rows)
 
 
 def test_partition_helper_finds_every_connection_between_nodes():

@@ -22,7 +22,7 @@ def parse() -> argparse.Namespace:
     add("--queues", type=int, default=100_000, help="for many-queues; zones has 3 %% of them (default: 100000)")
     add("--brokers", type=lambda text: text.split(","), help=f"some of {','.join(BROKERS)}")
     add("--resume", action="store_true", help="keep earlier runs with the same programs and settings")
-    add("--write", action="store_true", help="rewrite the marked tables in docs/benchmarks.md and README.md")
+    add("--write", action="store_true", help="rewrite the tables that docs/benchmarks.md and README.md have")
     for name, default, text in [
         ("results", BENCHMARK_DIRECTORY / "results.json",
          "the file of all runs (default: .build/benchmark/results.json)"),

@@ -132,8 +132,7 @@ SECTIONS = {
         "Failover after a machine dies or freezes, ms": fault_row("pause"),
         "A crash, for the failed node's own clients, ms": fault_row("kill", "leader"),
         "A dead machine, for its own clients, ms": fault_row("pause", "leader"),
-        "Confirmed messages of 1 KiB per second, 100 in flight": window_row(100),
-        "Messages of 64 KiB to 20 queues, per second": everyday_rows(0)[-1]}.items()], (*AMQP_BROKERS, "classic")),
+        "Confirmed messages of 1 KiB per second, 100 in flight": window_row(100)}.items()], AMQP_BROKERS),
     "queues": Section("Queues", [
         window_row(1), window_row(1000),
         Row("Window 1,000 with TLS, messages/s", Case("tls", "--window 1000", AMQP_BROKERS, route="tls")),

@@ -131,7 +131,10 @@ def losing_rows_table(results: Results, published: str = "") -> str:
 
 
 def rewrite(page: str, results: Results) -> str:
-    """Replaces each marked table for which there are results."""
+    """Replaces each marked table for which there are results.
+
+    A section needs no mark. Without one, only its rows in which Warren is behind are published.
+    """
     if slow_builds := {run.build for run in results.runs} & {"demo", "debug"}:
         raise RunFailed(f"{results.path} has runs of a {min(slow_builds)} build, whose figures are not published")
 
