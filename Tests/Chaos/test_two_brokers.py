@@ -9,9 +9,9 @@ import sys
 
 import pytest
 
+from command_line import command_examples
 from machine import needs_root
 from ordinary_user import OWN_OFFSET, UID, new_user
-from single import ROOT
 from waiting import wait_for
 
 pytestmark = needs_root
@@ -40,9 +40,10 @@ while True:
         status, body = sys.argv[1:]
         kept[-1].sendall(f"HTTP/1.1 {status} -\\r\\nContent-Length: {len(body)}\\r\\n\\r\\n{body}".encode())
 """
-# The manual's examples that address no broker by default, or choose it by rules of their own.
+# The examples that address no broker by default, or choose it by rules of their own.
 OTHER_COMMANDS = re.compile(
-    r"(server|config|is-standalone|store|recover|demo|local|chaos|bench|failover|storm|simulate|--\S+)\b")
+    r"(server|config|is-standalone|store|recover|demo|local|chaos|bench|failover|measure|compare|storm|simulate"
+    r"|--\S+)\b")
 READING_COMMANDS = re.compile(
     r"(status|top|check|diagnose|await-online-quorum-plus-one|trace|backup|cluster (status|join)|user test|\S+ export"
     r"|\S+ (list|list-topic|show|status)|connection (channels|consumers|protocols)|queue (why|peek|browse|failovers)"
@@ -120,8 +121,8 @@ def machine(tmp_path_factory):
 
 
 def mutating_examples():
-    """Yields the arguments of each command that changes the broker. The manual has an example of every command."""
-    for line in re.findall(r"^    warren (.*)", (ROOT / "docs/reference/commands.md").read_text(), re.MULTILINE):
+    """Yields the arguments of each command that changes the broker."""
+    for line in command_examples():
         if not OTHER_COMMANDS.match(line) and not READING_COMMANDS.match(line):
             yield shlex.split(re.sub(r" --(node \S+|dry-run|check)", "", line))
     yield ["trace", "--every", "10"]

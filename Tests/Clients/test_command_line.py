@@ -2,7 +2,6 @@
 import fcntl
 import json
 import os
-import pathlib
 import pty
 import re
 import select
@@ -14,10 +13,10 @@ import time
 
 import pytest
 
-from command_line import fine, listed, refused, warren
+from command_line import command_examples, fine, listed, refused, warren
 from conftest import take
 from local_cluster import NODES, http_port, wait_for
-from single import BINARY, ROOT, free_port
+from single import BINARY, free_port
 
 
 @pytest.fixture
@@ -297,10 +296,9 @@ def commands():
     return found
 
 
-def test_the_manual_has_an_example_of_every_command():
-    manual = pathlib.Path(ROOT, "docs/reference/commands.md").read_text()
+def test_every_command_has_an_example():
     known, shown = commands(), set()
-    for example in re.findall(r"^    warren (.*)$", manual, re.MULTILINE):
+    for example in command_examples():
         words = shlex.split(example.partition(" -- ")[0])
         if words[0].startswith("--"):
             continue

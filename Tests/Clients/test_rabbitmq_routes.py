@@ -59,7 +59,7 @@ BODY = {"node": "missing", "partitions": 1, "type": "direct", "routing_key": "",
 
 def documented_routes(heading):
     """Maps the routes in the first column of one of the manual's tables to the text in the second."""
-    section = page("differences").split(f"### {heading}\n")[1].split("\n#")[0]
+    section = page("reference/http-api").split(f"### {heading}\n")[1].split("\n#")[0]
     found = {}
     for cell, text in re.findall(r"(?m)^\| (`[^|]*) \| ([^|]*) \|", section):
         for only, name in re.findall(r"`(?:([A-Z]+) )?(.*?)`", cell):

@@ -1,9 +1,16 @@
 """Runs `warren` commands against the local cluster and checks their exit status."""
 import json
+import pathlib
+import re
 import subprocess
 
 from local_cluster import http_port
 from single import BINARY
+
+
+def command_examples():
+    """The arguments of an example of every command, as they would be typed."""
+    return re.findall(r"(?m)^warren (.*)", pathlib.Path(__file__).with_name("command-examples.txt").read_text())
 
 
 def warren(*arguments, node=1, typed="", login=("guest", "guest")):

@@ -4,7 +4,6 @@ import re
 import textwrap
 
 DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
-HTTP_API_DIFFERENCES = DOCS / "reference/http-api-differences.md"
 CODE_FENCE = re.compile(r"^( *)```(\w*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
 
 
@@ -23,4 +22,5 @@ def code_blocks(text, language):
 
 
 def is_documented(difference):
-    return f"**{difference}".lower() in (page("differences") + HTTP_API_DIFFERENCES.read_text()).lower()
+    text = page("differences") + sections("reference/http-api")["Differences from RabbitMQ"]
+    return f"**{difference}".lower() in text.lower()
