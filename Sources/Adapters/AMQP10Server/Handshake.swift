@@ -206,6 +206,7 @@ struct Handshake {
         open.extensions.offered = ["LINK_PAIR_V1_0", "ANONYMOUS-RELAY", "DELAYED_DELIVERY", "SHARED-SUBS"]
         // RabbitMQ's Python client refuses any other product.
         let properties = [
+            // Some clients refuse any product but RabbitMQ.
             ("product", "RabbitMQ"), ("version", BrokerConfiguration.version), ("platform", "Swift"),
             ("information", configuration.serverName), ("cluster_name", cluster),
             ("node", topology.node(node.nodeID)?.name ?? ""),

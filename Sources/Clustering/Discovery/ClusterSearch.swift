@@ -61,6 +61,8 @@ package struct ClusterSearch: Sendable {
         guard missingFounders.isEmpty else {
             return .wait("\(nameList(missingFounders)) must confirm the founders \(nameList(record.founders))")
         }
+        // No timeout lets fewer founders go ahead. Nodes that promised different lists wait forever, until an operator
+        // empties their data directories.
         record.stage = .agreed
         report.record = record
         return .start(record)
@@ -120,6 +122,8 @@ package struct ClusterSearch: Sendable {
 
     /// Proposes these nodes as the founders, and promises if they all agree. Otherwise, returns the reason for waiting.
     private mutating func propose(_ listed: [PeerAddress], _ round: DiscoveryRound) -> String? {
+        // Without configured founders, `size` other empty nodes that DNS shows only to each other would form a second
+        // cluster, because nothing tells them of the first. A node that lost its disk counts as such a node.
         guard listed.count == size else {
             return "DNS shows \(listed.count) nodes, and a new cluster needs exactly \(size)"
         }

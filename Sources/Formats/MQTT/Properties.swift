@@ -133,6 +133,8 @@ package struct Properties {
     package init() { encoded = UnsafeRawBufferPointer(start: nil, count: 0) }
 
     /// Validates properties without a length.
+    /// As in Mosquitto, a valid property in the wrong packet is a protocol error (0x82), except in SUBSCRIBE and
+    /// UNSUBSCRIBE, where it makes the packet malformed (0x81).
     ///
     /// - Parameter misplaced: the reason code for a property that is not in `allowed`.
     package init(

@@ -2,6 +2,9 @@
 package struct FailoverTimeline: Codable, Hashable, Sendable {
     package struct Stage: Codable, Hashable, Sendable {
         /// `detection`, `pre_vote`, `vote`, `commit` or `confirm`.
+        /// They end when the new leader gives up the old one, has a majority of pre-votes, has a majority of votes,
+        /// commits its first entry, and confirms its first message. In an idle queue, `detection` begins at a
+        /// heartbeat, and can be wrong by one heartbeat interval. A handover has neither `detection` nor `pre_vote`.
         package var name: String
         package var microseconds: Int
 

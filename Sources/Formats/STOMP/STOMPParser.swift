@@ -46,6 +46,8 @@ package struct STOMPLimits: Sendable {
 }
 
 /// Splits a byte stream into STOMP frames. A frame allocates nothing once the parser's buffers have grown.
+/// The parser accepts more than the specifications, because real clients need it: CR LF ends a line in every version,
+/// version 1.1 has the escape `\r`, and a colon in a value need not be escaped.
 ///
 /// The caller keeps the bytes of an incomplete frame and passes them again with more. The parser remembers how far it
 /// got, so each byte is examined once however the input is split across reads.

@@ -57,6 +57,9 @@ package struct SettingsLoader {
         directory.hasSuffix("/") ? directory : directory + "/"
     }
 
+    /// The first source that has a setting wins: `--set` and `WARREN_*`; `RABBITMQ_DEFAULT_USER`, `_PASS` and `_VHOST`;
+    /// the `conf.d` beside the file of `--config`; that file; RabbitMQ's `advanced.config`; RabbitMQ's `.conf` files;
+    /// an `advanced.config` beside the file of `--config`; the other variables.
     private mutating func readFiles(config: String?) {
         if let path = locate("CONF_ENV_FILE", or: "rabbitmq-env.conf"), let script = contents(path) {
             environment.read(script: script, path: path, into: &merged)

@@ -12,6 +12,7 @@ final class BrowsingLink: BufferedLink {
 
     private var queue = ""
     private var selector: MessageSelector?
+    /// The position counts from the head of the queue, so a browser skips messages if others consume meanwhile.
     private var browsedCount = 0
     /// The size of the largest message so far. The sizes of the next ones are not known beforehand.
     private var largestMessageSize: Int?

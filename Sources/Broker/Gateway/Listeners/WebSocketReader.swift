@@ -6,6 +6,8 @@
 package struct WebSocketReader {
     package enum Event: Hashable, Sendable {
         /// Payload of a text or binary message, unmasked in place at these offsets.
+        /// Contrary to RFC 6455, text is not checked for valid UTF-8, so that a client can send binary packets or
+        /// bodies in text messages.
         case data(Range<Int>)
         case ping([UInt8])
         case close

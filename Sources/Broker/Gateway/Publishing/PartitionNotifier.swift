@@ -11,6 +11,7 @@ struct PartitionNotifier {
     /// If only one peer link is cut, leadership moves to a better-connected node within this time.
     private static let delay = Interval.milliseconds(3_500)
 
+    /// Nodes do not forward messages for each other, so with several cut links a wait can last until a link returns.
     private struct Wait {
         let since: Instant
         /// The connection's confirm count at `since`.

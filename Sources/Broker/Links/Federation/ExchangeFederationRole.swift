@@ -5,6 +5,9 @@ import Topology
 
 /// The link of a federated exchange. It keeps a queue on the upstream that is bound as the downstream exchange is, and
 /// publishes that queue's messages to the downstream exchange.
+/// Two upstreams that lead to the same exchange share one queue, because its name does not include the upstream's. The
+/// queue stays behind if the upstream is unreachable when the link is deleted, or if `uri` is changed to another
+/// broker.
 final class ExchangeFederationRole: LinkRole {
     /// A deleted upstream exchange loses its bindings without any notification, so the link regularly resends some.
     private static let refreshInterval = Interval.seconds(60)

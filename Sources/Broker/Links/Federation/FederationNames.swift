@@ -14,6 +14,8 @@ package struct ClusterVhost: Hashable, Sendable {
     }
 
     init(serverProperties: FieldTable, vhost: String) {
+        // RabbitMQ's links read only `cluster_name`, so one that connected before this cluster had an upstream must be
+        // restarted to detect cycles.
         let name = serverProperties["federation_name"] ?? serverProperties["cluster_name"]
         if case .string(let cluster)? = name { self.cluster = cluster }
         self.vhost = vhost

@@ -49,6 +49,7 @@ package struct FileDisk: Disk {
         }
         directory = Directory(descriptor: descriptor, lock: lock)
         // Prepared segments are the reserve for a full disk, so overwriting them must not allocate new blocks.
+        // Consumers continue on a full disk only because prepared files are overwritten in place. ZFS cannot do that.
         warren_disable_copy_on_write(descriptor)
     }
 

@@ -21,6 +21,7 @@ package struct LeadershipSummary: Sendable {
         package let began: Instant
         fileprivate var last: Instant
         fileprivate var groups: Set<GroupID> = []
+        /// For each queue, the time in which this node knew no leader. It excludes the detection of the failure.
         fileprivate var gaps: [Interval] = []
 
         package var queues: Int { groups.count }

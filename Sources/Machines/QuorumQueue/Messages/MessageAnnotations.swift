@@ -66,6 +66,7 @@ package struct MessageAnnotations: Sendable {
     package subscript(position: Position) -> [Annotation]? { byMessage[position] }
 
     /// Adds annotations to each of the messages. A message over its size limit loses its oldest annotations.
+    /// Later deliveries and dead letters have these annotations, but a backup does not.
     mutating func add(_ new: [Annotation], to run: MessageRun) {
         for offset in 0..<Int(run.count) {
             let position = run.first.advanced(by: offset)

@@ -2,6 +2,7 @@ import Primitives
 
 extension Topology {
     /// The global parameter that marks a cluster which was upgraded from release 0.2.0 or earlier.
+    /// An operator deletes this parameter to give new queues RabbitMQ's defaults.
     package static let legacyDefaultsParameter = "internal_earlier_defaults"
 
     /// Whether declarations mean what they did up to release 0.2.0: a queue without a type is a quorum queue, and the

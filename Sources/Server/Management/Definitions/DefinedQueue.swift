@@ -11,6 +11,7 @@ package struct DefinedQueue: Hashable, Sendable {
     /// The queue's `type` field, if given. The arguments need not repeat it as `x-queue-type`.
     package var type: QueueType?
     /// The `classic_defaults` field of Warren's exports.
+    /// Without it, a queue that was declared without a type would get a quorum queue's defaults from an import.
     package var hasClassicDefaults = false
     package var arguments = FieldTable()
     package var user = ""

@@ -10,6 +10,7 @@ extension DefinitionsReader {
     // MARK: Policies and parameters
 
     /// RabbitMQ 3's policy keys for mirrored queues. They can be dropped, because Warren replicates queues anyway.
+    /// A policy without other keys is kept empty, because removing it would let a policy of lower priority apply.
     private static let mirroringKeys: Set<String> = [
         "ha-mode", "ha-params", "ha-sync-mode", "ha-sync-batch-size", "ha-promote-on-shutdown",
         "ha-promote-on-failure", "queue-master-locator",

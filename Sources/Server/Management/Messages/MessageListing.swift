@@ -30,6 +30,8 @@ struct MessageListing {
     /// - Throws: 400 for an invalid parameter.
     init(of queue: QueueRecord, _ query: JSON, view: NodeView) throws {
         let selection = try MessageSelection(query)
+        // `place` lists a replacing job at the place that it inherited. `delivery` lists the next ready messages,
+        // without a cursor.
         let order = query["order"]?.string ?? "id"
         let isUnfiltered = !selection.examinesContents && ["ids", "after", "end"].allSatisfy { query[$0] == nil }
         guard order == "id" || order == "place" || order == "delivery" && selection.state == .ready && isUnfiltered

@@ -189,6 +189,8 @@ extension Exposition {
             "Total number of messages that were purged, deleted with their queue, or dropped in a dead-letter cycle",
             otherRemovals.map { ([("reason", $0)], Double($1)) })
         family(
+            // Rises when a target may have forgotten a letter's number or source, and for messages from before a forced
+            // recovery.
             .counter, "warren_messages_possibly_duplicated_total",
             "Total number of dead-lettered or moved messages that could not be checked for a repetition",
             Double(node.removals.reduce(0) { $0 + $1.counts.unchecked }))

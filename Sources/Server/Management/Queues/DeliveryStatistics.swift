@@ -62,6 +62,7 @@ struct DeliveryView: Encodable {
     var groups: Int
     var groups_eligible: Int
     var groups_parked: Int
+    // The ready messages of groups that may not deliver now.
     var messages_blocked: Int
 
     init(_ numbers: DeliveryStatistics) {
