@@ -1,6 +1,7 @@
 """The command line and the local scripts describe faults correctly, repair them, and follow membership changes."""
 
 import json
+import re
 import shutil
 
 import pytest
@@ -28,6 +29,10 @@ def start_and_list_nodes(*arguments):
     return [int(line.split()[0]) for line in lines if line[0].isdigit()]
 
 
+def status_verdict():
+    return run("Cluster/status", check=False).stdout.splitlines()[-1]
+
+
 def await_health():
     wait_for(is_healthy, what="a healthy cluster")
 
@@ -42,8 +47,9 @@ def healed_queue(queue):
 @needs_root
 def test_commands_prefer_the_majority(healed_queue):
     run("Chaos/partition", 1)
-    # Node 1 may not have noticed the partition yet.
-    assert "warren-1 is down" in run("Cluster/status", check=False).stdout.splitlines()[-1]
+    # Node 1 may not have noticed the partition yet, and the others may still be electing a leader.
+    assert re.search("warren-1 is down|warren-[23] cannot reach warren-1;", status_verdict())
+    wait_for(lambda: "warren-1 is down" in status_verdict())
     wait_for(lambda: ask(f"queues/%2F/{healed_queue}").get("leader", "").startswith(("warren-2", "warren-3")))
     assert run("Cluster/leader", healed_queue).stdout.split()[0] in ("2", "3")
     state = warren("queue", "show", healed_queue, "--field", "state")
