@@ -14,6 +14,7 @@ package struct ClientWaits: Sendable {
         case connect
         /// Deleting a replicated queue and declaring it again.
         case declare
+        /// Adding a binding, or removing it.
         case bind
         /// Repeating an existing binding, as a client does when it reconnects.
         case rebind

@@ -77,7 +77,10 @@ struct DeclarationProbe: Sendable {
             begin(.bind)
             try await channel.bindQueue(queue, exchange: Self.exchange, routingKey: "\(queue)-\(round)")
             end(.bind)
+            // An outage that begins now would otherwise go unmeasured.
+            begin(.bind)
             try await channel.unbindQueue(queue, exchange: Self.exchange, routingKey: "\(queue)-\(round)")
+            end(.bind)
         }
     }
 
