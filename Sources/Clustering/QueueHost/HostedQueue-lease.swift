@@ -3,7 +3,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-// Auto-delete and expiring queues. The leader tracks the queue's use in a `AutoDeletion`, and proposes the deletion to
+// Auto-delete and expiring queues. The leader tracks the queue's use in `AutoDeletion`, and proposes the deletion to
 // the metadata group. A new leader restarts the expiry timer.
 extension HostedQueue {
     /// Updates `autoDeletion` when the leader begins to serve or the queue's record or policies change.

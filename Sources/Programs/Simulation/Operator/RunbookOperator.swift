@@ -156,7 +156,7 @@ final class RunbookOperator: SimulationComponent {
 
     // MARK: Runbooks
 
-    /// Runbook 1, for a disk that holds a queue's only replica.
+    /// "Replace a lost disk", for a disk that holds a queue's only replica.
     private func replaceOnlyDisk() {
         guard awaitHealthyCluster(), let queue = topology.queue("q1"), let node = pick(queue.members),
             setMembers(of: queue.group, to: [node])
@@ -175,7 +175,7 @@ final class RunbookOperator: SimulationComponent {
         if awaitHealthyCluster() { simulation.coverage.add(.soleReplicaCopied) }
     }
 
-    /// Runbook 3: a node restarts on a copy of its data directory.
+    /// A moved data directory: a node restarts on a copy of its data directory.
     private func moveDirectory(of node: NodeID) {
         simulation.crash(node, isPowerLoss: false)
         simulation.setVolume(of: node) { $0.isCopy = true }
@@ -195,7 +195,7 @@ final class RunbookOperator: SimulationComponent {
         simulation.coverage.add(.rebalancedDuringAlarm)
     }
 
-    /// Runbook 2, with the same node ID for the new machine. The old machine may be running or lost.
+    /// "Replace a lost machine", with the same node ID for the new one. The old machine may be running or lost.
     private func forgetAndAdd(_ node: NodeID) {
         guard simulation.size > 3, awaitHealthyCluster(), let directoryID = topology.directoryID(of: node) else {
             return
@@ -222,7 +222,7 @@ final class RunbookOperator: SimulationComponent {
         simulation.coverage.add(.forgottenNode)
     }
 
-    /// Runbook 6. The copies are taken at different times, and queues are declared in between and afterwards.
+    /// A restored majority. The copies are taken at different times, and queues are declared in between and afterwards.
     private func recoverFromCopies() {
         guard awaitHealthyCluster() else { return }
         let next = EpochRange(number: (processes.first?.shard.epoch.range.number ?? 0) + 1)
