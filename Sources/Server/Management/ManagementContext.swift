@@ -66,6 +66,7 @@ extension Principal {
     package var mayEnter: Bool { tags.contains { Principal.managementTags.contains($0) } }
 
     /// Whether the user sees every virtual host and all users' connections.
+    /// Unlike in RabbitMQ, that takes no permissions, because monitoring should not need the right to read messages.
     package var isMonitorOrAdmin: Bool { tags.contains { $0 == "administrator" || $0 == "monitoring" } }
 
     package var isAdministrator: Bool { tags.contains("administrator") }

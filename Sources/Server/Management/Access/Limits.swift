@@ -31,6 +31,7 @@ struct Limits {
             let (vhost, topology) = try await view.virtualHost(context)
             return Limits.virtualHostViews([vhost], topology)
         }
+        // RabbitMQ lets a policymaker set these as parameters, but users must not be able to lift their own limits.
         group.put("vhost-limits/:vhost/:name") { request, context in
             try context.principal.checkAdministrator()
             return try await set(
