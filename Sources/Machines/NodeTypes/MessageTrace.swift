@@ -1,6 +1,7 @@
 package import Primitives
 
 /// The steps of a traced message, in their usual order. The raw values appear in the management API.
+/// There is no step for a message that a limit, a TTL or a purge drops, so its trace just ends.
 package enum TraceStep: String, CaseIterable, Sendable {
     /// The publisher's node has read the message and is passing it to a queue.
     case received

@@ -48,7 +48,7 @@ enum LoginKey {
     /// Finds the key that has an effect and that equals `name` if its dots are written as underscores.
     ///
     /// A number is always a separate part. Otherwise the key with the fewest dots wins, so that user-chosen names stay
-    /// whole.
+    /// whole. Such names are read in lower case.
     ///
     /// - Parameter includesIgnored: whether a RabbitMQ key that has no effect here counts too.
     static func key(ofVariable name: String, value: String, includesIgnored: Bool = false) -> String? {

@@ -1,6 +1,6 @@
 /// A host and a port, as in `listeners.tcp.default`.
 package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
-    /// The wildcard address, for both IPv6 and IPv4.
+    /// The wildcard address, for both IPv6 and IPv4. `0.0.0.0` accepts only IPv4.
     package static let everywhere = "::"
 
     package var host: String

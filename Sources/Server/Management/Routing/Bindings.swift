@@ -46,7 +46,7 @@ struct Bindings {
         }
     }
 
-    /// The bindings of a virtual host, starting with the default exchange's implicit ones.
+    /// The bindings of a virtual host, starting with the default exchange's implicit ones, unless `?implicit=false`.
     private static func all(in vhost: String, _ topology: Topology, for request: Request) -> [BindingView] {
         let first = request.query["implicit"] == "false" ? [] : implicit(in: vhost, topology)
         return first + topology.bindings(vhost: vhost).map { BindingView($0) }
