@@ -62,6 +62,7 @@ struct StatefulSet {
     /// A name that differs from pod to pod.
     var ownName: String { sharedName == nil ? own.name : "\(own.name)@\(own.address.host)" }
 
+    /// The first pod is node 1, and so on, so a cluster whose `classic_config` has those numbers can switch to `k8s`.
     private func node(_ ordinal: Int) -> ConfiguredNode {
         ConfiguredNode(
             id: NodeID(UInt16(ordinal - initialOrdinals.lowerBound + 1)), name: sharedName ?? "\(stem)\(ordinal)",
