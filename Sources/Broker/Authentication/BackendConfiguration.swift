@@ -155,6 +155,7 @@ package struct BackendConfiguration: Sendable {
         }
         backends[BackendConfiguration.cacheName] = CacheBackend(
             backend(for: cachedEntry), lifetime: cacheLifetime, cachesRefusals: cachesRefusals)
+        // A login frame must hold the largest token, and the fields around it.
         if options(OAuth2Options.self) != nil { logins.frameSize = UInt32(WebToken.sizeLimit) + 8_192 }
         if !chain.isEmpty { logins.backends = chain.sorted { $0.key < $1.key }.map { backend(for: $0.value) } }
         if !httpChain.isEmpty {

@@ -126,6 +126,7 @@ final class Handshake {
             throw MQTTError(.serverUnavailable, "the MQTT store has no leader")
         }
         let session = MQTTSession(request, connection, in: host)
+        // The permissions for the will are checked now, while the client can still be refused.
         require({ () throws(Refusal) in try session.checkWill() }, then: { [self] in checkOwner(for: session) })
     }
 

@@ -34,6 +34,7 @@ final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
         }
         guard descriptor >= 0 else { throw BackendFailure("cannot connect: \(cause)") }
         let socket = Socket(descriptor)
+        // When it verifies a certificate, libldap takes `localhost` for the host name of the machine.
         let name = options.tls.serverName ?? host
         guard let handle = warren_ldap_open(descriptor, name.contains(":") ? "ldap://[\(name)]" : "ldap://\(name)")
         else {

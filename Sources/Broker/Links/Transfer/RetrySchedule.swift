@@ -14,6 +14,7 @@ package struct RetrySchedule {
     ///
     /// - Parameter mayDuplicate: whether other queues may have stored the refused message, and will store it again.
     package mutating func plan(mayDuplicate: Bool, at now: Instant) -> Interval {
+        // The slow schedule limits the copies to 17 in the first hour, and 12 in each further one.
         backoff =
             mayDuplicate
             ? min(max(backoff * 3, .milliseconds(500)), .seconds(300))

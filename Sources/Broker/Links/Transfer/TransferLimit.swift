@@ -18,6 +18,7 @@ package struct TransferLimit {
     package var isReached: Bool { isExceeded || (!isQueueLengthLimit && remaining == unacknowledgedCount) }
 
     /// Call this with the ready count when the source reconnects. Unacknowledged messages are then redelivered.
+    /// A message whose acknowledgement was lost with the connection therefore counts twice.
     package mutating func sourceOpened(length: UInt32) {
         if isQueueLengthLimit && remaining == nil { remaining = UInt64(length) }
         unacknowledgedCount = 0
