@@ -223,6 +223,7 @@ final class HostedQueue: HostedMachine {
     func receive(_ message: ClientMessage, _ leadership: QueueLeadership) {
         if case .status(let gateway, let requestID) = message {
             // Every `queue.declare` asks for the counts, and resets the queue's expiry timer.
+            // Libraries redeclare queues to keep them.
             leadership.autoDeletion?.lastUse = host.now
             beginRead(.counts(gateway, requestID: requestID))
             return

@@ -4,6 +4,7 @@ import Topology
 
 struct QueueArguments {
     /// Whether the queue is node-local and ends with its node, as exclusive and auto-delete queues do.
+    /// Other non-durable queues are replicated, so that restarting one node does not affect the others' clients.
     var isTransient: Bool
     var arguments: TopologyArguments
     var groupSize: Int?

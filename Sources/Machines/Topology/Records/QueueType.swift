@@ -21,6 +21,7 @@ extension QueueRecord {
     }
 
     /// The type that the declaration names. Restrictions of a type apply only to a queue whose owner asked for it.
+    /// Programs can thus share a queue without knowing how it was set up, and any queue can get a delivery limit.
     package var declaredType: QueueType? { arguments["x-queue-type"] == nil ? nil : type }
 
     /// The offset of a stream's first message.
