@@ -22,6 +22,7 @@ package struct Ports: Sendable {
         case streamTLS = 5_540
 
         /// The base to which a node's number is added. Most raw values leave room for only seven nodes.
+        /// The bases for further nodes are 500 apart, so large clusters can collide if their offsets differ by that.
         func base(of node: Int) -> Int {
             guard node > 7 else { return rawValue }
             return switch self {
@@ -50,6 +51,7 @@ package struct Ports: Sendable {
 
     package init(offset: Int) { self.offset = offset }
 
+    /// STOMP's ports would exceed 65,535 under a large offset, so they wrap around.
     package subscript(service: Service, node: Int) -> Int {
         let port = service.base(of: node) + node + offset
         return port > 65_535 ? port - 30_000 : port

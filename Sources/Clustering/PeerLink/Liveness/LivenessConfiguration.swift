@@ -15,7 +15,8 @@ package struct LivenessConfiguration: Hashable, Sendable {
     /// How long a late heartbeat or a false suspicion keeps the failure timeout raised.
     package var memory = Interval.seconds(60)
 
-    /// The default of `cluster.failure_timeout`.
+    /// The default of `cluster.failure_timeout`. It leaves a margin for packet loss, and for a container's CPU quota,
+    /// which can stop a process for most of 100 ms.
     package static let defaultTimeout = Interval.milliseconds(200)
 
     /// Uses the property defaults: a 25 ms interval and a 300 ms timeout.

@@ -65,6 +65,7 @@ export function raftPage(vhost, name) {
     loadTimelines(progress(state))
   }
 
+  // Poll every 200 ms, because an election is brief. A hidden tab asks nothing.
   return [
     live(load, () => state === null && h("p", { class: "verdict" },
       "This queue does not exist. It was deleted or never declared. ",

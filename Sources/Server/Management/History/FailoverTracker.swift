@@ -4,6 +4,8 @@ package import Primitives
 package import Replication
 
 /// Turns a node's journal into failover records, for the elections that this node won.
+///
+/// A winner that has restarted since the outage began knows no previous leader, so it records nothing.
 package struct FailoverTracker: Sendable {
     /// A leader that hands over to another node within this time has not failed.
     private static let handoverLimit = Interval.seconds(1)
