@@ -36,6 +36,7 @@ package final class StreamConnection: ProtocolAdapter {
     package var protocolName: String { "stream" }
 
     /// The address under which this node serves the client's streams.
+    /// Behind a load balancer, all nodes can advertise its address, and clients need no address resolver.
     var advertised: (host: String, port: Int) {
         let options = gatewayConnection.gateway.configuration.stream
         let socketEndpoints = gatewayConnection.endpoints

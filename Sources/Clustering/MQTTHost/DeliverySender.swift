@@ -58,6 +58,7 @@ final class DeliverySender {
         var hasSkipped = cursor.next < queue.first && cursor.next > 0
         cursor.next = max(cursor.next, queue.first)
         // Wills need no packet identifiers, so no window applies: one for an unavailable queue must not block others.
+        // The cursor's window in bytes does apply, so once 2 MiB of wills are stuck, all later ones wait too.
         let isWillSession = cursor.session == StoredSession.wills
         let start = cursor.next
         let end = isWillSession ? queue.next : min(queue.next, queue.first + DeliveryQueue.window)

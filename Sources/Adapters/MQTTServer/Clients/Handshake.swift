@@ -52,6 +52,7 @@ final class Handshake {
         {
             throw MQTTError(.invalidClientID, "the client identifier is not the subject of the client's certificate")
         }
+        // The first of these chooses the virtual host: `VHOST:USER`, the certificate, the port, `mqtt.vhost`.
         let vhostOfPort = mappedVirtualHost("mqtt_port_to_vhost_mapping", String(gatewayConnection.endpoints.port))
         if options.logsInByCertificate, request.user == nil, let subject {
             let vhost = mappedVirtualHost("mqtt_default_vhosts", subject.distinguishedName) ?? vhostOfPort

@@ -231,6 +231,7 @@ final class MQTTSession {
     }
 
     /// Closes the connection if its will or a subscription is no longer allowed. MQTT cannot cancel them singly.
+    /// The delayed will of a client that is already offline is not checked again.
     func checkPermissions() {
         connection.gatewayConnection.access.whenDecided({ [self] in try? checkAllPermissions() }) { [self] in
             guard !connection.isClosed else { return }
