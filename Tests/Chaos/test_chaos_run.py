@@ -64,13 +64,17 @@ def test_a_strict_run_fails_if_a_node_crashes_or_no_fault_hits(tmp_path):
 
 def test_faults_injected_by_the_command_are_counted_and_client_names_are_escaped(tmp_path):
     program = """if True:
-        import os, subprocess, pika
+        import contextlib, os, subprocess, pika
         for number, fault in enumerate(["kill-node 1", "reset", "heal"]):
             node = pika.URLParameters(os.environ["AMQP_URLS"].split(",")[number])
             node.client_properties = {"connection_name": f"<b>\\x1b[2J#4f2a:{number}"}
             connection = pika.BlockingConnection(node)
             connection.channel().queue_declare("q", durable=True)
             subprocess.run(["warren", "chaos", *fault.split()], check=True)
+            # A connection that opens before the previous one is lost belongs to another client.
+            with contextlib.suppress(pika.exceptions.AMQPConnectionError):
+                while fault != "heal":
+                    connection.process_data_events(None)
         connection.close()"""
     run = Run(tmp_path, "--faults none --min-faults 3 --report review.html", "python", "-c", program)
     assert (run.status, run.review["faults_that_hit"], run.findings) == (1, 2, {})
