@@ -192,7 +192,9 @@ package final class CheckedLoad: @unchecked Sendable {
 
     private func detectStall(at now: Instant) {
         guard now - nextTick > .milliseconds(20) else { return }
-        lastStall = nextTick..<now
+        // On a busy machine, short stalls follow a long one, and must not displace it.
+        let previous = lastStall.upperBound - lastStall.lowerBound
+        if max(now - nextTick, now - lastStall.upperBound) > previous { lastStall = nextTick..<now }
         longestPause = max(longestPause, now - nextTick)
     }
 
@@ -202,8 +204,12 @@ package final class CheckedLoad: @unchecked Sendable {
         return now - lastStall.upperBound < .milliseconds(5) ? lastStall.lowerBound : now
     }
 
+    /// Deducts this process's own pause from a wait, unless the wait went on for as long again afterwards.
     private func report(_ wait: OutageLog.Wait) {
-        let end = earliestArrival(of: wait.to)
+        detectStall(at: wait.to)
+        let stalled = lastStall.upperBound - max(lastStall.lowerBound, wait.from)
+        var end = wait.to
+        if end - lastStall.upperBound < stalled { end.nanoseconds -= stalled.nanoseconds }
         onWait(OutageLog.Wait(wait.kind, from: wait.from, to: end, hasLostConnection: wait.hasLostConnection))
     }
 
