@@ -84,6 +84,27 @@ def test_nodes_are_upgraded_one_after_another(older):
         judge(there[queue], drain(queue))
 
 
+def test_nodes_go_back_until_the_last_one_is_upgraded(older):
+    queues = [f"back-{number}" for number in range(5)]
+    there = fill(queues, 500)
+    begun = features(1)
+    old = {"WARREN_BINARY": OLD}
+    for step, (changed, release) in enumerate([(1, None), (2, None), (2, old), (1, old)]):
+        load = [Load(node, queues, b"p%d%d" % (step, node)) for node in (1, 2, 3) if node != changed]
+        run("Cluster/node", changed, "stop")
+        run("Cluster/node", changed, "start", env=release)
+        wait_for(is_healthy, seconds=60, what="a healthy cluster")
+        load.append(Load(changed, queues, b"p%d%d" % (step, changed)))
+        wait_for(lambda: all(len(part.gaps) > 100 for part in load), what="confirms on every node")
+        for part in load:
+            for queue, bodies in part.stop().items():
+                there[queue] += bodies
+    assert all(features(node) == begun for node in (1, 2, 3))
+    assert len({ask("overview", node)["product_version"] for node in (1, 2, 3)}) == 1
+    for queue in queues:
+        judge(there[queue], drain(queue))
+
+
 def test_dead_letters_and_moves_in_transit_arrive_once(older):
     """Each node stops while letters flow to one target, wait for another, and are moved on from the first."""
     arguments = {
