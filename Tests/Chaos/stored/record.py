@@ -68,6 +68,6 @@ def record_expectations(folder, scratch):
 
 if __name__ == "__main__":
     if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
-        sys.exit("usage: python -m stored.record COMMIT[-protocols|-work|-transit]")
+        sys.exit("usage: python -m stored.record VERSION[-protocols|-work|-transit]")
     with tempfile.TemporaryDirectory() as directory:
         record(sys.argv[1], pathlib.Path(directory))
