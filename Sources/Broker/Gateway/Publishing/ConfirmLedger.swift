@@ -213,12 +213,18 @@ package struct PublishRuns: Sendable {
 
     /// Sequence numbers must be appended in increasing order.
     package mutating func append(sequence: UInt64, tag: UInt64) {
-        invariant(runs.last.map { sequence >= $0.sequence + $0.count } ?? true, "sequence numbers increase")
         if let last = runs.last, last.sequence + last.count == sequence, last.tag + last.count == tag {
             runs[runs.count - 1].count += 1
         } else {
-            runs.append(Run(sequence: sequence, tag: tag, count: 1))
+            beginRun(sequence: sequence, tag: tag)
         }
+    }
+
+    /// Out of line, so that `append` is small enough to be inlined into the path of every message.
+    @inline(never)
+    private mutating func beginRun(sequence: UInt64, tag: UInt64) {
+        invariant(runs.last.map { sequence >= $0.sequence + $0.count } ?? true, "sequence numbers increase")
+        runs.append(Run(sequence: sequence, tag: tag, count: 1))
     }
 
     /// Removes the entries up to sequence number `through`, and emits their publish numbers as ranges.

@@ -139,7 +139,9 @@ package final class Publisher {
         lastStep = .begin
         if gateway.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
         publish.mandatory = mandatory
-        (publish.wait, publish.delayedCopy) = (nil, nil)
+        publish.wait = nil
+        // The test saves every other message a call to release.
+        if publish.delayedCopy != nil { publish.delayedCopy = nil }
         head.begin(exchange: exchange, routingKey: routingKey, format: format)
     }
 
