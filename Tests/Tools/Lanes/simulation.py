@@ -81,7 +81,8 @@ class Simulation:
              and (bug != core.PLANTED_BUG or options.stage != "rest")])
 
     def seeds(self, name: str, arguments: str) -> SimulatorJob:
-        return SimulatorJob(f"simulation-{name}", self.simulator + arguments.split())
+        shards = [] if "--shards" in arguments else ["--random-shards"]
+        return SimulatorJob(f"simulation-{name}", self.simulator + arguments.split() + shards)
 
     def plain_seeds(self) -> Iterator[Job]:
         determinism_seeds = self.options.seeds or "1..40"
@@ -127,8 +128,9 @@ class Simulation:
     def planted(self, bugs: list[str]) -> list[Job]:
         known_seeds, late_bugs = read_table(PLANTED_SEEDS.read_text()), read_table(PLANTED_LATE.read_text())
         return [
-            PlantedBug(f"planted-{bug}", [*self.simulator, "--plant", bug], bug=bug, known_seed=known_seeds.get(bug),
-                       is_caught_late=bug in late_bugs, seconds=60 if bug in late_bugs else 10) for bug in bugs]
+            PlantedBug(f"planted-{bug}", [*self.simulator, "--random-shards", "--plant", bug], bug=bug,
+                       known_seed=known_seeds.get(bug), is_caught_late=bug in late_bugs,
+                       seconds=60 if bug in late_bugs else 10) for bug in bugs]
 
 
 def split_seed_range(seeds: str, count: int) -> list[str]:
