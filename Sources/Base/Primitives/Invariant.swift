@@ -1,7 +1,7 @@
 #if TEST_HOOKS
-    /// Whether `invariant` evaluates its condition: in the debug build, and in the simulator, which sets this before it
-    /// starts a thread. The simulator is optimized and shares its modules with the server, so `assert` would be off.
-    @usableFromInline package nonisolated(unsafe) var checksInvariants = _isDebugAssertConfiguration()
+    /// Whether `invariant` evaluates its condition. An executable turns this off before it starts a thread. Tests and
+    /// the simulator share their optimized modules with the server, so `assert` would be off in them.
+    @usableFromInline package nonisolated(unsafe) var checksInvariants = true
 #endif
 
 /// Asserts what the calling code relies on. Never use it for input from a client, a peer or a disk.

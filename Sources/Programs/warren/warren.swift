@@ -67,6 +67,9 @@ struct Warren: AsyncParsableCommand {
     }
 
     static func main() async {
+        #if TEST_HOOKS
+            checksInvariants = _isDebugAssertConfiguration() || Invocation.variable("CHECK_INVARIANTS") == "1"
+        #endif
         var status = ExitCode.success
         let root: any ParsableCommand.Type = RabbitMQTool.isInvoked ? RabbitMQTool.command : Warren.self
         do {

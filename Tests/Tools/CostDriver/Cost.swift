@@ -27,6 +27,8 @@ import Topology
     ]
 
     static func main() {
+        // The costs are those of a server, which evaluates no assertions.
+        checksInvariants = false
         let arguments = CommandLine.arguments
         do {
             if arguments.count > 1, let mode = GrowthMode(rawValue: arguments[1]) {

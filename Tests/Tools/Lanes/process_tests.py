@@ -121,7 +121,7 @@ def pytest_job(options: Options, suite: str, label: str, paths: list[str], *, on
     return ProcessTests(
         f"{suite}-{label}", command.split() + selection + tasks,
         env={"WARREN_PORT_OFFSET": str(offset), "WARREN_BINARY": str(options.built / "warren"),
-             **thread_environment(paths[0])},
+             "CHECK_INVARIANTS": "1", **thread_environment(paths[0])},
         needs_lane=True, ports=str(offset) if on_host or not has_namespaces() else "", paths=paths,
         extra=["--numprocesses", "6", f"--table={table}"] if suite == "conformance" and label != "files" else [])
 

@@ -14,12 +14,13 @@ from .process_tests import ProcessTests
 from .simulation import PlantedBug
 
 # The gate always runs. It has the unit tests, the costs, the seeds, scenarios and models, the files that take at most
-# GATE_SECONDS, and the jobs in GATE, which guard confirmed messages and stored data.
+# GATE_SECONDS, and the jobs in GATE, which guard confirmed messages, stored data and the measurements.
 GATE_SECONDS = 12
 GATE = """
     conformance-* clients-contract clients-confirmed_messages clients-mqtt clients-shovels chaos-chaos chaos-recovery
     chaos-rejoin chaos-exactly_once chaos-epochs chaos-stored_data chaos-pauses chaos-restores chaos-identity
-    chaos-disks chaos-backup chaos-network chaos-replica_changes chaos-shards chaos-event_loops""".split()
+    chaos-disks chaos-backup chaos-network chaos-replica_changes chaos-shards chaos-event_loops
+    chaos-failover chaos-measure""".split()
 
 # Maps patterns of source files, the subjects, to patterns of the jobs that test them.
 JOBS_BY_SOURCE = {
