@@ -318,6 +318,7 @@ final class HostedQueue: HostedMachine {
             if topology.isEnabled(.orderedRetries) { newestVersion = 6 }
             if topology.isEnabled(.numberedDeadLetters) { newestVersion = 7 }
             if topology.isEnabled(.deadLetterFloors) { newestVersion = 8 }
+            if topology.isEnabled(.largeTransactions) { newestVersion = 9 }
             if max(machine.version, leadership.proposedVersion) < newestVersion {
                 leadership.proposedVersion = newestVersion
                 propose { $0.upgrade(to: newestVersion) }

@@ -4,7 +4,7 @@ import StreamLog
 extension QueueMachine {
     /// The supported machine versions. A queue's leader proposes an upgrade once the cluster's feature level shows that
     /// every node supports the new version.
-    public static let versions: ClosedRange<UInt32> = 1...8
+    public static let versions: ClosedRange<UInt32> = 1...9
 
     /// A digest of the whole state, the same on every replica that applied the same entries, whether from the log or
     /// on top of a snapshot; costs time in proportion to the snapshot.

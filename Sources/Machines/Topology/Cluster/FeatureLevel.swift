@@ -119,6 +119,10 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case sharedSpools = "shared_spools"
     case keyCeilings = "key_ceilings"
     case firstDeaths = "selection_by_first_death"
+    /// Queues follow the ninth version of their rules.
+    case largeTransactions = "queue_rules_9"
+    case replicatedAutoDelete = "replicated_auto_delete_queues"
+    case consistentBackups = "consistent_backups"
 
     package var level: FeatureLevel {
         switch self {
@@ -140,6 +144,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .epochs, .joiningReplicas, .fittingInsertions, .earlyVoteRequests, .spools, .numberedDeadLetters:
             FeatureLevel(known: 13)
         case .deadLetterFloors, .sharedSpools, .keyCeilings, .firstDeaths: FeatureLevel(known: 14)
+        case .largeTransactions, .replicatedAutoDelete, .consistentBackups: FeatureLevel(known: 15)
         }
     }
 
@@ -195,6 +200,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .sharedSpools: "The queues of a silent node share one stored copy of a message"
         case .keyCeilings: "A memory alarm on a follower makes its leaders forget deduplication keys"
         case .firstDeaths: "Dead letters can be selected by the queue in which they first died"
+        case .largeTransactions: "A queue takes a transaction of any size whole, and a requeued message can expire"
+        case .replicatedAutoDelete: "Durable auto-delete queues are replicated"
+        case .consistentBackups: "A backup includes the messages that the broker is moving between queues"
         case .spools: "Publishers stop waiting for the exclusive and auto-delete queues of a silent node"
         case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
         case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"

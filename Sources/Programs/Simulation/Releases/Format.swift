@@ -112,7 +112,7 @@ struct Format: CustomStringConvertible {
         case .attach(_, let options): return options.usesCredit || options.link != 0 ? 11 : 1
         case .seal(let conditions):
             return conditions.contains(.ignoringHeld) ? 11 : conditions.contains(.ifDeadLettersForwarded) ? 10 : 6
-        case .upgrade(let version): return [2: 6, 3: 7, 4: 10, 5: 11, 6: 12, 7: 13, 8: 14][version] ?? .max
+        case .upgrade(let version): return [2: 6, 3: 7, 4: 10, 5: 11, 6: 12, 7: 13, 8: 14, 9: 15][version] ?? .max
         case .configure(let rules, _): return rules.hasExplicitDefaultLimit ? 14 : 1
         case .sealUnused: return 7
         case .serve, .peek: return 6

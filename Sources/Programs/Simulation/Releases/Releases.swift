@@ -82,16 +82,16 @@ final class Releases: SimulationComponent {
 }
 
 extension FaultPlan {
-    /// The highest feature levels of 0.1.0 in its two builds, 0.2.0, 0.3.0 and 0.4.0.
+    /// The highest feature levels of 0.1.0 in its two builds, 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
     private static let earlierReleases = [
-        ClusterFeature.messageTracing, .conditionalChanges, .streams, .zones, .epochs,
+        ClusterFeature.messageTracing, .conditionalChanges, .streams, .zones, .epochs, .deadLetterFloors,
     ]
 
     mutating func drawRelease(_ options: SimulationOptions) {
         var random = SeededRandom(seed: options.seed ^ 0x4E1_EA5E)
         guard options.hasMixedReleases || options.isPlain && random.oneIn(6) else { return }
         // Zones and large clusters came with 0.3.0.
-        let releases = layout.isChosen ? [.zones, .epochs] : Self.earlierReleases
+        let releases = layout.isChosen ? [.zones, .epochs, .deadLetterFloors] : Self.earlierReleases
         featureLevel = random.element(of: releases)?.level ?? .newest
     }
 }
