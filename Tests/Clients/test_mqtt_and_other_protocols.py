@@ -75,6 +75,18 @@ def test_topic_with_dots_survives_a_round_trip_through_a_queue(mqtt_vhost, chann
     assert [pair for pair in message.properties["user_properties"] if pair[0] == "a"] == pairs
 
 
+def test_a_long_topic_is_routed_whole_and_only_its_stored_key_is_shortened(mqtt_vhost, channel):
+    bind(mqtt_vhost, channel, "site.*.alarm")
+    topic = f"site/x{'é' * 150}/alarm"
+    publisher = mqtt_vhost.connect(0, will=Will(topic))
+    assert publisher.publish(topic.replace("alarm", "other")) == 0x10
+    assert publisher.publish(topic, b"fire") == 0
+    publisher.close()
+    messages = mqtt_vhost.cluster[-1].take("q", 2, mqtt_vhost.vhost)
+    assert [(method.routing_key, header.headers["x-mqtt-topic"], body) for method, header, body in messages] == [
+        (f"site.x{'é' * 124}", topic, payload) for payload in (b"fire", b"gone")]
+
+
 def test_an_amqp_consumer_gets_a_will(mqtt_vhost, channel):
     bind(mqtt_vhost, channel, "status.*")
     mqtt_vhost.connect(0, will=Will("status/device")).close()

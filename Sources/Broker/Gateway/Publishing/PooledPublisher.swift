@@ -12,6 +12,7 @@ package final class PooledPublisher {
     package struct Route {
         fileprivate let vhost: String
         fileprivate let exchange: String
+        /// The key that is stored with the message; at most 255 bytes.
         fileprivate let key: Bytes
         fileprivate let generation: UInt64
         /// `MetadataFreshness.routeGeneration` when the route was found.
@@ -39,7 +40,7 @@ package final class PooledPublisher {
     }
 
     /// Routes a message that the bridge has already matched against its own subscribers. A key of more than 255 bytes
-    /// reaches no queue, and neither does any key if the exchange does not exist.
+    /// is routed whole, and shortened in the stored message. No key reaches a queue if the exchange does not exist.
     ///
     /// - Parameter connection: the client whose permissions are checked; nil for the broker itself.
     /// - Throws: if the client may not publish with this key.
@@ -47,8 +48,9 @@ package final class PooledPublisher {
         to exchange: String, in vhost: String, key: Bytes, for connection: GatewayConnection?, hasSubscribers: Bool,
         properties: () -> BasicProperties
     ) throws(Refusal) -> Route {
+        let storedKey = key.count <= 255 ? key : Bytes(String(decoding: key).clipped(toBytes: 255))
         var route = Route(
-            vhost: vhost, exchange: exchange, key: key, generation: gateway.topologyGeneration,
+            vhost: vhost, exchange: exchange, key: storedKey, generation: gateway.topologyGeneration,
             routeGeneration: gateway.freshness.routeGeneration)
         let routing: Routing
         do throws(Refusal) {
@@ -61,10 +63,8 @@ package final class PooledPublisher {
             guard case .notFound = error else { throw error }
             return route
         }
-        if key.count <= 255 {
-            route.queues = routing.queues
-            route.historyQueues = routing.historyQueues
-        }
+        route.queues = routing.queues
+        route.historyQueues = routing.historyQueues
         route.isCacheable = routing.isCacheable
         route.work = routing.work
         route.counterIndex = gateway.statistics.exchanges.slot(
@@ -85,7 +85,7 @@ package final class PooledPublisher {
     /// Whether `publish` has anything to do for a message on this route.
     package func needsEnvelope(_ route: Route) -> Bool {
         !route.queues.isEmpty || !route.historyQueues.isEmpty
-            || (gateway.tracing.isFirehoseOn && gateway.tracing.isFirehoseOn(route.vhost) && route.key.count <= 255)
+            || (gateway.tracing.isFirehoseOn && gateway.tracing.isFirehoseOn(route.vhost))
     }
 
     /// Whether publishers on this route must wait, because a queue or the event loop has too many unanswered commands.

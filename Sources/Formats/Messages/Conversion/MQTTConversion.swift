@@ -57,7 +57,8 @@ package enum MQTTConversion {
             }
         }
         if !extraUserProperties.isEmpty { add(userPropertiesHeader, .array(extraUserProperties)) }
-        if message.withTopic(hasDots) { add(topicHeader, .string(message.withTopic(text))) }
+        // A routing key does not tell dots from slashes, and is cut off after 255 bytes.
+        if message.withTopic({ hasDots($0) || $0.count > 255 }) { add(topicHeader, .string(message.withTopic(text))) }
         if message.qos == .exactlyOnce { add(qosHeader, .int32(2)) }
         properties.headers = headers.isEmpty ? nil : FieldTable(headers)
         properties.deliveryMode = message.qos == .atMostOnce ? 1 : 2
