@@ -2,9 +2,10 @@
 import os
 
 import pytest
+from machine import needs_faketime
 from mqtt_clients import metric
 from mqtt_loads import peak_mebibytes, publish_all, slow_reader
-from mqtt_wire import Will
+from mqtt_wire import V311, Will
 from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
@@ -141,6 +142,61 @@ def test_a_full_store_accepts_a_clean_client_with_a_will(start_mqtt_cluster):
     assert monitor.take().payload == b"gone"
     assert mqtt_store_status(
         mqtt_vhost)["free_bytes"] == metric(mqtt_vhost.cluster[0], "warren_mqtt_store_free_bytes") == 0
+
+
+def leave_sessions(mqtt_vhost, **backlogs):
+    """Leaves MQTT 3.1.1 sessions behind, each with that many messages on the topic of its name."""
+    await_feature_flags(mqtt_vhost)
+    for name, count in backlogs.items():
+        mqtt_vhost.resume(0, name, version=V311).subscribe(name).disconnect()
+        assert publish_all(mqtt_vhost.connect(), [(name, b"%d" % number) for number in range(count)]) == count
+
+
+def stored_sessions(mqtt_vhost):
+    return [row["client_id"] for row in mqtt_vhost.cluster[0].get("warren/mqtt/%2F/sessions")["items"]]
+
+
+@needs_faketime
+def test_a_session_outlasts_a_day_offline_until_it_or_the_store_is_full(start_mqtt_cluster):
+    mqtt_vhost = start_mqtt_cluster("mqtt.max_queued_messages=10", "mqtt.max_total_queued_messages=25")
+    leave_sessions(mqtt_vhost, full=10, idle=9, sleeper=5)
+    mqtt_vhost.cluster.restart_a_day_later()
+    assert mqtt_vhost.connect().publish("full") < 0x80
+    assert stored_sessions(mqtt_vhost) == ["idle", "sleeper"]
+    assert mqtt_vhost.resume(0, "sleeper", version=V311).payloads(5) == [b"%d" % number for number in range(5)]
+    leave_sessions(mqtt_vhost, a=10, b=10)
+    assert stored_sessions(mqtt_vhost) == ["a", "b", "sleeper"]
+    for line in ("they are full: 'full'; waiting messages dropped: 10", "the MQTT store is full: 'idle'"):
+        wait_for(lambda line=line: line in mqtt_vhost.cluster.log())
+
+
+@needs_faketime
+def test_a_disk_alarm_of_a_follower_ends_the_sessions_that_have_been_offline_for_a_day(start_mqtt_cluster):
+    mqtt_vhost = start_mqtt_cluster(size=3)
+    leave_sessions(mqtt_vhost, abandoned=3)
+    mqtt_vhost.cluster.restart_a_day_later()
+    leave_sessions(mqtt_vhost, recent=3)
+    assert stored_sessions(mqtt_vhost) == ["abandoned", "recent"]
+    leader = mqtt_store_status(mqtt_vhost)["leader"]
+    follower = next(node for node in mqtt_vhost.cluster.nodes[1:] if node.name != leader)
+    follower.kill()
+    follower.command += ["--set", "disk_free_limit.absolute=1PB"]
+    follower.start()
+    wait_for(lambda: "a node has a disk alarm: 'abandoned'" in mqtt_vhost.cluster.log())
+    assert stored_sessions(mqtt_vhost) == ["recent"]
+
+
+@needs_faketime
+def test_a_full_session_lasts_as_long_as_the_operators_limit_allows(start_mqtt_cluster):
+    mqtt_vhost = start_mqtt_cluster("mqtt.max_queued_messages=2", "mqtt.max_session_expiry_interval_seconds=infinity")
+    leave_sessions(mqtt_vhost, full=2)
+    mqtt_vhost.cluster.restart_a_day_later()
+    assert mqtt_vhost.connect().publish("full") == 0x97
+    command = mqtt_vhost.cluster[0].command
+    command[command.index("mqtt.max_session_expiry_interval_seconds=infinity")] = \
+        "mqtt.max_session_expiry_interval_seconds=3600"
+    mqtt_vhost.cluster.restart_a_day_later()
+    wait_for(lambda: stored_sessions(mqtt_vhost) == [])
 
 
 def test_retained_qos_0_message_over_the_limit_removes_the_old_one_and_is_logged(start_mqtt_cluster):

@@ -9,6 +9,7 @@ import pytest
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounts, packet filters and namespaces need root")
 FAKETIME = f"/usr/lib/{os.uname().machine}-linux-gnu/faketime/libfaketime.so.1"
+needs_faketime = pytest.mark.skipif(not os.path.exists(FAKETIME), reason="libfaketime is not installed")
 
 
 def skewed_clock_environment(shift):

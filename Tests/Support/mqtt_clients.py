@@ -1,12 +1,14 @@
 """A cluster with MQTT listeners, and a paho-mqtt client whose calls wait for their answers."""
 import base64
 import contextlib
+import os
 import queue
 import urllib.request
 import uuid
 
 import paho.mqtt.client as paho
 import pytest
+from machine import skewed_clock_environment
 from mqtt_wire import MQTT, V5
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
@@ -42,6 +44,13 @@ class MQTTCluster(WarrenCluster):
     def start(self):
         super().start()
         self.wait_for_mqtt()
+
+    def restart_a_day_later(self):
+        """Restarts all nodes with their time of day 25 hours ahead."""
+        self.stop()
+        for node in self.nodes:
+            node.environment = os.environ | skewed_clock_environment("+25h")
+        self.start()
 
 
 def accepts_mqtt(port):

@@ -32,7 +32,11 @@ final class MQTTStoreLeader {
     private var reads: [UInt64: [Query]] = [:]
     private var timerAt = Instant.distantFuture
     private var isServing = false
-    private var hasProposedUpgrade = false
+    /// Set once the rules of the newest version have been proposed or found in place.
+    private var hasNewestRules = false
+    private var hasProposedVersion2 = false
+    /// Set until the next entry is applied, so that a log that does not advance gets no further such commands.
+    private var hasProposedDiskAlarm = false
     private var nextReport = Instant.zero
 
     init(_ mqttStore: HostedMQTTStore) {
@@ -78,19 +82,36 @@ final class MQTTStoreLeader {
                     MQTTStoreBatch(
                         from: header.gateway, firstSequence: first, answeredThrough: answeredGateways, commands))
             case .query(let id, let query): newQueries.append((current, id, query))
+            case .diskAlarm: proposeDiskAlarm()
             }
         }
         proposeWaitingBatches()
         replica.setNeedsFlush()
     }
 
-    private func proposeWaitingBatches() {
-        if isServing && !hasProposedUpgrade && !mqttStore.machine.rules.isVersion2
-            && host.topology.isEnabled(.mqttStore2)
-        {
-            hasProposedUpgrade = true
-            propose(MQTTStoreBatch([.upgrade(.second(workPerStep: mqttStore.service.workLimit))]))
+    private func proposeDiskAlarm() {
+        guard !hasProposedDiskAlarm, mqttStore.machine.mayHaveAbandonedSessions(at: replica.time) else { return }
+        hasProposedDiskAlarm = true
+        propose(MQTTStoreBatch([.diskAlarm]))
+    }
+
+    /// Proposes the newest rules that all nodes support, with this node's limit on the expiry of sessions.
+    private func proposeRules() {
+        let workPerStep = mqttStore.service.workLimit
+        let rules: MQTTStoreRules
+        if host.topology.isEnabled(.mqttStore3) {
+            hasNewestRules = true
+            rules = .third(workPerStep: workPerStep, expiryLimit: host.configuration.mqttExpiryLimit)
+        } else {
+            guard !hasProposedVersion2, host.topology.isEnabled(.mqttStore2) else { return }
+            hasProposedVersion2 = true
+            rules = .second(workPerStep: workPerStep)
         }
+        if mqttStore.machine.rules.mayBeReplaced(by: rules) { propose(MQTTStoreBatch([.upgrade(rules)])) }
+    }
+
+    private func proposeWaitingBatches() {
+        if isServing && !hasNewestRules { proposeRules() }
         if !replica.hasUnapplied { pacer.noteApplied(work: 0, isIdle: true) }
         while let batch = pacer.next(for: mqttStore.machine, limit: mqttStore.service.workLimit) { propose(batch) }
     }
@@ -101,6 +122,7 @@ final class MQTTStoreLeader {
 
     func startServing() {
         isServing = true
+        replica.setNeedsFlush()
         for attachment in attachments where !attachment.isBroken { open(attachment) }
         disconnectClientsOfLostNodes()
     }
@@ -157,7 +179,14 @@ final class MQTTStoreLeader {
     func perform(_ effects: [MQTTStoreEffect]) {
         pacer.noteApplied(work: mqttStore.machine.work, isIdle: !replica.hasUnapplied)
         if !pacer.isEmpty { replica.setNeedsFlush() }
-        guard isServing, !effects.isEmpty else { return }
+        hasProposedDiskAlarm = false
+        guard isServing, !effects.isEmpty else {
+            // A leader's first entry can end sessions, and is applied before the leader serves.
+            for case .endedAbandoned(let clientIDs, let messages, let shortage) in effects {
+                reportEnded(clientIDs, messages: messages, shortage)
+            }
+            return
+        }
         var haveFiltersChanged = false
         var answeredGateways: [GatewayID] = []
         for effect in effects {
@@ -173,6 +202,8 @@ final class MQTTStoreLeader {
                 if let reason { owner(of: connection)?.write(.closed(connection: connection.number, reason)) }
             case .ready(let session): sender.schedule(session)
             case .notRetained(let topic): reportNotRetained(topic)
+            case .endedAbandoned(let clientIDs, let messages, let shortage):
+                reportEnded(clientIDs, messages: messages, shortage)
             case .filterChanged(let filter, let interest):
                 haveFiltersChanged = true
                 for attachment in attachments where attachment.isOpen { attachment.write(.filter(filter, interest)) }
@@ -213,11 +244,29 @@ final class MQTTStoreLeader {
         attachment.reported = record.applied
     }
 
+    private var vhost: String { host.topology.queue(group: replica.group)?.vhost ?? "" }
+
+    private func reportEnded(_ clientIDs: [Bytes], messages: UInt64, _ shortage: SpaceShortage) {
+        // After a restart, a leader applies old entries again.
+        guard replica.time.milliseconds <= mqttStore.machine.time.milliseconds + 60_000 else { return }
+        let cause =
+            switch shortage {
+            case .sessionFull: "they are full"
+            case .storeFull: "the MQTT store is full"
+            case .diskAlarm: "a node has a disk alarm"
+            }
+        let names = clientIDs.prefix(10).map { "'\(String(decoding: $0[0..<min($0.count, 200)]))'" }
+        let others = clientIDs.count > names.count ? " and \(clientIDs.count - names.count) more" : ""
+        host.report(
+            "ended MQTT sessions in virtual host '\(vhost)' that had been offline for a day, because \(cause): "
+                + "\(names.joined(separator: ", "))\(others); waiting messages dropped: \(messages)",
+            about: replica.group, isFault: false)
+    }
+
     private func reportNotRetained(_ topic: Bytes) {
         guard host.now >= nextReport else { return }
         nextReport = host.now + MQTTStoreLeader.reportInterval
         let name = String(decoding: topic[0..<min(topic.count, 200)])
-        let vhost = host.topology.queue(group: replica.group)?.vhost ?? ""
         host.report(
             "a will or QoS 0 message for '\(name)' in virtual host '\(vhost)' was not retained, because the MQTT store "
                 + "has no room for it; see 'warren mqtt status' (logged at most once a minute)",

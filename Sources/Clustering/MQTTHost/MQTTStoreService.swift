@@ -2,6 +2,7 @@ package import MQTTStore
 import NodeTypes
 package import Primitives
 package import Replication
+package import Topology
 
 /// Runs the MQTT stores of a shard: one for each virtual host that has needed one.
 package final class MQTTStoreService: MachineService {
@@ -56,6 +57,17 @@ package final class MQTTStoreService: MachineService {
 
     func send(_ frame: Bytes, to receiver: MQTTStoreBatch.Sender) {
         host.sendToGateway(of: receiver.gateway.node, loop: receiver.gateway.loop, frame)
+    }
+
+    /// An idle store must be upgraded too, before its sessions expire by the earlier rules.
+    package func metadataChanged(_ change: TopologyChange) {
+        switch change {
+        case .featureLevelRaised, .replaced:
+            for (_, store) in stores.sorted(by: { $0.key < $1.key }) where store.leader != nil {
+                store.replica.setNeedsFlush()
+            }
+        default: break
+        }
     }
 
     package var nextDeadline: Instant { timers.next }

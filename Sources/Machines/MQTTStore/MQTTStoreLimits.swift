@@ -64,4 +64,8 @@ package enum MQTTBug: Sendable {
     case readsRetainedEarly
     /// Clean subscribers stay connected although messages for them may have been lost between nodes.
     case hidesGaps
+    /// An abandoned session stays although it is full.
+    case keepsAbandonedSessions
+    /// The later messages of an MQTT 3 client are accepted after a full queue has refused one.
+    case passesRefusedMessage
 }

@@ -1,4 +1,5 @@
 import Gateway
+import Replication
 
 extension ServerConfiguration {
     private static let noLimit = (words: ["infinity"], value: Int(Int32.max))
@@ -28,8 +29,12 @@ extension ServerConfiguration {
         "mqtt.login_timeout": milliseconds(\.broker.mqtt.loginTimeout, from: 1),
         "mqtt.max_packet_size_unauthenticated": number(\.broker.mqtt.maxPacketSizeBeforeLogin, 16...(16 << 20)),
         "mqtt.max_packet_size_authenticated": number(\.broker.mqtt.maxPacketSize, 16...268_435_455),
-        "mqtt.max_session_expiry_interval_seconds": number(
-            \.broker.mqtt.maxSessionExpiry, 0...Int(UInt32.max), unlimited: (["infinity"], .max)),
+        "mqtt.max_session_expiry_interval_seconds": { configuration, value in
+            let parse = number(\.broker.mqtt.maxSessionExpiry, 0...Int(UInt32.max), unlimited: (["infinity"], .max))
+            if let validValues = parse(&configuration, value) { return validValues }
+            configuration.shard.mqttExpiryLimit = configuration.broker.mqtt.maxSessionExpiry
+            return nil
+        },
         "mqtt.max_keepalive": number(\.broker.mqtt.maxKeepAlive, 0...65_535),
         "mqtt.topic_alias_maximum": number(\.broker.mqtt.topicAliasMaximum, 0...65_535),
         "mqtt.receive_maximum": number(\.broker.mqtt.receiveMaximum, 1...65_535),

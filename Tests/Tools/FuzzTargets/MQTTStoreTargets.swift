@@ -138,7 +138,7 @@ private struct StoreInput {
 // MARK: Seeds
 
 extension StoreInput {
-    private static var upgrade: MQTTStoreCommand { .upgrade(.second(workPerStep: 4)) }
+    private static var upgrade: MQTTStoreCommand { .upgrade(.third(workPerStep: 4)) }
 
     private static var commands: [MQTTStoreCommand] {
         [

@@ -12,7 +12,7 @@ import Testing
     private static let length = 250
 
     /// With `WRITE_GOLDEN_LOGS=1` in the environment, a missing log is written.
-    @Test(arguments: [1, 2]) func theFormatsAndTheBehaviourOfEachVersionAreUnchanged(version: Int) throws {
+    @Test(arguments: [1, 2, 3]) func theFormatsAndTheBehaviourOfEachVersionAreUnchanged(version: Int) throws {
         let file = GoldenLogTests.folder.appendingPathComponent("mqtt-\(version).log")
         if ProcessInfo.processInfo.environment["WRITE_GOLDEN_LOGS"] == "1",
             !FileManager.default.fileExists(atPath: file.path)
@@ -53,7 +53,8 @@ import Testing
     private static func hasEveryCommand(_ log: [Entry], _ version: Int) throws -> Bool {
         let commands = try log.flatMap { try encodeAgain($0.bodies) }
         let tags = Set(commands.map { $0[0] })
-        return tags == Set<UInt8>(1...13).union(32...34).union(version == 1 ? [] : [14, 35])
+        return tags
+            == Set<UInt8>(1...13).union(32...34).union(version == 1 ? [] : [14, 35]).union(version == 3 ? [36] : [])
     }
 
     /// Records the first workload that has every kind of command.
@@ -61,14 +62,19 @@ import Testing
         func line(_ label: String, _ bytes: Bytes) -> String {
             "\(label) \(Data(bytes.toArray()).base64EncodedString())\n"
         }
-        let workload = Workload(seed: seed, upgradeAt: version == 1 ? .max : 40)
+        let workload = Workload(seed: seed, upgradeAt: version == 1 ? .max : 40, hasVersion3: version == 3)
         let store = workload.store
         var text = ""
+        var hasEndedSessions = false
         for index in 0..<length {
             workload.step()
+            for case .endedAbandoned(_, _, let shortage) in store.effects where shortage != .diskAlarm {
+                hasEndedSessions = true
+            }
             text += line("\(CRC32C.checksum(store.machine.snapshot))", store.log[index].bytes)
         }
-        guard try hasEveryCommand(store.log, version) || seed == 50 else { return try record(version, seed: seed + 1) }
+        let isComplete = try hasEveryCommand(store.log, version) && (hasEndedSessions || version < 3)
+        guard isComplete || seed == 500 else { return try record(version, seed: seed + 1) }
         let records = try store.export().joined()
         let backup = written { writer in records.forEach { $0.encode(into: &writer) } }
         return text + line("snapshot", store.machine.snapshot) + line("backup", backup)

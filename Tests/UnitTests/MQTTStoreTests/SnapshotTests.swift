@@ -4,9 +4,9 @@ import Primitives
 import Testing
 
 @Suite struct SnapshotTests {
-    @Test(arguments: 0..<12 as Range<UInt64>)
+    @Test(arguments: 0..<16 as Range<UInt64>)
     func aMachineFromAnySnapshotBehavesLikeTheOriginal(seed: UInt64) throws {
-        let workload = Workload(seed: seed, upgradeAt: seed < 4 ? .max : 40)
+        let workload = Workload(seed: seed, upgradeAt: seed < 4 ? .max : 40, hasVersion3: seed >= 10)
         let store = workload.store
         var snapshot = store.machine.snapshot
         for _ in 0..<250 {
@@ -55,7 +55,7 @@ import Testing
         let workload = Workload(seed: 1, upgradeAt: upgradeAt)
         for _ in 0..<40 { workload.step() }
         let bytes = workload.store.machine.snapshot.toArray()
-        let newer: [UInt8] = [3] + bytes.dropFirst()
+        let newer: [UInt8] = [4] + bytes.dropFirst()
         for damaged in bytes.indices.map({ Array(bytes[..<$0]) }) + [bytes + [0], newer] {
             #expect(throws: DecodingFailure.self) { try MQTTStoreMachine(snapshot: Bytes(damaged)) }
         }

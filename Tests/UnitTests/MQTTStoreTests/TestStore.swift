@@ -40,7 +40,7 @@ final class TestStore {
     var time = WallTime(milliseconds: 1_000_000)
 
     /// - Parameter rules: nil for version 1.
-    init(rules: MQTTStoreRules? = .second(), _ change: ((inout MQTTStoreLimits) -> Void)? = nil) {
+    init(rules: MQTTStoreRules? = .third(), _ change: ((inout MQTTStoreLimits) -> Void)? = nil) {
         if let rules { apply([MQTTStoreBatch([.upgrade(rules)])]) }
         guard let change else { return }
         var limits = MQTTStoreLimits()

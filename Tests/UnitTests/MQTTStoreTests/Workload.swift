@@ -11,10 +11,15 @@ final class Workload {
     private var serial: UInt64 = 0
 
     private let upgradeAt: Int
+    private let hasVersion3: Bool
 
-    /// - Parameter upgradeAt: the number of entries under version 1. The steps of version 2 are then so short that most
-    ///   jobs take several entries.
-    init(seed: UInt64, upgradeAt: Int = 40) { (random, self.upgradeAt) = (SeededRandom(seed: seed), upgradeAt) }
+    /// - Parameters:
+    ///   - upgradeAt: the number of entries under version 1. The steps of version 2 are then so short that most jobs
+    ///     take several entries.
+    ///   - hasVersion3: whether version 3 follows after as many entries again.
+    init(seed: UInt64, upgradeAt: Int = 40, hasVersion3: Bool = false) {
+        (random, self.upgradeAt, self.hasVersion3) = (SeededRandom(seed: seed), upgradeAt, hasVersion3)
+    }
 
     private func pick<Value>(_ values: [Value]) -> Value { values[Int(random.next(below: UInt64(values.count)))] }
 
@@ -35,6 +40,9 @@ final class Workload {
         guard store.log.count != upgradeAt else {
             return store.apply([MQTTStoreBatch([.upgrade(.second(workPerStep: pick([1, 5, 40])))])])
         }
+        if hasVersion3, store.log.count >= 2 * upgradeAt, store.machine.rules.version < 3 || random.oneIn(8) {
+            return stepOfVersion3()
+        }
         guard !random.oneIn(15) else { return store.apply([MQTTStoreBatch([leaderCommand()])]) }
         let client = pick(Workload.clients)
         let ownerNode = random.oneIn(12) ? nil : store.session(client)?.connection?.gateway.node.rawValue
@@ -42,6 +50,15 @@ final class Workload {
         let sender = store.sender(ownerNode ?? pick([1, 2]))
         let (start, batch) = (store.batch([commands[0]], from: sender), store.batch(commands, from: sender))
         store.apply(random.oneIn(10) ? [start, batch] : [batch])
+    }
+
+    private func stepOfVersion3() {
+        guard store.machine.rules.version == 3, !random.oneIn(4) else {
+            let limit: UInt32? = store.machine.rules.version == 3 ? pick([nil, nil, nil, 10, .max]) : nil
+            return store.apply([MQTTStoreBatch([.upgrade(.third(workPerStep: pick([1, 40]), expiryLimit: limit))])])
+        }
+        store.time.milliseconds += pick([50_000_000, 90_000_000])
+        store.apply([MQTTStoreBatch(random.oneIn(3) ? [.diskAlarm] : [])])
     }
 
     private func leaderCommand() -> MQTTStoreCommand {
@@ -79,6 +96,7 @@ final class Workload {
     private func connect(_ client: String) -> MQTTStoreCommand {
         var packet = Connect(.v5, clientID: client)
         (packet.cleanStart, packet.sessionExpiry) = (random.oneIn(5), pick([0, 5, 60, Connect.neverExpires]))
+        if hasVersion3 && random.oneIn(2) { packet.sessionExpiry = pick([86_400, Connect.neverExpires]) }
         packet.receiveMaximum = pick([1, 2, .max])
         if random.oneIn(2) { packet.will = Will(randomMessage(), delay: pick([0, 2, 10])) }
         serial += 1

@@ -328,10 +328,20 @@ final class MQTTStoreClient {
         case .attaching where frames.received == 0 && gateway.now - stateChangedAt > MQTTStoreClient.attachTimeout:
             findLeader()
         case .detached: create()
-        // The node's lease may have been renewed.
-        case .attached where hasUnsent: host.markDirty()
-        case .attaching, .attached: break
+        case .attached(let leader):
+            // The node's lease may have been renewed.
+            if hasUnsent { host.markDirty() }
+            if leader == gateway.id.node && gateway.id.loop == 0 && hasDiskAlarm {
+                send([.diskAlarm], to: leader, size: 0)
+            }
+        case .attaching: break
         }
+    }
+
+    /// Whether a node with a replica of the store has a disk alarm. Only the main loop knows that.
+    private var hasDiskAlarm: Bool {
+        let members = group.flatMap { gateway.node.topology.queue(group: $0)?.members } ?? []
+        return members.contains { gateway.alarms.resources(of: $0)?.alarms.contains(.disk) == true }
     }
 
     // MARK: Creation and deletion

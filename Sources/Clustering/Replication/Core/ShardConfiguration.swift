@@ -58,6 +58,8 @@ package struct ShardConfiguration: Sendable {
     /// A silent node's MQTT clients count as disconnected after this time. A node that has closed its connections also
     /// counts as gone after this time, if there is no third node to confirm that its process has ended.
     package var lossDelay = Interval.seconds(3)
+    /// `mqtt.max_session_expiry_interval_seconds`, for the MQTT stores that this node leads; nil if it is not set.
+    package var mqttExpiryLimit: UInt32?
     /// The timeout of a leadership transfer, after which the old leader continues.
     package static let transferLimit = Interval.milliseconds(500)
     /// The delay before leaderships return, in batches, to a preferred leader that is back. The preferred leader is set

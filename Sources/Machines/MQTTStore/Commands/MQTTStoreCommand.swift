@@ -86,6 +86,8 @@ package enum MQTTStoreCommand: Hashable, Sendable {
     case relocate(id: UInt64, MQTTMessage)
     /// From the leader, with the feature `mqttStore2`: later commands follow these rules.
     case upgrade(MQTTStoreRules)
+    /// From the leader, with the feature `mqttStore3`: a replica has a disk alarm, so abandoned sessions end.
+    case diskAlarm
 }
 
 extension MQTTStoreCommand {
@@ -141,6 +143,7 @@ extension MQTTStoreCommand {
         case .upgrade(let rules):
             writer.write(UInt8(35))
             rules.encode(into: &writer)
+        case .diskAlarm: writer.write(UInt8(36))
         case .nodeLost(let node): begin(32, node.rawValue)
         case .nodeRestarted(let node, let incarnation):
             begin(33, node.rawValue)
@@ -184,6 +187,7 @@ extension MQTTStoreCommand {
         case 33: self = .nodeRestarted(NodeID(try reader.number()), Incarnation(try reader.number()))
         case 34: self = .relocate(id: try reader.number(), try reader.message(in: source))
         case 35: self = .upgrade(try MQTTStoreRules(decoding: &reader))
+        case 36: self = .diskAlarm
         default: throw .invalid("MQTT store command")
         }
     }

@@ -72,6 +72,11 @@ package enum CloseReason: UInt8, Sendable {
     case blocked
 }
 
+/// Why abandoned sessions have ended before their expiry.
+package enum SpaceShortage: Hashable, Sendable {
+    case sessionFull, storeFull, diskAlarm
+}
+
 package enum MQTTStoreEffect: Hashable, Sendable {
     /// Commands of the gateway have been applied.
     case applied(GatewayID)
@@ -83,4 +88,6 @@ package enum MQTTStoreEffect: Hashable, Sendable {
     case filterChanged(Bytes, Interest)
     /// There was no room to retain a will or a QoS 0 message, whose publisher cannot be told.
     case notRetained(topic: Bytes)
+    /// - Parameter messages: the number of waiting messages that were dropped with the sessions.
+    case endedAbandoned(clientIDs: [Bytes], messages: UInt64, SpaceShortage)
 }

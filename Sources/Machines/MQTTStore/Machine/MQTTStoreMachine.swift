@@ -31,8 +31,8 @@ package struct MQTTStoreMachine: Sendable {
 
     package var nextTimeout: WallTime? {
         guard !queues.needsCleanUp, sweep.position == nil else { return time }
-        guard let deadline = queues.sessions.nextDeadline else { return sweep.nextStart }
-        return min(deadline, sweep.nextStart ?? deadline)
+        func earlier(_ a: WallTime?, _ b: WallTime?) -> WallTime? { a.map { min($0, b ?? $0) } ?? b }
+        return earlier(earlier(queues.sessions.nextDeadline, sweep.nextStart), nextEndOfAbandoned)
     }
 
     package var approximateSnapshotSize: Int {
@@ -67,6 +67,7 @@ package struct MQTTStoreMachine: Sendable {
             }
             handleDeadline(of: session)
         }
+        endAbandonedSessionsIfDue()
         // Sweep last, so that no message expires before `cleanUp` has returned it to its shared subscription.
         let limit = rules.splitsLongJobs ? start + rules.workPerStep : .max
         queues.cleanUp(until: limit)
@@ -117,7 +118,13 @@ package struct MQTTStoreMachine: Sendable {
         case .nodeLost(let node): disconnectClients(of: node)
         case .nodeRestarted(let node, let incarnation): recordIncarnation(incarnation, of: node)
         case .relocate(let id, let message): queues.messages.relocate(id, length: message.bytes.count, to: position)
-        case .upgrade(let new): if new.version > rules.version { queues.rules = new }
+        case .upgrade(let new):
+            guard rules.mayBeReplaced(by: new) else { break }
+            if !rules.endsAbandonedSessions && new.endsAbandonedSessions && new.expiryLimit == nil {
+                liftFormerDefaultLimit()
+            }
+            queues.rules = new
+        case .diskAlarm: endAbandonedSessions(.diskAlarm)
         default: faults += 1
         }
     }
@@ -163,7 +170,7 @@ package struct MQTTStoreMachine: Sendable {
         case .clearRetainedPart(let filter, let bound):
             return clearRetained(filter, below: bound, limit: rules.workPerStep)
         case .restore(let command): return restore(command, at: position)
-        case .nodeLost, .nodeRestarted, .relocate, .upgrade: faults += 1
+        case .nodeLost, .nodeRestarted, .relocate, .upgrade, .diskAlarm: faults += 1
         }
         return .done
     }
@@ -247,6 +254,7 @@ package struct MQTTStoreMachine: Sendable {
             session.connection = nil
             session.since = now
         }
+        queues.sessions.noteOffline(number)
         if !publishesWill { cancelWill(of: number) }
         gateways.records[connection.gateway]?.sessions[connection.number] = nil
         queues.effects.append(.closed(connection, session: number, reason: reason))
@@ -289,7 +297,7 @@ package struct MQTTStoreMachine: Sendable {
         if let expiry = queues.sessions.read(number, { $0.expiresAt }) ?? nil, expiry <= time { endSession(number) }
     }
 
-    private mutating func endSession(_ number: UInt64) {
+    mutating func endSession(_ number: UInt64) {
         publishWill(of: number)
         queues.remove(number)
     }
@@ -402,15 +410,19 @@ package struct MQTTStoreMachine: Sendable {
             queues.effects.append(.notRetained(topic: topic))
         }
         guard fits || !isAtomic else { return .quotaExceeded }
-        let (recipients, fullCount) = queues.route(
-            message, topic: topic, from: session, limits: limits, freeRows: freeRows,
-            isAtomic: isAtomic && !limits.dropsOverflow)
-        let isRefused = fullCount > 0 && !limits.dropsOverflow
+        var recipients = queues.recipients(of: message, topic: topic, from: session, limits: limits, freeRows: freeRows)
+        // A will ends no session, because the end of a session publishes its will, which could recurse without bound.
+        if recipients.fullCount > 0, !isWill, endAbandonedSessions(blocking: recipients) {
+            recipients = queues.recipients(of: message, topic: topic, from: session, limits: limits, freeRows: freeRows)
+        }
+        queues.losses.overflowed += UInt64(recipients.fullCount)
+        let isRefused = recipients.fullCount > 0 && !limits.dropsOverflow
+        if !(isRefused && isAtomic) { queues.append(message, to: recipients) }
         if message.retain && fits && !(isRefused && isAtomic) {
             retained.set(isEmpty ? nil : message, on: topic, &queues.messages)
         }
         if let expiry = message.expiresAt { sweep.schedule(for: expiry) }
-        return isRefused || !fits ? .quotaExceeded : recipients == 0 ? .notFound : .done
+        return isRefused || !fits ? .quotaExceeded : recipients.count == 0 ? .notFound : .done
     }
 
     func mayRetain(_ message: StoredMessage, on topic: Bytes) -> Bool {

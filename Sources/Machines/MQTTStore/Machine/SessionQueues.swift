@@ -14,6 +14,20 @@ package struct MQTTStoreLosses: Hashable, Sendable {
     package init() {}
 }
 
+/// The sessions and shared subscriptions that match a message's topic.
+struct MessageRecipients {
+    /// Those that have room for the message.
+    var sessions: [SubscriptionIndex.Recipient]
+    var filters: [Bytes]
+    var fullSessions: [UInt64] = []
+    var fullFilters: [Bytes] = []
+    /// Whether the store has too little room for a copy for each.
+    var isStoreFull = false
+
+    var fullCount: Int { fullSessions.count + fullFilters.count }
+    var count: Int { sessions.count + filters.count + fullCount }
+}
+
 /// The sessions, their subscriptions and their messages. It routes messages, and counts every reference to them.
 package struct SessionQueues: Sendable {
     package internal(set) var sessions = SessionTable()
@@ -116,16 +130,10 @@ package struct SessionQueues: Sendable {
         dispatch(filter)
     }
 
-    /// Gives a message to the sessions and shared subscriptions that match its topic.
-    ///
-    /// - Parameters:
-    ///   - isAtomic: give it to none of them if one has no room.
-    ///   - freeRows: how many more rows all queues may have.
-    /// - Returns: how many recipients there are, and how many of them had no room.
-    mutating func route(
-        _ message: StoredMessage, topic: Bytes, from publisher: UInt64?, limits: MQTTStoreLimits, freeRows: Int,
-        isAtomic: Bool
-    ) -> (recipients: Int, full: Int) {
+    /// - Parameter freeRows: how many more rows all queues may have.
+    mutating func recipients(
+        of message: StoredMessage, topic: Bytes, from publisher: UInt64?, limits: MQTTStoreLimits, freeRows: Int
+    ) -> MessageRecipients {
         var (recipients, filters) = index.recipients(of: topic, isKept: message.isKeptForSessions, from: publisher)
         if !message.isKeptForSessions { filters.removeAll { !hasConnectedMember($0) } }
         if !retired.isEmpty { recipients.removeAll { retired.contains($0.session) } }
@@ -133,26 +141,38 @@ package struct SessionQueues: Sendable {
         work += count
         charge((MQTTStoreWork.delivery - 1) * count)
         // In a full store, refuse only for offline or lagging sessions, so that fast clients are not affected.
-        let limit = count <= freeRows ? limits.queuedMessages : min(limits.queuedMessages, Int(DeliveryQueue.window))
+        let isStoreFull = count > freeRows
+        let limit = isStoreFull ? min(limits.queuedMessages, Int(DeliveryQueue.window)) : limits.queuedMessages
+        var fullSessions: [UInt64] = []
+        var fullFilters: [Bytes] = []
         recipients.removeAll { recipient in
-            sessions.read(recipient.session) {
-                $0.queue.count - $0.queue.replayed >= limit || (count > freeRows && $0.connection == nil)
-            } ?? true
+            let isFull = sessions.read(recipient.session) {
+                $0.queue.count - $0.queue.replayed >= limit || (isStoreFull && $0.connection == nil)
+            }
+            if isFull != false { fullSessions.append(recipient.session) }
+            return isFull != false
         }
-        filters.removeAll { shared[$0]?.queue.count ?? limit >= limit }
-        let fullCount = count - recipients.count - filters.count
-        losses.overflowed += UInt64(fullCount)
-        guard fullCount == 0 || !isAtomic else { return (count, fullCount) }
-        messages.addReferences(count - fullCount, to: message.id)
-        for recipient in recipients {
+        filters.removeAll { filter in
+            let isFull = shared[filter]?.queue.count ?? limit >= limit
+            if isFull { fullFilters.append(filter) }
+            return isFull
+        }
+        return MessageRecipients(
+            sessions: recipients, filters: filters, fullSessions: fullSessions, fullFilters: fullFilters,
+            isStoreFull: isStoreFull)
+    }
+
+    /// Gives a message to the recipients that have room for it.
+    mutating func append(_ message: StoredMessage, to recipients: MessageRecipients) {
+        messages.addReferences(recipients.sessions.count + recipients.filters.count, to: message.id)
+        for recipient in recipients.sessions {
             let item = QueuedMessage(
                 message: message.id, subscriptionID: recipient.subscriptionID,
                 qos: min(message.qos, recipient.options.qos),
                 retain: message.retain && recipient.options.retainAsPublished)
             append(item, length: message.length, to: recipient.session)
         }
-        for filter in filters { append(message.id, length: message.length, toShared: filter) }
-        return (count, fullCount)
+        for filter in recipients.filters { append(message.id, length: message.length, toShared: filter) }
     }
 
     // MARK: Expiry

@@ -1,19 +1,11 @@
-import HeapModule
 package import Primitives
 
 /// The sessions of a store, by their number and by their client identifier, with their deadlines.
 package struct SessionTable: Sendable {
-    private struct Deadline: Comparable {
-        let time: WallTime
-        let session: UInt64
-
-        static func < (a: Deadline, b: Deadline) -> Bool { (a.time, a.session) < (b.time, b.session) }
-    }
-
     private var sessions = [StoredSession.wills: StoredSession(clientID: Bytes())]
     private var numbers: [Bytes: UInt64] = [:]
-    /// May contain obsolete deadlines, which are skipped when they are due.
-    private var deadlines = Heap<Deadline>()
+    private var deadlines = SessionTimes { $0.deadline }
+    private var absences = SessionTimes { $0.offlineSince }
     /// Session numbers are never reused.
     var lastNumber: UInt64 = 0
     /// The sum of `StoredSession.baseSize`.
@@ -28,13 +20,19 @@ package struct SessionTable: Sendable {
     /// The session numbers by client identifier, in no particular order.
     package var clients: [Bytes: UInt64] { numbers }
     package var sortedNumbers: [UInt64] { numbers.values.sorted() }
-    var nextDeadline: WallTime? { deadlines.min?.time }
+    var nextDeadline: WallTime? { deadlines.earliest }
+    /// No session has been offline since an earlier time.
+    var earliestAbsence: WallTime? { absences.earliest }
 
     package subscript(number: UInt64) -> StoredSession? { sessions[number] }
 
     /// Reads a session without copying it.
     package func read<Value>(_ number: UInt64, _ body: (borrowing StoredSession) -> Value) -> Value? {
         sessions.index(forKey: number).map { body(sessions.values[$0]) }
+    }
+
+    func isOffline(_ number: UInt64, since time: WallTime) -> Bool {
+        read(number) { $0.connection == nil && $0.since <= time } ?? false
     }
 
     /// Changes a session in place, and keeps the totals and its deadline up to date.
@@ -45,7 +43,7 @@ package struct SessionTable: Sendable {
         let result = change(&sessions.values[index])
         let after = Footprint(sessions.values[index])
         updateTotals(after, replacing: before)
-        if after.deadline != before.deadline { schedule(number, at: after.deadline) }
+        if after.deadline != before.deadline { deadlines.add(number, of: sessions) }
         return result
     }
 
@@ -55,8 +53,12 @@ package struct SessionTable: Sendable {
         updateTotals(Footprint(session), replacing: replacedSession.map { Footprint($0) } ?? Footprint())
         guard number != StoredSession.wills else { return }
         numbers[session.clientID] = number
-        schedule(number, at: session.deadline)
+        deadlines.add(number, of: sessions)
+        noteOffline(number)
     }
+
+    /// Call this when a session has lost its connection. `update` does not check for that, as it runs for each message.
+    mutating func noteOffline(_ number: UInt64) { absences.add(number, of: sessions) }
 
     mutating func add(_ session: StoredSession) -> UInt64 {
         invariant(numbers[session.clientID] == nil, "a client identifier has at most one session")
@@ -73,24 +75,10 @@ package struct SessionTable: Sendable {
     }
 
     /// Returns a session whose deadline has come.
-    mutating func popDueSession(at time: WallTime) -> UInt64? {
-        while let first = deadlines.min, first.time <= time {
-            deadlines.removeMin()
-            if read(first.session, { $0.deadline }) == first.time { return first.session }
-        }
-        return nil
-    }
+    mutating func popDueSession(at time: WallTime) -> UInt64? { deadlines.pop(through: time, of: sessions) }
 
-    private mutating func schedule(_ number: UInt64, at time: WallTime?) {
-        guard let time, number != StoredSession.wills else { return }
-        deadlines.insert(Deadline(time: time, session: number))
-        guard deadlines.count > 2 * numbers.count + 1_024 else { return }
-        let sessions = sessions
-        deadlines = Heap(
-            numbers.values.compactMap { number in sessions[number]?.deadline.map { Deadline(time: $0, session: number) }
-            }
-        )
-    }
+    /// Returns the session that has been offline longest, if that is since `time` or earlier. The caller must end it.
+    mutating func popSession(offlineSince time: WallTime) -> UInt64? { absences.pop(through: time, of: sessions) }
 
     private struct Footprint {
         var size = 0

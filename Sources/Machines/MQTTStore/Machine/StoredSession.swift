@@ -43,6 +43,8 @@ package struct StoredSession: Sendable {
     /// Nil while the client is connected, and for a session that never expires.
     package var expiresAt: WallTime? { connection != nil || expiry == Connect.neverExpires ? nil : since + expiry }
 
+    var offlineSince: WallTime? { connection == nil ? since : nil }
+
     /// When the will is published or the session expires, whichever is first.
     var deadline: WallTime? {
         guard connection == nil, let will else { return expiresAt }

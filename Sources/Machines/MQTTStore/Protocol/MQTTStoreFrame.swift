@@ -35,6 +35,8 @@ package enum MQTTStoreRequest: Hashable, Sendable {
     case commands(firstSequence: UInt64, answeredThrough: UInt64, Bytes)
     /// A linearizable read, which also reflects the commands that precede it.
     case query(id: UInt64, MQTTStoreQuery)
+    /// A node with a replica of the store has a disk alarm. Only a gateway of the leader's own node sends this.
+    case diskAlarm
 
     package func encode(into writer: inout ByteWriter) {
         switch self {
@@ -51,6 +53,7 @@ package enum MQTTStoreRequest: Hashable, Sendable {
             writer.write(UInt8(3))
             writer.put(id)
             query.encode(into: &writer)
+        case .diskAlarm: writer.write(UInt8(4))
         }
     }
 
@@ -62,6 +65,7 @@ package enum MQTTStoreRequest: Hashable, Sendable {
                 firstSequence: try reader.number(), answeredThrough: try reader.number(),
                 try reader.readSlice(of: source))
         case 3: self = .query(id: try reader.number(), try MQTTStoreQuery(decoding: &reader))
+        case 4: self = .diskAlarm
         default: throw .invalid("MQTT store request")
         }
     }

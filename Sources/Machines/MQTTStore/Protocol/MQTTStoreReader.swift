@@ -92,10 +92,10 @@ package struct MQTTStoreReader {
 
     private mutating func sessions(_ selection: SessionSelection) -> MQTTStoreAnswer {
         let table = machine.queues.sessions
-        let hasSize = machine.rules.hasExtendedFrames
+        let rules = machine.rules
         guard !selection.isExact else {
             let session = table.clients[selection.prefix].flatMap { table[$0] }
-            let page = session.map { [SessionSummary($0, isDetailed: true, hasSize: hasSize)] } ?? []
+            let page = session.map { [SessionSummary($0, isDetailed: true, rules: rules)] } ?? []
             return .sessions(page, matching: page.count)
         }
         let prefix = selection.prefix.toArray()
@@ -117,7 +117,7 @@ package struct MQTTStoreReader {
             $0.backlog == $1.backlog ? $0.clientID.precedes($1.clientID) : $0.backlog > $1.backlog
         }
         return .sessions(
-            page.compactMap { row in table[row.number].map { SessionSummary($0, isDetailed: false, hasSize: hasSize) }
+            page.compactMap { row in table[row.number].map { SessionSummary($0, isDetailed: false, rules: rules) }
             },
             matching: matchCount)
     }

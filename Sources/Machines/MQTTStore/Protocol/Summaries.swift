@@ -148,13 +148,13 @@ package struct SessionSummary: Hashable, Sendable {
     /// Only for an exact selection.
     package let subscriptions: [MQTTSubscription]
 
-    init(_ session: StoredSession, isDetailed: Bool, hasSize: Bool) {
-        queuedBytes = hasSize ? session.queuedBytes : nil
+    init(_ session: StoredSession, isDetailed: Bool, rules: MQTTStoreRules) {
+        queuedBytes = rules.hasExtendedFrames ? session.queuedBytes : nil
         clientID = session.clientID
         user = session.user
         node = session.connection?.gateway.node
         since = session.since
-        expiry = session.expiry
+        expiry = min(session.expiry, rules.expiryLimit ?? .max)
         queued = session.queue.unfinished
         willTopic = session.will?.topic ?? Bytes()
         subscriptionCount = session.subscriptions.count

@@ -121,6 +121,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case firstDeaths = "selection_by_first_death"
     /// Queues follow the ninth version of their rules.
     case largeTransactions = "queue_rules_9"
+    case mqttStore3 = "mqtt_store_3"
     case replicatedAutoDelete = "replicated_auto_delete_queues"
     case consistentBackups = "consistent_backups"
 
@@ -145,6 +146,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
             FeatureLevel(known: 13)
         case .deadLetterFloors, .sharedSpools, .keyCeilings, .firstDeaths: FeatureLevel(known: 14)
         case .largeTransactions, .replicatedAutoDelete, .consistentBackups: FeatureLevel(known: 15)
+        case .mqttStore3: FeatureLevel(known: 15)
         }
     }
 
@@ -184,6 +186,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .streamCopies: "Migrations copy streams with their offsets, and backups restore queue histories"
         case .sharedLogSegments: "Busy streams write their messages to the disk only once"
         case .staticShovels: "Shovels can be defined in the configuration file"
+        case .mqttStore3: "An MQTT session that has been offline for a day ends when it would block publishers"
         case .mqttStore2: "The MQTT store keeps room for connections, and sends large messages to each node once"
         case .topicSelectors: "Subscriptions to JMS topics can have selectors"
         case .workQueues: "Queues can group messages by key, limit their deliveries and be paused"
