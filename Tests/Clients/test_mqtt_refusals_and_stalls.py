@@ -54,13 +54,22 @@ def test_duplicate_of_a_refused_publish_is_also_refused(mqtt_vhost):
     publisher.expect(PUBCOMP)
 
 
-def test_mqtt_311_publisher_is_disconnected_when_its_message_is_refused(mqtt_vhost):
+def test_mqtt_311_publisher_is_disconnected_before_a_message_passes_a_refused_one(mqtt_vhost):
     bind_full_queue(mqtt_vhost, "t")
-    publisher = mqtt_vhost.connect(version=V311)
-    publisher.send("t")
+    publisher = mqtt_vhost.connect(0, "sensor", version=V311)
+    publisher.send("t", b"refused")
+    wait_for(lambda: "(client 'sensor'; further refusals" in mqtt_vhost.cluster[0].log())
+    # The queue now has room, but the client will resend the first message, so the second must not pass it.
+    mqtt_vhost.cluster[0].delete(f"queues/{mqtt_vhost.vhost}/full")
+    mqtt_vhost.put(f"queues/{mqtt_vhost.vhost}/full", {"durable": True})
+    mqtt_vhost.cluster[0].require("POST", f"bindings/{mqtt_vhost.vhost}/e/amq.topic/q/full", {"routing_key": "t"})
+    publisher.send("t", b"later")
+    # The client keeps its connection for a while, and its other topics are not held up.
+    mqtt_vhost.connect().subscribe("other")
     assert publisher.publish("other") == 0
     publisher.ending()
     assert not [each for each in publisher.kept if each.kind == PUBACK]
+    assert mqtt_vhost.cluster[0].depth("full", mqtt_vhost.vhost) == 0
 
 
 @pytest.mark.parametrize("has_store", [True, False])

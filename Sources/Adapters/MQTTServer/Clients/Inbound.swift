@@ -36,6 +36,10 @@ final class Inbound {
     private var hasLoggedRefusal = false
     /// Set once a message of an MQTT 3 client is refused. The client will resend it, so later ones must not overtake.
     private var awaitsResend = false
+    /// A full subscriber holds back only the messages that could reach it: those with the topic of a refused message
+    /// (by its checksum), or with the same queues.
+    private var refusedTopics: Set<UInt32> = []
+    private var refusedQueues: Set<[GroupID]> = []
     private var hasRetransmissions = false
     private var isClosingSoon = false
 
@@ -78,6 +82,12 @@ final class Inbound {
             guard !session.waitsForAuthorization() else { return false }
             guard !host.gateway.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
             return refuse(packet, error.isUnavailable ? .unspecifiedError : .notAuthorized, error.text)
+        }
+        if !refusedTopics.isEmpty && packet.qos != .atMostOnce,
+            refusedTopics.contains(CRC32C.checksum(message.topic)) || refusedQueues.contains(route.queues)
+        {
+            holdBack(message.topic, queues: [])
+            return refuse(packet, .quotaExceeded, "it follows another")
         }
         if hitsAlarm(route, targets), connection.waitsForAlarm() { return false }
         let isUnroutable = targets.isEmpty && route.queueCount == 0
@@ -143,19 +153,24 @@ final class Inbound {
     ) {
         guard message.qos != .atMostOnce else { return host.publish(message, to: targets, route, from: session, nil) }
         let serial = reserveAck(to: message.qos, packetID)
+        // The topic of `lastRoute` is a copy, which does not keep the payload in memory.
+        let (topic, queues) = (lastRoute?.topic ?? message.topic, targets.needsStore ? [] : route.queues)
+        let finish = { [self] (outcome: PublishOutcome) in
+            if case .refused(.queueFull) = outcome { holdBack(topic, queues: queues) }
+            complete(serial, outcome)
+        }
         guard message.qos == .exactlyOnce && session.isPersistent else {
-            let confirmation = Confirmation { [self] in complete(serial, $0) }
-            return host.publish(message, to: targets, route, from: session, confirmation)
+            return host.publish(message, to: targets, route, from: session, Confirmation(finish))
         }
         // The store detects retransmissions, and assigns the identity by which the other targets deduplicate.
         let command = MQTTStoreCommand.publish(
             connection: session.id, packetID: packetID, checksum: message.checksum, targets.needsStore ? message : nil)
         host.store.submit(command, holding: message.bytes.count) { [self] outcome in
             guard case .recorded(let number, let identity) = outcome, let store = host.store.group else {
-                return complete(serial, PublishOutcome(outcome))
+                return finish(PublishOutcome(outcome))
             }
             let confirmation = Confirmation { [self] outcome in
-                guard !outcome.isAck && session.version == .v5 else { return complete(serial, outcome) }
+                guard !outcome.isAck && session.version == .v5 else { return finish(outcome) }
                 // A refusal frees the packet identifier without a PUBREL packet.
                 host.store.submit(.release(connection: session.id, packetID: packetID)) { [self] _ in
                     complete(serial, outcome)
@@ -167,13 +182,22 @@ final class Inbound {
         }
     }
 
+    /// Notes that an MQTT 3 client will resend a message for which a subscriber had no room.
+    ///
+    /// - Parameter queues: the message's queues, if one of them has refused it.
+    private func holdBack(_ topic: Bytes, queues: [GroupID]) {
+        guard session.version != .v5, !host.router.planted(.passesRefusedMessage) else { return }
+        refusedTopics.insert(CRC32C.checksum(topic))
+        if !queues.isEmpty { refusedQueues.insert(queues) }
+        if refusedTopics.count > receiveMaximum { awaitsResend = true }
+    }
+
     /// Answers a message that is not published. In MQTT 3, a denied message gets a normal acknowledgement.
     private func refuse(_ packet: Publish, _ reason: ReasonCode, _ text: String) -> Bool {
         // A metadata check holds only for the packet that waited for it.
         isMetadataCurrent = nil
         logRefusal(text)
         guard packet.qos != .atMostOnce else { return true }
-        if session.version != .v5 && reason != .notAuthorized { awaitsResend = true }
         complete(reserveAck(to: packet.qos, packet.packetID), reason)
         return true
     }
@@ -282,18 +306,23 @@ final class Inbound {
 
     private func complete(_ serial: Int, _ reason: ReasonCode) {
         pendingAcks[serial - completedAckCount].reason = reason
+        if needsResend(reason) && reason != .quotaExceeded { awaitsResend = true }
         while let first = pendingAcks.first, let reason = first.reason {
             pendingAcks.popFirst()
             completedAckCount += 1
             if first.type == .pubrec && reason.isError { forget(first.packetID, reason) }
-            // MQTT 3 has no negative acknowledgement. Without an acknowledgement, the client keeps the message.
-            guard session.version == .v5 || !reason.isError || reason == .notAuthorized else {
+            guard !needsResend(reason) else {
                 closeForResending(MQTTError(reason, "a message could not be stored"))
                 continue
             }
             connection.reply { $0.writeAcknowledgement(first.type, first.packetID, reason, session.version) }
         }
         if pendingAcks.isEmpty { hasRetransmissions = false }
+    }
+
+    /// MQTT 3 has no negative acknowledgement. Without an acknowledgement, the client keeps the message.
+    private func needsResend(_ reason: ReasonCode) -> Bool {
+        reason.isError && session.version != .v5 && reason != .notAuthorized
     }
 
     /// Forgets a QoS 2 message that has been refused, and refuses its retransmissions too.
