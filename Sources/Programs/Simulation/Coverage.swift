@@ -150,6 +150,8 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case mqttKeptUntilExpiry = "expiring MQTT sessions resumed with waiting messages"
     case mqttGap = "clean MQTT subscribers disconnected after their node was isolated"
     case mqttRetainedReplaced = "retained messages replaced after a racing subscription"
+    case mqttAbandoned = "abandoned MQTT sessions ended for lack of space"
+    case mqttRefused = "MQTT 3 messages resent after a full queue refused them"
     case mqttWill = "wills delivered"
     case mqttRetained = "retained messages delivered"
     case metadataRound = "metadata created and deleted through other nodes"

@@ -64,7 +64,8 @@ package struct SimulationOptions: Sendable {
             hasStreams || plant?.streamBug != nil || [.trimmedStream, .sharedLog, .stalledReplica].contains(scenario)
         self.hasShovels = hasShovels || plant?.needsShovels == true
         self.hasMQTT =
-            hasMQTT || plant?.mqttBug != nil || [.mqttCutLink, .mqttIsolatedNode, .mqttSlowCommit].contains(scenario)
+            hasMQTT || plant?.mqttBug != nil
+            || [.mqttCutLink, .mqttIsolatedNode, .mqttSlowCommit, .mqttAbandoned, .mqttFullQueue].contains(scenario)
         self.hasAMQP10 = hasAMQP10 || plant?.needsAMQP10 == true
         self.hasTransactions = hasTransactions || plant?.needsTransactions == true
         self.hasSingleMessages = hasSingleMessages || plant?.singleMessageBug != nil

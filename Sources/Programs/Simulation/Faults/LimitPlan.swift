@@ -15,6 +15,11 @@ struct LimitPlan {
         set { configuration.mqtt.hasListener = newValue }
     }
 
+    var mqttSessionLength: Int {
+        get { configuration.mqtt.maxQueuedMessages }
+        set { configuration.mqtt.maxQueuedMessages = newValue }
+    }
+
     init() { configuration.backlogLimit = 2_048 }
 
     init(nodes: Int, _ random: inout SeededRandom) {

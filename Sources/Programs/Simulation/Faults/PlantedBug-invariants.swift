@@ -68,6 +68,8 @@ extension PlantedBug {
         case .connackBeforeWill: "MQTT will order"
         case .retainedReadEarly: "MQTT retained messages"
         case .meshGapHidden: "MQTT subscriptions"
+        case .abandonedSessionKept: MQTTScenarios.abandonedInvariant
+        case .refusedPublishPassed: "MQTT order"
         case .linkCreditIgnored: "link credit"
         case .drainedWithoutQueue: "drains"
         case .committedDespiteRefusal: "commits store every message"

@@ -125,6 +125,8 @@ extension PlantedBug {
         case .connackBeforeWill: .acceptsBeforeWill
         case .retainedReadEarly: .readsRetainedEarly
         case .meshGapHidden: .hidesGaps
+        case .abandonedSessionKept: .keepsAbandonedSessions
+        case .refusedPublishPassed: .passesRefusedMessage
         default: nil
         }
     }

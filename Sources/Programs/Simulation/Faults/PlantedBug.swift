@@ -182,6 +182,10 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case retainedReadEarly = "retained-read-early"
     /// Clean subscribers stay connected although messages for them have been lost between nodes.
     case meshGapHidden = "mesh-gap-hidden"
+    /// A full MQTT session blocks publishers although it has been offline for a day.
+    case abandonedSessionKept = "abandoned-session-kept"
+    /// The later messages of an MQTT 3 client pass one that a full queue has refused.
+    case refusedPublishPassed = "refused-publish-passed"
     /// The node sends one more message than an AMQP 1.0 receiver has granted credit for.
     case linkCreditIgnored = "link-credit-ignored"
     /// The outcome `accepted` is sent before the message is stored.

@@ -36,6 +36,13 @@ final class MQTTStoreModel {
         return true
     }
 
+    /// A client's session in any MQTT store.
+    func session(_ clientID: String) -> StoredSession? {
+        machines.values.lazy.compactMap { machine in
+            machine.queues.sessions.clients[Bytes(clientID)].flatMap { machine.queues.sessions[$0] }
+        }.first
+    }
+
     /// Resets a group's model, so that its entries can be applied again from the first.
     func forget(_ group: GroupID) { machines[group] = machines[group].map { _ in MQTTStoreMachine() } }
 

@@ -56,7 +56,9 @@ final class MQTTWorkload {
         model = MQTTStoreModel(simulation)
         var random = SeededRandom(seed: simulation.options.seed ^ 0x3077)
         stepsPerLoss = 32 << random.next(below: 6)
-        applications = MQTTWorkload.clients.map { MQTTApplication($0, self, simulation, seed: random.next()) }
+        // These clients' order is guaranteed only while no session is full, and that scenario has very small sessions.
+        let profiles = simulation.options.scenario == .mqttAbandoned ? [] : MQTTWorkload.clients
+        applications = profiles.map { MQTTApplication($0, self, simulation, seed: random.next()) }
         sleepingDevice = SleepingDevice(self, simulation, seed: random.next())
     }
 

@@ -81,6 +81,8 @@ final class SimulatedProcess {
         var configuration = simulation.plan.shard
         configuration.zone = simulation.plan.layout.zone(of: node)
         configuration.featureLevel = level
+        // The workload's MQTT sessions must survive clock jumps of a year, also during a disk alarm.
+        if simulation.options.scenario != .mqttAbandoned { configuration.mqttExpiryLimit = .max }
         // Now and then a node starts with fewer shards, so that its peers relay to it, as they do to older releases.
         if case let maxShards = UInt64(simulation.options.shards), maxShards > 1,
             level >= ClusterFeature.largeClusters.level

@@ -24,6 +24,8 @@ package enum Scenario: String, CaseIterable, Sendable {
     case mqttCutLink = "mqtt-cut-link"
     case mqttIsolatedNode = "mqtt-isolated-node"
     case mqttSlowCommit = "mqtt-slow-commit"
+    case mqttAbandoned = "mqtt-abandoned"
+    case mqttFullQueue = "mqtt-full-queue"
     case lostZone = "lost-zone"
     case lostNode = "lost-node"
     case growth
@@ -48,7 +50,7 @@ package enum Scenario: String, CaseIterable, Sendable {
 
     var usesTenant: Bool {
         [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
-            .contains(self)
+            .contains(self) || self == .mqttFullQueue
     }
 
     var needsLoops: Bool { self == .cutOffMember || self == .closedChannels }
@@ -73,6 +75,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .mqttCutLink: .mqttAcrossCut
         case .mqttIsolatedNode: .mqttGap
         case .mqttSlowCommit: .mqttRetainedReplaced
+        case .mqttAbandoned: .mqttAbandoned
+        case .mqttFullQueue: .mqttRefused
         case .lostZone: .suspendedHealing
         case .lostNode: .replacedVoter
         case .growth: .joinedNode
@@ -122,6 +126,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .mqttCutLink: try NetworkScenarios(script: script).separateMQTTGateways()
         case .mqttIsolatedNode: try NetworkScenarios(script: script).isolateMQTTSubscriber()
         case .mqttSlowCommit: try NetworkScenarios(script: script).delayRetainedMessages()
+        case .mqttAbandoned: try MQTTScenarios(script: script).abandonSessions()
+        case .mqttFullQueue: try MQTTScenarios(script: script).publishToFullQueue()
         case .damagedLeader: try StorageScenarios(script: script).damageLeader()
         case .unreadableSegment: try StorageScenarios(script: script).retireUnreadableSegments()
         case .trimmedStream: try StorageScenarios(script: script).restartAfterTrim()
@@ -171,6 +177,8 @@ extension PlantedBug {
         case .readersKeptWaiting: .stalledReplica
         case .retainedReadEarly: .mqttSlowCommit
         case .meshGapHidden: .mqttIsolatedNode
+        case .abandonedSessionKept: .mqttAbandoned
+        case .refusedPublishPassed: .mqttFullQueue
         case .healedDuringPartition, .missedEventsSkipped: .lostZone
         case .absentVoterKept, .votersIgnoreZones, .healingIgnoresZones, .healedByShrinking: .lostNode
         default: nil
@@ -226,6 +234,8 @@ extension FaultPlan {
             prepareForTiming(sync: .milliseconds(2))
             shard = ShardConfiguration()
             load.diskRates = [NodeID(2): WaitScenarios.slowRate, NodeID(3): WaitScenarios.slowRate]
+        case .mqttAbandoned: load.limits.mqttSessionLength = MQTTScenarios.sessionLength
+        case .mqttFullQueue: break
         case .cutOffMember: nodes = 5
         case .damagedLeader: shard.cacheLimit = 8 << 10
         case .interruptedTransfer: shard.readAhead = 4 << 10
