@@ -18,7 +18,10 @@ import pytest
 from channels import confirming
 from cluster_state import leader
 from local_cluster import amqp_port, ask, connect, exchange, is_healthy, run, wait_for, warren
+from machine import needs_faketime
 from many_queues import PacedLoad, assert_delivered, declare_all
+from mqtt_clients import MQTTCluster, VirtualHost
+from mqtt_wire import V311
 from placement import (
     assert_one_replica_per_zone,
     await_fault_tolerance,
@@ -28,6 +31,8 @@ from placement import (
     placement,
     replicas_on,
 )
+from shovels import Shovel, bodies, numbered
+from single import BINARY
 from traffic import Load, drain, fill, judge
 
 OLD = os.environ.get("WARREN_OLD_BINARY")
@@ -53,6 +58,37 @@ def hand_over(queue, leader, node):
 def features(node, state="enabled"):
     """What begins once all nodes know it."""
     return {one["name"] for one in ask("feature-flags", node) if one["state"] == state}
+
+
+def run_release(node, binary):
+    node.kill()
+    node.command[0] = binary
+    node.start()
+
+
+@needs_faketime
+def test_a_paused_shovel_and_an_offline_mqtt_session_keep_their_messages(tmp_path):
+    cluster = MQTTCluster(tmp_path)
+    for node in cluster.nodes[1:]:
+        node.command[0] = OLD
+    with cluster, contextlib.ExitStack() as opened:
+        first, mqtt = cluster[0], VirtualHost(cluster, opened)
+        mqtt.resume(1, "device", version=V311).subscribe("t").disconnect()
+        assert mqtt.connect(1).publish("t", b"kept") == 0
+        # The shovel runs at the leader of its target, so the new release declares its queue.
+        first.declare("target")
+        shovel = Shovel(first, "moving", src_exchange="amq.fanout", dest_queue="target")
+        shovel.wait_until(state="running", node=first.name)
+        for changes in ([(first, OLD)], [(node, BINARY) for node in cluster.nodes]):
+            shovel.pause()
+            first.publish("", numbered(0, 100), exchange="amq.fanout")
+            for node, binary in changes:
+                run_release(node, binary)
+            shovel.resume()
+            assert bodies(first, "target", 100) == numbered(0, 100)
+        wait_for(lambda: "expires_at" not in first.get("warren/mqtt/%2F/sessions/device"))
+        cluster.restart_a_day_later()
+        assert mqtt.resume(0, "device", version=V311).take().payload == b"kept"
 
 
 def test_nodes_are_upgraded_one_after_another(older):

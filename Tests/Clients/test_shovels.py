@@ -7,6 +7,7 @@ import time
 import pytest
 
 from authority import Authority, openssl
+from machine import FAKETIME, needs_faketime
 from peers import WarrenCluster
 from shovels import Shovel, bodies, numbered
 from single import BINARY, free_port
@@ -183,6 +184,27 @@ def test_a_shovel_between_exchanges_collects_messages_while_it_is_paused(shovel_
         assert (messages[0][0].exchange, messages[0][0].routing_key) == ("amq.direct", f"{name}.kept")
         assert len(buffers()) == 1
     wait_for(lambda: not buffers())
+
+
+@needs_faketime
+def test_the_queues_of_paused_shovels_outlast_a_day(tmp_path):
+    cluster, clock = WarrenCluster(tmp_path), tmp_path / "clock"
+    node = cluster[0]
+    clock.write_text("+0")
+    node.environment = os.environ | {
+        "LD_PRELOAD": FAKETIME, "FAKETIME_TIMESTAMP_FILE": str(clock), "FAKETIME_CACHE_DURATION": "1"}
+    with cluster:
+        new, former = (Shovel(node, name, src_exchange="amq.fanout", dest_queue=name) for name in ("new", "former"))
+        new.wait_until(state="running")
+        new.pause()
+        former.pause_with_former_buffer(node, "amq.fanout", "")
+        node.declare("control", {"x-expires": 86_400_000})
+        node.publish("", numbered(0, 100), exchange="amq.fanout")
+        clock.write_text("+25h")
+        wait_for(lambda: node.ask("GET", "queues/%2F/control")[0] == 404)
+        for shovel in (new, former):
+            shovel.resume()
+            assert bodies(node, shovel.name, 100) == numbered(0, 100)
 
 
 def test_shovel_adds_forward_headers_and_publish_properties(shovel_node, remote_node, name):

@@ -130,6 +130,21 @@ def test_shovel_from_a_rabbitmq_exchange_loses_nothing_while_disconnected(warren
     wait_for(lambda: not any(name in queue["name"] for queue in rabbitmq.get("queues")))
 
 
+def test_a_paused_shovel_renews_and_empties_the_expiring_queue_of_an_earlier_release(warren, rabbitmq, proxy, name):
+    link, requests = proxy(rabbitmq.amqp), bytearray()
+    link.rewrite = lambda data: requests.extend(data) or data
+    with Shovel(
+            warren, name, rabbitmq.uri(port=link.port), src_exchange="amq.direct", src_exchange_key=name,
+            dest_queue=name) as shovel:
+        shovel.pause_with_former_buffer(rabbitmq, "amq.direct", name)
+        rabbitmq.publish(name, numbered(0, 100), exchange="amq.direct")
+        # A declaration restarts RabbitMQ's timer.
+        wait_for(lambda: f"shovel: {name}".encode() in requests.partition(b"Paused shovel")[2])
+        shovel.resume()
+        assert bodies(warren, name, 100) == numbered(0, 100)
+    wait_for(lambda: not shovel.buffers(rabbitmq))
+
+
 def test_a_deleted_target_queue_of_rabbitmq_is_declared_again(route, name):
     path = route("from-warren", "run-by-warren")
     with path.shovel(dest_queue_args={"x-queue-type": "quorum"}) as shovel:

@@ -50,6 +50,19 @@ def restart(node, *settings):
     node.start()
 
 
+def test_the_queue_that_replaces_a_server_named_one_lasts_until_its_shovel_is_removed(tmp_path):
+    (tmp_path / "advanced.config").write_text(ADVANCED_CONFIG)
+    cluster, path = WarrenCluster(tmp_path), "queues/%2F/shovel%3A%20current"
+    node = cluster[0]
+    node.environment = {**os.environ, "RABBITMQ_ADVANCED_CONFIG_FILE": str(tmp_path / "advanced.config")}
+    with cluster:
+        await_states(node, current="running", former="running")
+        assert "x-expires" not in node.get(path)["arguments"]
+        (tmp_path / "advanced.config").write_text("[].")
+        restart(node)
+        wait_for(lambda: node.ask("GET", path)[0] == 404)
+
+
 def test_both_rabbitmq_config_formats_run_and_an_invalid_shovel_is_reported(tmp_path):
     (tmp_path / "advanced.config").write_text(ADVANCED_CONFIG)
     cluster = WarrenCluster(tmp_path)

@@ -63,3 +63,18 @@ class Shovel:
 
     def resume(self):
         self.broker.put(f"shovels/%2F/{quote(self.name)}/resume")
+
+    def buffers(self, source):
+        """Returns the queues that the shovel has declared at its source."""
+        return [queue for queue in source.get("queues") if queue["name"].startswith(f"shovel: {self.name}")]
+
+    def pause_with_former_buffer(self, source, exchange, key):
+        """Pauses the shovel, and replaces its queue with the expiring one that release 0.5.0 declares."""
+        self.wait_until(state="running")
+        self.pause()
+        [buffer] = wait_for(lambda: self.buffers(source))
+        assert "x-expires" not in buffer["arguments"]
+        with source.channel() as channel:
+            channel.queue_delete(buffer["name"])
+            channel.queue_declare(buffer["name"], durable=True, arguments={"x-expires": 86_400_000})
+            channel.queue_bind(buffer["name"], exchange, key)

@@ -49,11 +49,24 @@ package final class StaticShovelInstaller {
                 reconciledNames.insert(name)
                 continue
             }
+            let id = LinkID(.shovel, vhost: StaticShovel.vhost, name: name)
+            let formerPlan = LinkPlan.all(in: node.topology).first { $0.id == id }
             return node.propose(command) { [self] result in
                 guard (try? result.get()) == .done else { return retry() }
+                if let formerPlan { cleanUpIfDeleted(formerPlan) }
                 reconciledNames.insert(name)
                 runNextStep()
             }
+        }
+    }
+
+    /// A static shovel is deleted when a node starts, so often no process runs it that would remove its queue. The delay
+    /// lets such a process finish first, if there is one.
+    private func cleanUpIfDeleted(_ plan: LinkPlan) {
+        node.schedule(after: .seconds(5)) { [self] in
+            guard !storedNames.contains(plan.id.name) else { return }
+            guard let supervisor = gateway.linkSupervisor else { return cleanUpIfDeleted(plan) }
+            supervisor.cleanUp(deleted: plan)
         }
     }
 

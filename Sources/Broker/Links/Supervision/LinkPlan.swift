@@ -42,6 +42,13 @@ package struct LinkPlan: Hashable, Sendable {
         return thisShovel.source != otherShovel.source
     }
 
+    /// The queue that a shovel keeps in another broker, where it may have `ShovelQueue.formerExpiry`.
+    var remoteBuffer: (name: String, uris: [LinkURI])? {
+        guard case .shovel(let shovel) = definition, hasStarted, shovel.sourceURIs.contains(where: { $0.host != nil })
+        else { return nil }
+        return ShovelBuffer(id, token: token, shovel).map { ($0.name, shovel.sourceURIs) }
+    }
+
     func makeRole(_ context: LinkContext) -> any LinkRole {
         switch definition {
         case .shovel(let shovel): ShovelRole(id, token: token, shovel, context)

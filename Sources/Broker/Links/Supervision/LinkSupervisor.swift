@@ -1,3 +1,4 @@
+import AMQP
 package import Gateway
 import Logging
 import Primitives
@@ -14,7 +15,10 @@ package final class LinkSupervisor {
         let since: WallTime
         /// Nil for a paused link.
         var link: Link?
-        var cleanUp: LinkCleanUp?
+        var cleanUp: SourceVisit?
+        /// Keeps the queue of a paused shovel from expiring.
+        var renewal: SourceVisit?
+        var nextRenewal = Instant.zero
         /// The entry is removed once its link has stopped. Until then, no successor starts.
         var isLeaving = false
         /// The link is stopping, or its clean-up is running.
@@ -34,6 +38,7 @@ package final class LinkSupervisor {
     /// A node runs links only for this long after it last confirmed that its metadata is current, because another node
     /// may take over the links of a node that is cut off.
     private static let lease = Interval.seconds(3)
+    private static let renewalInterval = Interval.seconds(3_600)
 
     package let context: LinkContext
     private var plans: [(plan: LinkPlan, slot: Int)] = []
@@ -84,6 +89,17 @@ package final class LinkSupervisor {
         return true
     }
 
+    /// Removes what a deleted link has declared at its source, although this node did not run it.
+    func cleanUp(deleted plan: LinkPlan) {
+        guard entries[plan.id] == nil else { return }
+        let entry = Entry(plan, epoch: 0, since: node.wallTime)
+        entry.isLeaving = true
+        entries[plan.id] = entry
+        entryOrder.append(plan.id)
+        needsReconciling = true
+        scheduleUpdate()
+    }
+
     /// Stops all links gracefully, because the node is stopping.
     package func stop(then done: @escaping () -> Void) {
         isStopped = true
@@ -103,6 +119,7 @@ package final class LinkSupervisor {
         for entry in entryOrder.compactMap({ entries[$0] }) {
             entry.link?.abort()
             entry.cleanUp?.abort()
+            entry.renewal?.abort()
         }
     }
 
@@ -142,6 +159,8 @@ package final class LinkSupervisor {
         for entry in entryOrder.compactMap({ entries[$0] }) {
             entry.link?.tick(topologyChanged: topologyChanged)
             entry.cleanUp?.tick()
+            entry.renewal?.tick()
+            if entry.plan.isPaused && !entry.isLeaving && !isStopped { renewBuffer(of: entry) }
             if entry.isFinished && !entry.isDeleting { deleteDefinition(of: entry) }
         }
         if !hasTopologyChanged { context.bindingChanges = BindingChanges() }
@@ -255,6 +274,20 @@ package final class LinkSupervisor {
         entry.link = link
     }
 
+    /// Another broker deletes a queue that release 0.5.0 has declared once it has been unused for a day. A declaration
+    /// counts as a use.
+    private func renewBuffer(of entry: Entry) {
+        guard context.now >= entry.nextRenewal else { return }
+        entry.nextRenewal = context.now + LinkSupervisor.renewalInterval
+        guard let (name, uris) = entry.plan.remoteBuffer else { return }
+        entry.renewal?.abort()
+        entry.renewal = SourceVisit(
+            entry.plan.id, to: uris, name: "Paused shovel", risk: "cannot renew the queue of a paused shovel", context,
+            requests: { source, done in
+                source.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { _ in done() }
+            }, done: {})
+    }
+
     /// Takes the next step in removing an entry. The definition may change while the link stops, so the need for a
     /// clean-up is decided only afterwards.
     private func stopAndRemove(_ entry: Entry, cleanUp reason: CleanUpReason?) {
@@ -266,6 +299,7 @@ package final class LinkSupervisor {
         }
         let wasLeaving = entry.isLeaving
         entry.isLeaving = true
+        entry.renewal.take()?.abort()
         if let link = entry.link, !wasLeaving {
             entry.isBusy = true
             return link.stop(then: done)
@@ -273,7 +307,10 @@ package final class LinkSupervisor {
         let role = entry.link?.role ?? entry.plan.makeRole(context)
         if let reason, entry.cleanUp == nil, entry.plan.hasStarted, role.needsCleanUp {
             entry.isBusy = true
-            entry.cleanUp = LinkCleanUp(entry.plan.id, role: role, reason, context, done: done)
+            entry.cleanUp = SourceVisit(
+                entry.plan.id, to: role.options.sourceURIs, name: "Link clean-up",
+                risk: "the queue of a deleted link may remain", context,
+                requests: { role.cleanUp($0, reason, done: $1) }, done: done)
         } else {
             entries[entry.plan.id] = nil
         }

@@ -33,7 +33,7 @@ final class LocalShovels {
         shovels = plans.compactMap { plan in
             guard case .shovel(let shovel) = plan.definition, !plan.isPaused, let uri = shovel.sourceURIs.first,
                 uri.host == nil,
-                let queue = shovel.source.queue ?? ShovelRole.bufferName(plan.id, token: plan.token, shovel.source)
+                let queue = shovel.source.queue ?? ShovelBuffer(plan.id, token: plan.token, shovel)?.name
             else { return nil }
             return (uri.vhost ?? "/", queue, Hop(shovel))
         }

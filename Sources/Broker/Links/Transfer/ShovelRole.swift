@@ -3,18 +3,15 @@ import AMQP10
 import Gateway
 import Logging
 import Primitives
+import Topology
 
 /// The role of a shovel: its declarations at both ends, and its changes to messages.
 final class ShovelRole: LinkRole {
-    /// How long the queue of a shovel from an exchange keeps collecting messages without the shovel, in milliseconds.
-    private static let bufferLifetime: Int64 = 24 * 3_600_000
-
     let options: LinkOptions
     private let id: LinkID
     private let definition: ShovelDefinition
     private let context: LinkContext
-    /// The buffer queue of a shovel from an exchange. Its name depends on the exchange and the binding key.
-    private let bufferName: String?
+    private let buffer: ShovelBuffer?
     private var hasWarned = false
 
     init(_ id: LinkID, token: UInt64, _ definition: ShovelDefinition, _ context: LinkContext) {
@@ -38,13 +35,7 @@ final class ShovelRole: LinkRole {
         }
         options.streamSource = StreamSource(definition)
         self.options = options
-        bufferName = ShovelRole.bufferName(id, token: token, definition.source)
-    }
-
-    static func bufferName(_ id: LinkID, token: UInt64, _ source: ShovelDefinition.Source) -> String? {
-        guard case .exchange(let exchange, let key) = source else { return nil }
-        let suffix = token ^ UInt64(CRC32C.checksum(Bytes("\(exchange)\0\(key)")))
-        return "shovel: \(id.name.clipped(toBytes: 200)) \(String(suffix, radix: 16))"
+        buffer = ShovelBuffer(id, token: token, definition)
     }
 
     var wantsMessages: Bool { true }
@@ -60,7 +51,19 @@ final class ShovelRole: LinkRole {
     // MARK: Declaring
 
     func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void) {
-        source.require(all: definition.sourceDeclarations[...]) { [self] in findSource(at: source, done: done) }
+        declare(definition.sourceDeclarations[...], at: source) { [self] in findSource(at: source, done: done) }
+    }
+
+    private func declare(_ methods: ArraySlice<Method>, at source: LinkConnection, then next: @escaping () -> Void) {
+        guard let buffer, let index = methods.firstIndex(where: buffer.isDeclared) else {
+            return source.require(all: methods, then: next)
+        }
+        source.require(all: methods[..<index]) { [self] in
+            buffer.declare(at: source, in: context.gateway.node.topology) { [self] result in
+                if case .failure(let channelError) = result { return source.fail(channelError.text) }
+                declare(methods[(index + 1)...], at: source, then: next)
+            }
+        }
     }
 
     private func findSource(at source: LinkConnection, done: @escaping (SourceQueue) -> Void) {
@@ -91,9 +94,7 @@ final class ShovelRole: LinkRole {
             guard case .queueDeclareOk(let declared) = reply else { return source.fail("unexpected \(reply.name)") }
             next(declared.queue)
         }
-        let arguments: FieldTable = ["x-expires": .int64(ShovelRole.bufferLifetime)]
-        source.ask(.queueDeclare(QueueDeclare(queue: bufferName ?? "", durable: true, arguments: arguments))) {
-            result in
+        buffer?.declare(at: source, in: context.gateway.node.topology) { result in
             switch result {
             case .success(let reply): useDeclaredQueue(reply)
             case .failure(let channelError) where channelError.code == ReplyCode.accessRefused.rawValue:
@@ -124,22 +125,22 @@ final class ShovelRole: LinkRole {
         }
     }
 
-    var needsCleanUp: Bool { bufferName != nil }
+    var needsCleanUp: Bool { buffer != nil }
 
     func cleanUp(_ source: LinkConnection, _ reason: CleanUpReason, done: @escaping () -> Void) {
-        guard let name = bufferName, case .exchange(let exchange, let key) = definition.source else { return done() }
+        guard let buffer else { return done() }
+        let name = buffer.name
         let delete = { source.ask(.queueDelete(QueueDelete(queue: name))) { _ in done() } }
-        guard reason == .sourceChanged else { return delete() }
+        if reason == .deleted, case .exchange = definition.source { return delete() }
         // Keep a queue that still has messages, because the operator has not asked to drop them.
-        source.ask(.queueUnbind(QueueUnbind(queue: name, exchange: exchange, routingKey: key))) { [self] _ in
-            source.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { [self] result in
-                guard case .success(.queueDeclareOk(let queue)) = result else { return done() }
-                guard queue.messageCount > 0 else { return delete() }
-                context.gateway.logger.warning(
-                    "the shovel's former queue still has messages, and expires in a day",
-                    metadata: id.metadata.merging(["queue": "\(name)"]) { $1 })
-                done()
-            }
+        buffer.unbind(at: source)
+        source.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { [self] result in
+            guard case .success(.queueDeclareOk(let queue)) = result else { return done() }
+            guard queue.messageCount > 0 else { return delete() }
+            context.gateway.logger.warning(
+                "the shovel's former queue still has messages, and stays until you delete it",
+                metadata: id.metadata.merging(["queue": "\(name)"]) { $1 })
+            done()
         }
     }
 

@@ -18,6 +18,11 @@ extension Topology {
         let isStream = queue.type == .stream
         let queueArguments = queue.arguments.fields.compactMap { field -> (String, TopologyValue)? in
             guard let name = PolicySetting.name(ofArgument: field.name) else { return nil }
+            if name == "expires", case .int(let expiry) = field.value,
+                ShovelQueue.isFormerExpiry(expiry, of: queue.name)
+            {
+                return nil
+            }
             guard let value = policy[name], let setting = PolicySetting.named(name) else { return (name, field.value) }
             if name == "max-age", !value.isAge { return (name, field.value) }
             return (name, isStream ? value : setting.argumentMerging.merge(field.value, value))

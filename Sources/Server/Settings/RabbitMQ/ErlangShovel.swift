@@ -12,8 +12,6 @@ struct ErlangShovel {
     private static let legacyTargetOptions = [
         "publish_fields", "publish_properties", "add_forward_headers", "add_timestamp_header",
     ]
-    /// How long the queue that replaces a server-named one collects messages without the shovel, in milliseconds.
-    private static let replacementQueueExpiry: Int64 = 24 * 3_600_000
 
     private let name: String
     private(set) var values: [String: TopologyValue] = [:]
@@ -85,10 +83,11 @@ struct ErlangShovel {
         let queue = fields["queue"]?.text ?? ""
         if method == "queue.bind" && queue.isEmpty { fields["queue"] = .string(lastQueue) }
         guard method == "queue.declare" else { return TopologyValue(table: fields) }
-        lastQueue = queue.isEmpty ? "shovel: \(name)" : queue
+        lastQueue = queue.isEmpty ? ShovelQueue.prefix + name : queue
         if queue.isEmpty {
             // A server-named queue would be abandoned, with its messages, whenever the connection is lost.
-            var arguments = ["x-expires": TopologyValue.int(Self.replacementQueueExpiry)]
+            // Nodes of release 0.5.0 run the same definition, and need the expiry. `ShovelBuffer` leaves it out.
+            var arguments = ["x-expires": TopologyValue.int(ShovelQueue.formerExpiry)]
             if case .table(let declaredArguments)? = fields["arguments"] {
                 for field in declaredArguments.fields { arguments[field.name] = field.value }
             }

@@ -2,30 +2,39 @@ import Gateway
 import Logging
 import Primitives
 
-/// Connects to the source of a deleted or changed link once more, so that its role can delete what it declared there.
-final class LinkCleanUp: LinkConnectionOwner {
+/// Connects to the source of a link that is not running, sends some requests, and disconnects.
+final class SourceVisit: LinkConnectionOwner {
+    typealias Requests = (LinkConnection, _ done: @escaping () -> Void) -> Void
+
     private let id: LinkID
-    private let role: any LinkRole
-    private let reason: CleanUpReason
+    private let name: String
+    private let risk: String
+    private let requests: Requests
     private let context: LinkContext
     private var untriedURIs: ArraySlice<LinkURI>
     private var connection: LinkConnection?
     private var done: (() -> Void)?
     private var closeDeadline: Instant?
 
-    init(_ id: LinkID, role: any LinkRole, _ reason: CleanUpReason, _ context: LinkContext, done: @escaping () -> Void)
-    {
+    /// - Parameters:
+    ///   - name: the name of the connection.
+    ///   - risk: what the log says if the source cannot be reached.
+    init(
+        _ id: LinkID, to uris: [LinkURI], name: String, risk: String, _ context: LinkContext,
+        requests: @escaping Requests, done: @escaping () -> Void
+    ) {
         self.id = id
-        self.role = role
-        self.reason = reason
+        self.name = name
+        self.risk = risk
+        self.requests = requests
         self.context = context
         self.done = done
-        untriedURIs = role.options.sourceURIs[...]
+        untriedURIs = uris[...]
         connect()
     }
 
     private func connect() {
-        connection = untriedURIs.popFirst().map { LinkConnection(to: $0, name: "Link clean-up", context, owner: self) }
+        connection = untriedURIs.popFirst().map { LinkConnection(to: $0, name: name, context, owner: self) }
     }
 
     func tick() {
@@ -40,7 +49,7 @@ final class LinkCleanUp: LinkConnectionOwner {
 
     func opened(_: any EndConnection) {
         guard let connection else { return }
-        role.cleanUp(connection, reason) { [self] in
+        requests(connection) { [self] in
             closeDeadline = context.now + .seconds(2)
             connection.close { [self] in done.take()?() }
         }
@@ -48,8 +57,7 @@ final class LinkCleanUp: LinkConnectionOwner {
 
     func failed(_ connection: any EndConnection, _ reason: String) {
         guard untriedURIs.isEmpty else { return connect() }
-        context.gateway.logger.warning(
-            "the queue of a deleted link may remain at \(connection.uri): \(reason)", metadata: id.metadata)
+        context.gateway.logger.warning("\(risk) at \(connection.uri): \(reason)", metadata: id.metadata)
         abort()
     }
 
