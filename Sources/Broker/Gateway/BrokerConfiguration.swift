@@ -9,7 +9,7 @@ package struct BrokerConfiguration: Sendable {
     package static let product = "Warren"
     /// `version` of the server properties: `x.y.z`, since clients parse it to tell what a RabbitMQ server can do.
     package static let version = "4.3.0"
-    /// How long a `queue.declare` waits for the leader's counts before it answers with zeros.
+    /// How long an ordinary `queue.declare` waits for the leader's counts before it answers with zeros.
     static let countsTimeout = Interval.seconds(2)
 
     package var clusterName = Topology.defaultClusterName

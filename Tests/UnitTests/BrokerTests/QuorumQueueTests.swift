@@ -255,6 +255,24 @@ import Topology
         #expect(client.read() == ["get-ok 2 of 0 [two]", "basic.qos-ok"])
     }
 
+    @Test func passiveDeclarationWaitsForTheCountsAndThenFails() throws {
+        let cluster = TestCluster(nodes: 2)
+        let client = start(cluster)
+        client.publish("one", key: "q")
+        let group = try #require(cluster.group("q"))
+        cluster.deposeLeader(group)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", passive: true)))
+        cluster.tick(5_000)
+        #expect(client.read() == [])
+        cluster.elect(NodeID(2), group)
+        cluster.tick(100)
+        #expect(client.read() == ["declare-ok q 1 0"])
+        cluster.deposeLeader(group)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", passive: true)))
+        cluster.tick(61_000)
+        #expect(client.read().first { $0 != "heartbeat" }?.hasPrefix("channel.close 541 INTERNAL_ERROR") == true)
+    }
+
     @Test func operationsOnALeaderlessQueueTimeOut() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)

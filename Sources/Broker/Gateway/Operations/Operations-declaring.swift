@@ -31,7 +31,7 @@ package struct QueueRequest: Sendable {
 
 package struct DeclaredQueue: Sendable {
     package let record: QueueRecord
-    /// All zero if the queue did not respond in time.
+    /// All zero if the queue did not respond to an ordinary declaration in time.
     package let counts: QueueCounts
     /// The node that was asked for the counts, if any.
     package let leader: NodeID?
@@ -39,8 +39,15 @@ package struct DeclaredQueue: Sendable {
 }
 
 extension Operations {
+    /// Waits for the queue's counts for as long as the caller does, because autoscalers would act on zeros.
     package func findQueue(_ name: String, _ answer: @escaping Answer<DeclaredQueue>) {
-        withQueue(name, nil, answer) { record, ifGone in replyWithCounts(record, answer, ifGone: ifGone) }
+        withQueue(name, nil, answer) { record, ifGone in replyOnceCounted(record, answer, ifGone: ifGone) }
+    }
+
+    private func replyOnceCounted(
+        _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
+    ) {
+        replyWithCounts(record, answer, onTimeout: { replyOnceCounted(record, answer, ifGone: ifGone) }, ifGone: ifGone)
     }
 
     package func declare(_ clientRequest: QueueRequest, _ answer: @escaping Answer<DeclaredQueue>) {
