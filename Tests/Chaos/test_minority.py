@@ -1,4 +1,5 @@
 """A node in a minority confirms nothing that could be lost, and tells its clients that it cannot serve them."""
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -7,11 +8,14 @@ import signal
 import amqp
 import pika
 import pytest
+from cluster_state import leader, members
 from conftest import discard_cluster
 from leader_faults import pid_of
-from local_cluster import ask, connect, exchange, run, wait_for
+from local_cluster import ask, connect, exchange, http_port, run, wait_for, warren
 from machine import needs_root
 from protocols import PROTOCOLS, TIMEOUT, EndedByServer, publish
+from scraping import scrape_port, total
+from traffic import count, declare, fill
 
 pytestmark = needs_root
 BY_NAME = {protocol.name: protocol for protocol in PROTOCOLS}
@@ -264,3 +268,69 @@ def test_a_setting_closes_and_refuses_the_connections_of_a_node_in_a_minority(st
             return log_in("amqp", 1)
 
     publish(wait_for(reconnect, what="a connection to the healed node"), "orders", b"after the partition")
+
+
+def reported_lengths(node, queue):
+    """The length and its mark in the queue's own answer, the list, the virtual host and the overview."""
+    answers = [ask(f"queues/%2F/{queue}", node), ask("queues", node)[0], ask("vhosts/%2F", node),
+               ask("overview", node)["queue_totals"]]
+    return {(answer.get("messages"), answer.get("counts_stale")) for answer in answers}
+
+
+def exported_lengths(nodes):
+    """The length and its mark on each page of metrics, summed over the nodes."""
+    pages = {"metrics": "rabbitmq_", "metrics/per-object": "rabbitmq_",
+             "metrics/detailed?family=queue_coarse_metrics": "rabbitmq_detailed_"}
+    return {tuple(sum(total(scrape_port(http_port(node), page)[0], name) for node in nodes)
+                  for name in (prefix + "queue_messages_ready", "warren_queue_counts_stale"))
+            for page, prefix in pages.items()}
+
+
+def test_a_queue_without_a_majority_keeps_its_last_known_length(new_cluster):
+    nodes = new_cluster(5)
+    await_features()
+    fill(["jobs"], 500)
+    first = leader("jobs")
+    replicas = [first, *(members("jobs").keys() - {first})]
+    others = [node for node in nodes if node not in replicas]
+    for node in others:
+        wait_for(lambda node=node: 500 in [sample["sample"] for sample in ask(
+            "queues/%2F/jobs?lengths_age=60&lengths_incr=5&recorded_samples=true", node)["messages_details"].get(
+                "samples", [])], what="the leader's report")
+    assert reported_lengths(others[0], "jobs") == {(500, None)} and exported_lengths(nodes) == {(500, 0)}
+
+    # First the leader is left alone, and then no replica is left.
+    for lost in (replicas[1:], replicas[:1]):
+        for node in lost:
+            run("Cluster/node", node, "kill")
+            nodes.remove(node)
+        wait_for(lambda: all(sum(each["running"] for each in ask("nodes", node)) == len(nodes) for node in nodes),
+                 what="the losses to be noticed")
+        for node in nodes:
+            assert reported_lengths(node, "jobs") == {(500, True)}, node
+        assert exported_lengths(nodes) == {(500, 1)}
+        status = warren("status", node=others[0], check=False).stdout
+        assert any(" 500 " in line and "last known" in line for line in status.splitlines()), status
+
+
+def test_an_unknown_length_is_omitted_and_a_passive_declaration_waits_for_it(new_cluster):
+    new_cluster(3, settings={"management.history_memory": 0})
+    await_features()
+    arguments = {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1}
+    declare(3, "jobs", arguments=arguments)
+    with connect(3) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.basic_publish("", "jobs", b"job")
+    run("Cluster/node", 3, "kill")
+    wait_for(lambda: ask("queues/%2F/jobs", 1)["state"] == "minority", what="the loss to be noticed")
+    assert reported_lengths(1, "jobs") == {(None, True)} and exported_lengths([1, 2]) == {(0, 1)}
+    assert warren("queue", "list", node=1).stdout.split()[-4:] == ["?", "?", "?", "minority"]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        length = pool.submit(count, 1, "jobs")
+        # Each ordinary declaration succeeds after waiting for the counts in vain.
+        for _ in range(2):
+            declare(1, "jobs", arguments=arguments)
+        assert not length.done()
+        run("Cluster/node", 3, "start")
+        assert length.result(30) == 1

@@ -31,6 +31,8 @@ package struct GroupStatus: Hashable, Sendable {
     package var snapshot: LogIndex
     /// The commit latency of the last sampled entry; zero on followers.
     package var commitTime: Interval
+    /// Whether the replica has yet to apply the entries that it found on disk, so that its counts mean nothing.
+    package var isReplaying: Bool
 }
 
 extension QueueService {
@@ -58,6 +60,6 @@ extension QueueService {
             consumers: queue?.machine.consumerCount ?? 0,
             deliveryLimit: queue?.machine.rules.deliveryLimit.map { Int($0) }, traffic: sample.traffic,
             rates: queue?.samples.rates(at: host.now, sample) ?? QueueRates(), durable: log.durable,
-            snapshot: log.snapshot, commitTime: log.commitTime)
+            snapshot: log.snapshot, commitTime: log.commitTime, isReplaying: queue?.replica.isReplaying ?? false)
     }
 }

@@ -15,6 +15,8 @@ package struct QueueSummary: APIObject {
     /// The members that are up and have the data.
     package var online: [String]?
     package var messages, messages_ready, messages_unacknowledged, messages_delayed, messages_dlx: Int?
+    /// Present, and true, if no leader vouches for the counts. They are then the last known ones, or omitted.
+    package var counts_stale: Bool?
     package var messages_details: JSON?
     package var consumers: Int?
     /// The statistics are omitted if no node with a replica answers.

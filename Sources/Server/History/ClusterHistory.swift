@@ -37,6 +37,8 @@ package struct ClusterHistory: Sendable {
     private var series: [Subject: Series] = [:]
     /// The keys of `series` that are not queues.
     private var nonQueues: Set<Subject> = []
+    /// The queues that have no series because all their reports were 0, as opposed to those that were never reported.
+    private var emptyQueues: Set<GroupID> = []
     /// The readings accumulated in the current interval.
     private var currentEntries: [Subject: Report.Entry] = [:]
     /// The dated reports that are not in the series yet.
@@ -54,6 +56,11 @@ package struct ClusterHistory: Sendable {
     package subscript(subject: Subject) -> Series { series[subject] ?? Series() }
 
     package var subjects: some Collection<Subject> { series.keys }
+
+    /// The readings whose gauges a queue's leader reported last; nil if no report has arrived.
+    package func latestReadings(of queue: GroupID) -> Readings? {
+        series[.queue(queue)]?.last ?? (emptyQueues.contains(queue) ? Readings() : nil)
+    }
 
     /// The queues that dropped messages in the last minute.
     package var droppingQueues: [GroupID] {
@@ -150,8 +157,11 @@ package struct ClusterHistory: Sendable {
 
     private mutating func append(_ entry: Report.Entry, from start: Int, to time: Int) {
         let lastPoint = series[entry.subject].map { (end: $0.end, readings: $0.last) }
-        guard lastPoint != nil || size < limit, time > lastPoint?.end ?? 0 else { return }
-        guard entry.subject.needsPoint(for: entry.readings, after: lastPoint?.readings ?? Readings()) else { return }
+        let needsPoint = entry.subject.needsPoint(for: entry.readings, after: lastPoint?.readings ?? Readings())
+        if lastPoint == nil, case .queue(let group) = entry.subject {
+            if needsPoint { emptyQueues.remove(group) } else { emptyQueues.insert(group) }
+        }
+        guard needsPoint, lastPoint != nil || size < limit, time > lastPoint?.end ?? 0 else { return }
         noteDrops(entry, at: time)
         change(entry.subject) { [allowance] series in
             series.append(Point(start: start, end: time, entry.readings), allowance: allowance)
@@ -210,6 +220,7 @@ package struct ClusterHistory: Sendable {
     /// - Parameter checksQueueSeries: false if no queue has been deleted since the last call.
     package mutating func forget(checksQueueSeries: Bool = true, where isGone: (Subject) -> Bool) {
         for subject in (checksQueueSeries ? Array(series.keys) : Array(nonQueues)).filter(isGone) { remove(subject) }
+        if checksQueueSeries { emptyQueues = emptyQueues.filter { !isGone(.queue($0)) } }
         currentEntries = currentEntries.filter { if case .queue = $0.key { !isGone($0.key) } else { true } }
         // Drop pending entries too, or a deleted queue's last length would return to the cluster's totals.
         for index in pending.indices {

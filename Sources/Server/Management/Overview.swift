@@ -101,9 +101,8 @@ struct Overview {
     }
 
     private func totals(for principal: Principal) async throws -> Totals {
-        let nodes = try await view.askAllNodes(TotalsRequest())
-        let leaderlessCounts = try await view.messagesWithoutLeader().map(\.held)
-        let held = (nodes.map(\.held) + leaderlessCounts).reduce(HeldMessages(), +)
+        let (nodes, others) = try await view.askLeaders { TotalsRequest(excluded: $0) }
+        let held = (nodes.map(\.held) + others.map(\.held)).reduce(HeldMessages(), +)
         let ownValues = managementListeners
         let faults = nodes.flatMap { $0.faults ?? [] }
         let foreignNodes = await view.foreignNodes.names
@@ -203,14 +202,16 @@ struct TotalsRequest: NodeRequest {
     static let name = "totals"
     var visitsManyQueues: Bool { true }
 
+    /// The queues that the asking node counts itself. Older releases ignore this field.
+    var excluded: [UInt64]?
+
     private struct Part: Sendable {
         var clients: ByProtocol<ClientTotals>
         var traffic: TrafficInterval
     }
 
     func answer(_ view: NodeView) async throws -> NodeTotals {
-        let held = try await view.mapOccupiedQueues { $0.leader == $1.node ? HeldMessages($0) : nil }
-            .reduce(HeldMessages(), +)
+        let held = try await view.messagesOfLedQueues(except: excluded).map(\.held).reduce(HeldMessages(), +)
         return try await view.read(
             at: { [Part(clients: $0.clientsByProtocol, traffic: TrafficInterval($0))] }
         ) { broker, parts in

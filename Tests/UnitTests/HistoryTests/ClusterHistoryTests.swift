@@ -21,6 +21,18 @@ import Testing
         history[subject].points.values(of: measure, at: ago.map { now - $0 })
     }
 
+    @Test mutating func anEmptyQueueDiffersFromOneThatWasNeverReported() {
+        #expect(history.latestReadings(of: GroupID(7)) == nil)
+        advance(.init(queue, Readings()))
+        #expect(history.latestReadings(of: GroupID(7)) == Readings())
+        advance(.init(queue, Readings([.ready: 500])))
+        advance()
+        #expect(history.latestReadings(of: GroupID(7))?[.ready] == 500)
+        advance(.init(.queue(GroupID(8)), Readings()))
+        history.forget { _ in true }
+        #expect(history.latestReadings(of: GroupID(7)) == nil && history.latestReadings(of: GroupID(8)) == nil)
+    }
+
     @Test mutating func aRestartedNodeKnowsTheRecentDropsOfAnAdoptedHistory() {
         advance(.init(.queue(GroupID(8)), Readings([.dropped: 1])))
         for _ in 0..<12 { advance() }

@@ -6,6 +6,12 @@
 /** @param {Figure} value */
 export const number = value => value == null ? "–" : Math.round(value).toLocaleString("en")
 
+/**
+ * The remark for the counts of a queue, or the totals, that no leader vouches for.
+ * @param {{counts_stale?: boolean, messages?: Figure}} counts
+ */
+export const lastKnown = counts => Boolean(counts.counts_stale) && (counts.messages == null ? "unknown" : "last known")
+
 /** @param {Figure} value */
 export const rate = value => value == null ? "–" : (value && value < 10 ? value.toFixed(1) : number(value)) + "/s"
 

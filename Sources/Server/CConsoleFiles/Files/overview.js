@@ -2,7 +2,7 @@
 
 import { get } from "./api.js"
 import { h } from "./dom.js"
-import { counted, number, rate } from "./format.js"
+import { counted, lastKnown, number, rate } from "./format.js"
 import { charts, latencyPlans } from "./history.js"
 import { live } from "./live.js"
 import { nodeColumns, nodeTroubles } from "./nodes.js"
@@ -24,14 +24,15 @@ const plans = [
 
 /** @param {Item} cluster */
 const totals = ({ message_stats: stats, queue_totals: messages, object_totals: objects }) => cards(
-  ["Ready", number(messages.messages_ready), number(messages.messages_unacknowledged) + " unacknowledged"],
+  ["Ready", number(messages.messages_ready),
+    [lastKnown(messages), number(messages.messages_unacknowledged) + " unacknowledged"].filter(Boolean).join(", ")],
   ["Published", rate(stats.publish_details.rate)],
   ["Delivered", rate(stats.deliver_get_details.rate), rate(stats.ack_details.rate) + " acknowledged"],
   ["Connections", number(objects.connections), counted(objects.channels, "channel")],
   ["Queues", number(objects.queues), counted(objects.consumers, "consumer")])
 
 const busiest = "queues?page=1&page_size=10&sort=message_stats.publish_details.rate&sort_reverse=true"
-  + "&columns=name,vhost,messages,message_stats"
+  + "&columns=name,vhost,messages,counts_stale,message_stats"
 
 export const overviewPage = () => [
   h("h1", null, "Overview"),
@@ -44,7 +45,8 @@ export const overviewPage = () => [
   h("h2", null, "Busiest queues"),
   live(() => get(busiest), page => table("Queues with the highest publish rates", [
     { title: "Queue", kind: "name", value: queueLink },
-    figure("Messages", "messages", number),
+    { ...figure("Messages", "messages", number),
+      value: queue => [number(queue.messages), lastKnown(queue) && h("small", null, lastKnown(queue))] },
     figure("In", "message_stats.publish_details.rate", rate),
     figure("Out", "message_stats.deliver_get_details.rate", rate),
     column("Virtual host", "vhost"),

@@ -5,7 +5,7 @@ import { bindingForm, bindingList } from "./bindings.js"
 import { consumerList } from "./consumers.js"
 import { verdict } from "./diagnosis.js"
 import { fill, h } from "./dom.js"
-import { bytes, counted, moment, number, rate } from "./format.js"
+import { bytes, counted, lastKnown, moment, number, rate } from "./format.js"
 import { action, field, form, jump } from "./forms.js"
 import { charts } from "./history.js"
 import { live, whileThere } from "./live.js"
@@ -46,7 +46,8 @@ const plans = [
 /** @param {Item} queue */
 const figures = ({ message_stats: stats, ...queue }) => cards(
   ["Ready", number(queue.messages_ready),
-    queue.messages_delayed > 0 && messagesLink(number(queue.messages_delayed) + " delayed", queue, "delayed")],
+    lastKnown(queue)
+      || queue.messages_delayed > 0 && messagesLink(number(queue.messages_delayed) + " delayed", queue, "delayed")],
   ["Unacknowledged", number(queue.messages_unacknowledged), counted(queue.consumers, "consumer")],
   ["In", rate(stats?.publish_details.rate)],
   ["Out", rate(stats?.deliver_get_details.rate), rate(stats?.ack_details.rate) + " acknowledged"],
@@ -65,7 +66,7 @@ const parked = (queue, own) => h("p", { class: "verdict troubled actions", key: 
  * @param {Item | null} queue
  */
 function contents(queue) {
-  if (!queue?.leader) return "all its messages"
+  if (!queue?.leader || queue.counts_stale) return "all its messages"
   const { messages, messages_delayed: delayed = 0, messages_dlx: parked = 0 } = queue
   const unseen = [delayed && number(delayed) + " delayed", parked && number(parked) + " parked"].filter(Boolean)
   return `its ${counted(messages + delayed + parked, "message")}` + (unseen.length ? ` (${unseen.join(", ")})` : "")

@@ -3,7 +3,7 @@
 import { path, put } from "./api.js"
 import { diagnosisCell } from "./diagnosis.js"
 import { h } from "./dom.js"
-import { bytes, number, rate } from "./format.js"
+import { bytes, lastKnown, number, rate } from "./format.js"
 import { choice, field, form, hostField, jump } from "./forms.js"
 import { list } from "./lists.js"
 import { column, figure, help, messagesLink, nodeLink, queueLink } from "./page.js"
@@ -61,6 +61,7 @@ export function queuesPage() {
         { title: "Queue", kind: "name", sort: "name", value: queueLink },
         { ...figure("Ready", "messages_ready", number),
           value: queue => [number(queue.messages_ready), queue.type === "stream" && " in stream",
+            lastKnown(queue) && h("small", null, lastKnown(queue)),
             hasParked(queue, [queue.diagnosis])
               && h("small", null, messagesLink(number(queue.messages_dlx) + " parked", queue, "parked"))] },
         { title: "Diagnosis", kind: "long", value: diagnosisCell },

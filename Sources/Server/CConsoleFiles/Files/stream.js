@@ -5,7 +5,7 @@ import { bindingForm, bindingList } from "./bindings.js"
 import { streamConsumerList } from "./consumers.js"
 import { verdict } from "./diagnosis.js"
 import { fill, h } from "./dom.js"
-import { bytes, complaint, counted, duration, moment, number, rate } from "./format.js"
+import { bytes, complaint, counted, duration, lastKnown, moment, number, rate } from "./format.js"
 import { action, field, form, jump } from "./forms.js"
 import { charts } from "./history.js"
 import { list } from "./lists.js"
@@ -36,7 +36,8 @@ export const age = time => time == null ? "–" : duration(Math.max(now() - time
 /** @param {Item} stream */
 const figures = stream => cards(
   ["Messages", number(stream.messages),
-    stream.messages > 0 && `offsets ${number(stream.first_offset)} to ${number(stream.next_offset - 1)}`],
+    lastKnown(stream)
+      || stream.messages > 0 && `offsets ${number(stream.first_offset)} to ${number(stream.next_offset - 1)}`],
   ["Oldest", age(stream.first_timestamp), stream.first_timestamp && moment(stream.first_timestamp, "seconds")],
   ["In", rate(stream.message_stats?.publish_details.rate)],
   ["Highest lag", number(stream.max_offset_lag), counted(stream.consumers, "consumer")],

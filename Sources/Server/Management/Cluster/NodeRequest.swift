@@ -81,18 +81,30 @@ extension NodeView {
     func askAllNodes<Request: NodeRequest>(
         _ request: Request, within timeout: Interval = NodeView.peerTimeout
     ) async throws -> [Request.Answer] {
-        let peerNodes = try await read { broker in
+        try await askThisNode(and: try await reachablePeers(), request, within: timeout).map(\.answer)
+    }
+
+    func reachablePeers() async throws -> [NodeID] {
+        try await read { broker in
             broker.topology.nodes.map(\.id).filter {
                 $0 != broker.nodeID && broker.isUp($0) && !broker.shard.states.hasJustStarted($0)
             }
         }
-        return try await withThrowingTaskGroup(of: (Int, Request.Answer?).self) { group in
-            for (index, node) in peerNodes.enumerated() {
+    }
+
+    /// This node's answer, whose `peer` is nil, followed by those of the peers that answer in time.
+    func askThisNode<Request: NodeRequest>(
+        and peers: [NodeID], _ request: Request, within timeout: Interval = NodeView.peerTimeout
+    ) async throws -> [(peer: NodeID?, answer: Request.Answer)] {
+        try await withThrowingTaskGroup(of: (Int, Request.Answer?).self) { group in
+            for (index, node) in peers.enumerated() {
                 group.addTask { (index + 1, try await ask(node, request, within: timeout)) }
             }
             var answers: [(Int, Request.Answer)] = [(0, try await request.answer(self))]
             for try await case (let index, let answer?) in group { answers.append((index, answer)) }
-            return answers.sorted { $0.0 < $1.0 }.map(\.1)
+            return answers.sorted { $0.0 < $1.0 }.map { index, answer -> (peer: NodeID?, answer: Request.Answer) in
+                (index == 0 ? nil : peers[index - 1], answer)
+            }
         }
     }
 

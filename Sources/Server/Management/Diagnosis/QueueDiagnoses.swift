@@ -255,12 +255,13 @@ extension Principal {
 extension QueueDiagnosisInput {
     fileprivate mutating func setStatistics(_ queue: QueueView) {
         hasLeader = queue.leader != nil
+        hasStatistics = queue.message_stats != nil
         ready = queue.messages_ready ?? 0
         unacknowledged = queue.messages_unacknowledged ?? 0
         delayed = queue.messages_delayed ?? 0
         deadLetters = queue.messages_dlx ?? 0
         consumerCount = queue.consumers ?? 0
-        bytes = queue.message_bytes
+        bytes = queue.message_bytes ?? 0
         work.numbers = queue.delivery
         work.groups = queue.messageGroups
         work.jobs.setStatistics(queue)

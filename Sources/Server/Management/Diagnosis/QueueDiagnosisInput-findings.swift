@@ -4,6 +4,9 @@ extension QueueDiagnosisInput {
     /// The queue's findings, at least one: the most serious first, and ongoing conditions before past ones.
     package var findings: [Finding] {
         if let outage { return [outage] + alarmFindings }
+        guard hasStatistics else {
+            return [Finding(.noLeader, "The queue's leader does not answer, so its state is unknown")] + alarmFindings
+        }
         if let lags = consumerLags {
             let all = alarmFindings + incompleteReplicaFindings + lagFindings(among: lags) + unroutableFindings
             return all.isEmpty ? [Finding(.nothing, healthyStreamSummary(lags: lags))] : all

@@ -78,6 +78,8 @@ package struct QueueDiagnosisInput: Sendable {
     /// The nodes whose replicas were in data directories that have been replaced.
     package var lostReplicas: [String] = []
     package var hasLeader = true
+    /// False if no replica has answered, so that the counts and rates say nothing.
+    package var hasStatistics = true
     /// The alarms of all nodes. `resource` is `disk` or `memory`.
     package var alarms: [(node: String, resource: String, since: Int?)] = []
 

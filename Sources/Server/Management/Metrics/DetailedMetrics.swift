@@ -109,6 +109,9 @@ struct DetailedMetrics {
         let hasSegments = !families.isDisjoint(with: ["queue_metrics", "stream_metrics"])
         let hasWorkQueues = families.contains("work_queue_metrics")
         guard !requestedFamilies.isEmpty || hasSegments || hasWorkQueues else { return }
+        let hasLengths = requestedFamilies.contains { $0.metrics.contains { $0.length != nil } }
+        let leaderless = hasLengths ? try await LeaderlessQueues(view, isWanted: isSelected) : LeaderlessQueues()
+        leaderless.addMarkers(to: &metrics)
         let queueValues = try await view.queueMetricValues(
             families.contains("queue_metrics") ? .summed : .leftOut, isWanted: isSelected)
         if hasSegments {
@@ -120,7 +123,7 @@ struct DetailedMetrics {
             metrics.queues(
                 familyMetrics.filter { writtenNames.insert($0.name).inserted },
                 of: family == "ra_metrics" ? queueValues.filter { !$0.isTransient } : queueValues,
-                prefix: DetailedMetrics.prefix)
+                and: leaderless, prefix: DetailedMetrics.prefix)
         }
     }
 

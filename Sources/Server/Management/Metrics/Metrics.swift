@@ -91,11 +91,13 @@ struct Metrics {
     }
 
     private func aggregated() async throws -> Response {
-        let queues = try await view.queueTotals()
+        let leaderless = try await LeaderlessQueues(view)
+        let queues = try await view.queueTotals(leaderless: leaderless)
         let node = try await node()
         var metrics = Metrics.commonMetrics(node, queues, endpoint: "aggregated")
         ClientMetrics.addTotals(of: node, to: &metrics)
         queues.messages.write(to: &metrics)
+        leaderless.addCount(to: &metrics)
         queues.writeCapacity(to: &metrics)
         queues.work.write(to: &metrics, prefix: "warren_")
         try await StreamMetrics(view, queues.streams).addTotals(to: &metrics)
@@ -115,14 +117,16 @@ struct Metrics {
     }
 
     private func perObject(endpoint: String) async throws -> Response {
+        let leaderless = try await LeaderlessQueues(view)
         let queues = try await view.queueMetricValues()
-        var totals = QueueTotals()
+        var totals = QueueTotals(leaderless: leaderless)
         totals.add(queues)
         let node = try await node()
         var metrics = Metrics.commonMetrics(node, totals, endpoint: endpoint)
         metrics.queues(
             QueueMetric.depths + QueueMetric.consumers + QueueMetric.details + QueueMetric.capacity, of: queues,
-            prefix: "rabbitmq_")
+            and: leaderless, prefix: "rabbitmq_")
+        leaderless.addMarkers(to: &metrics)
         if node.clients.connections + node.clients.channels <= Metrics.clientLimit {
             try await ClientMetrics(view: view, families: ClientMetrics.families, prefix: "rabbitmq_").add(to: &metrics)
         } else {

@@ -41,8 +41,8 @@ extension NodeView {
         return result
     }
 
-    func queueTotals() async throws -> QueueTotals {
-        var totals = QueueTotals()
+    func queueTotals(leaderless: LeaderlessQueues) async throws -> QueueTotals {
+        var totals = QueueTotals(leaderless: leaderless)
         try await forEachQueueBatch { totals.add(try await values(of: $0, .summed)) }
         return totals
     }

@@ -8,34 +8,46 @@ struct QueueMetric {
     let name: String
     let help: String
     let isLeaderOnly: Bool
+    /// Set for a metric that is also exported while the queue has no leader.
+    var length: (@Sendable (QueueLengths) -> Int)?
     let value: @Sendable (QueueMetricValues) -> Double
+
+    /// Whether the replica's value is exported. A former leader leaves the lengths to the node that stands in.
+    func covers(_ queue: QueueMetricValues, beside leaderless: LeaderlessQueues) -> Bool {
+        guard isLeaderOnly else { return true }
+        return queue.isLeader && (length == nil || !leaderless.groups.contains(queue.status.group))
+    }
+
+    private static func lengthGauge(_ name: String, _ help: String, _ length: @escaping @Sendable (QueueLengths) -> Int)
+        -> QueueMetric
+    {
+        QueueMetric(
+            kind: .gauge, name: name, help: help, isLeaderOnly: true, length: length,
+            value: { Double(length(QueueLengths($0.status))) })
+    }
 
     private static func leaderMetric(
         _ kind: Exposition.Kind, _ name: String, _ help: String, _ value: @escaping @Sendable (QueueMetricValues) -> Int
     ) -> QueueMetric {
-        QueueMetric(kind: kind, name: name, help: help, isLeaderOnly: true) { Double(value($0)) }
+        QueueMetric(kind: kind, name: name, help: help, isLeaderOnly: true, value: { Double(value($0)) })
     }
 
     private static func replicaGauge(
         _ name: String, _ help: String, _ value: @escaping @Sendable (QueueMetricValues) -> UInt64
     ) -> QueueMetric {
-        QueueMetric(kind: .gauge, name: name, help: help, isLeaderOnly: false) { Double(value($0)) }
+        QueueMetric(kind: .gauge, name: name, help: help, isLeaderOnly: false, value: { Double(value($0)) })
     }
 
     /// The message counts: RabbitMQ's family `queue_coarse_metrics`.
     static let depths = [
-        leaderMetric(
-            .gauge, "queue_messages_ready", "Messages ready to be delivered to consumers", \.status.messagesReady),
-        leaderMetric(
-            .gauge, "queue_messages_unacked", "Messages delivered to consumers but not yet acknowledged",
-            \.status.messagesUnacknowledged),
-        leaderMetric(.gauge, "queue_messages", "Sum of ready and unacknowledged messages") {
-            $0.status.messagesReady + $0.status.messagesUnacknowledged
-        },
+        lengthGauge("queue_messages_ready", "Messages ready to be delivered to consumers", \.ready),
+        lengthGauge(
+            "queue_messages_unacked", "Messages delivered to consumers but not yet acknowledged", \.unacknowledged),
+        lengthGauge("queue_messages", "Sum of ready and unacknowledged messages") { $0.ready + $0.unacknowledged },
     ]
 
     /// RabbitMQ's family `queue_consumer_count`.
-    static let consumers = [leaderMetric(.gauge, "queue_consumers", "Consumers on a queue", \.status.consumers)]
+    static let consumers = [lengthGauge("queue_consumers", "Consumers on a queue", \.consumers)]
 
     /// The parts of RabbitMQ's families `queue_metrics` and `queue_delivery_metrics` that apply to Warren.
     static let details =
@@ -65,8 +77,7 @@ struct QueueMetric {
     static let capacity = ["queue_consumer_capacity", "queue_consumer_utilisation"].map { name in
         QueueMetric(
             kind: .gauge, name: name, help: "The share of time in which a queue's consumers can take a message",
-            isLeaderOnly: true
-        ) { $0.details?.consumerCapacity ?? 0 }
+            isLeaderOnly: true, value: { $0.details?.consumerCapacity ?? 0 })
     }
 
     private static let deliveryOutcomes = [
@@ -137,18 +148,20 @@ struct QueueMetric {
 
     static let commitLatency = QueueMetric(
         kind: .gauge, name: "raft_commit_latency_seconds", help: "Time taken for a log entry to be committed",
-        isLeaderOnly: true
-    ) { Double($0.status.commitTime.nanoseconds) / 1e9 }
+        isLeaderOnly: true, value: { Double($0.status.commitTime.nanoseconds) / 1e9 })
 }
 
 extension Exposition {
-    mutating func queues(_ metrics: [QueueMetric], of queues: [QueueMetricValues], prefix: String) {
+    mutating func queues(
+        _ metrics: [QueueMetric], of queues: [QueueMetricValues], and leaderless: LeaderlessQueues = LeaderlessQueues(),
+        prefix: String
+    ) {
         for metric in metrics {
-            family(
-                metric.kind, prefix + metric.name, metric.help,
-                queues.filter { $0.isLeader || !metric.isLeaderOnly }.map {
-                    ([("vhost", $0.vhost), ("queue", $0.name)], metric.value($0))
-                })
+            let covered = queues.filter { metric.covers($0, beside: leaderless) }
+            let samples: [(labels: Labels, value: Double)] = covered.map {
+                ([("vhost", $0.vhost), ("queue", $0.name)], metric.value($0))
+            }
+            family(metric.kind, prefix + metric.name, metric.help, samples + leaderless.samples(of: metric))
         }
     }
 

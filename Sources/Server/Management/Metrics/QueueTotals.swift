@@ -4,18 +4,20 @@ import QueueHost
 struct QueueTotals {
     struct Sums {
         private let metrics: [QueueMetric]
+        private let leaderless: LeaderlessQueues
         private var values: [Double]
 
-        fileprivate init(_ metrics: [QueueMetric]) {
+        fileprivate init(_ metrics: [QueueMetric], leaderless: LeaderlessQueues = LeaderlessQueues()) {
             self.metrics = metrics
-            values = metrics.map { _ in 0 }
+            self.leaderless = leaderless
+            values = metrics.map { leaderless.samples(of: $0).reduce(0) { $0 + $1.value } }
         }
 
         fileprivate mutating func add(_ queue: QueueMetricValues) {
             var index = 0
             // A `while` loop, because `for` is slow in an unoptimized build.
             while index < metrics.count {
-                if queue.isLeader || !metrics[index].isLeaderOnly { values[index] += metrics[index].value(queue) }
+                if metrics[index].covers(queue, beside: leaderless) { values[index] += metrics[index].value(queue) }
                 index += 1
             }
         }
@@ -27,7 +29,7 @@ struct QueueTotals {
         }
     }
 
-    private(set) var messages = Sums(QueueMetric.depths + QueueMetric.consumers + QueueMetric.details)
+    private(set) var messages: Sums
     private(set) var work = Sums(QueueMetric.work + QueueMetric.parked)
     private(set) var raft = Sums(QueueMetric.raft)
     /// The queues that this node leads, and those among them that tolerate no further failure.
@@ -39,6 +41,10 @@ struct QueueTotals {
     private(set) var slowestCommit = 0.0
     /// The streams, and the queues that keep a message history.
     private(set) var streams: [QueueMetricValues] = []
+
+    init(leaderless: LeaderlessQueues) {
+        messages = Sums(QueueMetric.depths + QueueMetric.consumers + QueueMetric.details, leaderless: leaderless)
+    }
 
     func writeCapacity(to exposition: inout Exposition) {
         for metric in QueueMetric.capacity {

@@ -68,6 +68,10 @@ struct QueueSelection {
         guard let request = QueueRanksRequest(fields: fields, asker: localNode) else { return nil }
         let needsPeers = fields.contains(["consumers"]) || !items.haveMember(localNode)
         guard !needsPeers || topology.isEnabled(.largeClusters) else { return nil }
+        // No node ranks a queue without a leader. Reading every queue does, but takes too long if there are many.
+        if needsPeers, items.count < ScanLanes.minQueueCount, try await view.read({ $0.mayHaveLeaderlessQueues }) {
+            return nil
+        }
         let answers = needsPeers ? try await view.askAllNodes(request) : [try await request.answer(view)]
         return Dictionary(answers.joined().map { (GroupID($0.group), $0.value) }) { $0 + $1 }
     }

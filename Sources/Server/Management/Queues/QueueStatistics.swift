@@ -9,6 +9,7 @@ import Primitives
 import QueueHost
 import QuorumQueue
 import Replication
+import Topology
 
 /// The queue statistics that only nodes with a replica know. Older releases may omit the optional fields.
 struct QueueStatistics: Codable, Sendable {
@@ -40,6 +41,8 @@ struct QueueStatistics: Codable, Sendable {
     var history: StreamStatistics?
     var delivery: DeliveryStatistics?
     var deduplication_keys: Int?
+    /// True if the replica's node knows no leader, so that the queue may have changed without it.
+    var is_stale: Bool?
 
     /// Returns nil if the queue has no replica on this node.
     init?(of group: GroupID, _ broker: NodeBroker) {
@@ -52,6 +55,7 @@ struct QueueStatistics: Codable, Sendable {
         guard case (let status?, let details?, let limits, let keys) = shardState else { return nil }
         if details.isReading { broker.setNeedsFlush(of: group) }
         self.group = group.rawValue
+        if broker.knownLeader(of: group) == nil { is_stale = true }
         delivery = DeliveryStatistics(limits, broker)
         deduplication_keys = keys > 0 ? keys : nil
         messages_ready = status.messagesReady
@@ -127,7 +131,7 @@ extension JSON {
     }
 }
 
-/// Asks a node for the statistics of the listed queues. It reports only those that it leads.
+/// Asks a node for the statistics of the listed queues. It reports those that it leads or that have no leader.
 struct QueuesRequest: NodeRequest {
     static let name = "queues"
 
@@ -136,8 +140,11 @@ struct QueuesRequest: NodeRequest {
 
     func answer(_ view: NodeView) async throws -> [QueueStatistics] {
         try await view.mapInTimeSlices(groups) { group, broker -> QueueStatistics? in
-            broker.status(of: GroupID(group))?.leader == broker.nodeID
-                ? QueueStatistics(of: GroupID(group), broker) : nil
+            guard let queue = broker.topology.queue(group: GroupID(group)),
+                let status = broker.statusOfFilledReplica(of: queue),
+                status.leader == broker.nodeID || broker.knownLeader(of: queue) == nil
+            else { return nil }
+            return QueueStatistics(of: queue.group, broker)
         }.compactMap(\.self)
     }
 }

@@ -23,6 +23,7 @@ struct QueueView: ResponseEncodable, Sendable {
 
     init(_ record: QueueRecord, _ broker: NodeBroker) {
         self.init(withoutStatistics: record, broker)
+        guard broker.statusOfFilledReplica(of: record) != nil else { return }
         if let numbers = QueueStatistics(of: record.group, broker) { show(numbers) }
     }
 
@@ -51,7 +52,7 @@ struct QueueView: ResponseEncodable, Sendable {
         case "messages": .integer(Int64(summary.messages ?? 0))
         case "messages_ready": .integer(Int64(summary.messages_ready ?? 0))
         case "messages_unacknowledged": .integer(Int64(summary.messages_unacknowledged ?? 0))
-        case "message_bytes": .integer(Int64(details.message_bytes))
+        case "message_bytes": .integer(Int64(details.message_bytes ?? 0))
         case "consumers": .integer(Int64(summary.consumers ?? 0))
         case "message_stats": (summary.message_stats ?? .null)[path: path.dropFirst()]
         default: (try? JSON(of: self))?[path: path] ?? .null
@@ -66,12 +67,18 @@ struct QueueView: ResponseEncodable, Sendable {
         delivery = numbers.delivery ?? DeliveryStatistics()
         blockedLetters = numbers.blocked_letters
     }
+
+    /// For a queue of which no replica has answered.
+    mutating func show(lastKnown lengths: QueueLengths?) {
+        summary.counts_stale = true
+        if let lengths { summary.show(lengths) }
+    }
 }
 
 /// How a queue's messages and consumers are doing, for monitors.
 struct QueueUsage: Encodable, Sendable {
-    var message_bytes_ready = 0
-    var message_bytes_unacknowledged = 0
+    var message_bytes_ready: Int?
+    var message_bytes_unacknowledged: Int?
     var head_message_timestamp = JSON.null
     /// When the queue became idle; omitted while it is in use.
     var idle_since: String?
@@ -84,8 +91,8 @@ struct QueueUsage: Encodable, Sendable {
     var deduplication_keys = 0
 
     mutating func show(_ numbers: QueueStatistics) {
-        message_bytes_ready = numbers.message_bytes_ready ?? 0
-        message_bytes_unacknowledged = numbers.message_bytes_unacknowledged ?? 0
+        message_bytes_ready = numbers.message_bytes_ready
+        message_bytes_unacknowledged = numbers.message_bytes_unacknowledged
         head_message_timestamp = numbers.head_message_timestamp.map { .integer(Int64(clamping: $0)) } ?? .null
         deduplication_keys = numbers.deduplication_keys ?? 0
         idle_since = numbers.idle_since
@@ -113,7 +120,7 @@ struct QueueAttributes: Encodable, Sendable {
     var warnings: [String]?
     var messages_ready_details = JSON(rate: 0)
     var messages_unacknowledged_details = JSON(rate: 0)
-    var message_bytes = 0
+    var message_bytes: Int?
     /// Consumers are listed only in the response about a single queue.
     var consumer_details: [ConsumerView]?
     /// Without a delivery limit, a quorum queue shows `unlimited` and a classic queue null. Null also means unknown.
@@ -160,19 +167,22 @@ extension QueueSummary {
         leader = broker.knownLeader(of: record).map(name)
         node = leader
         state = broker.state(of: record).rawValue
-        (messages, messages_ready, messages_unacknowledged, messages_delayed, messages_dlx) = (0, 0, 0, 0, 0)
         messages_details = JSON(rate: 0)
-        consumers = 0
+    }
+
+    fileprivate mutating func show(_ lengths: QueueLengths) {
+        messages_ready = lengths.ready
+        messages_unacknowledged = lengths.unacknowledged
+        messages = lengths.ready + lengths.unacknowledged
+        consumers = lengths.consumers
     }
 
     fileprivate mutating func show(_ numbers: QueueStatistics) {
-        messages_ready = numbers.messages_ready
-        messages_unacknowledged = numbers.messages_unacknowledged
-        messages = numbers.messages_ready + numbers.messages_unacknowledged
+        show(QueueLengths(numbers))
+        if numbers.is_stale == true || state == QueueAvailability.minority.rawValue { counts_stale = true }
         messages_details = JSON(rate: (numbers.ready_rate ?? 0) + (numbers.unacknowledged_rate ?? 0))
         messages_delayed = numbers.messages_delayed
         messages_dlx = numbers.messages_dlx
-        consumers = numbers.consumers
         message_stats = numbers.message_stats
         paused = numbers.delivery?.isPaused ?? false
         guard let stream = numbers.stream else { return }
@@ -201,7 +211,7 @@ extension NodeView {
         return queue
     }
 
-    /// Describes queues. The statistics of queues without a local replica come from their leaders.
+    /// Describes queues, with the statistics that `QueueReader` finds.
     func describe(_ queues: [QueueRecord]) async throws -> [QueueView] {
         var reader = QueueReader(self, count: queues.count)
         var views: [QueueView] = []
