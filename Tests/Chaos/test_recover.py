@@ -192,7 +192,7 @@ def test_survivors_whose_metadata_lack_a_new_member(alone):
     there = publish("q", leading, 60)
     for node in survivors:
         run("Chaos/partition", node, "--from", deciding)
-    warren("queue", "add-member", "q", deciding, node=leading)
+    warren("queue", "add-member", "q", deciding, node=leading, check=False)
     wait_for(lambda: deciding in members("q", leading), what="the new member")
     lose([deciding, leading, other], survivors)
     wait_for(lambda: leader("q") in survivors, what="a leader")

@@ -62,7 +62,9 @@ def test_a_command_does_not_wait_for_a_stopped_node(alone):
     declare(1, "thin", arguments=ONE_REPLICA)
     run("Cluster/node", 3, "stop")
     await_down(3)
-    assert "is down" in warren("queue", "add-member", "thin", 3, node=1, timeout=60).stderr
+    for command in (("add-member", "thin", 3), ("grow", 3)):
+        done = warren("queue", *command, node=1, timeout=60, check=False)
+        assert done.returncode == 1 and "is down" in done.stderr, command
     assert warren("queue", "add-member", "thin", 2, "--no-wait", node=1, timeout=60).stderr == ""
     run("Cluster/node", 3, "start")
     wait_for(lambda: have_three_voters(["thin"], 1), what="the copies")

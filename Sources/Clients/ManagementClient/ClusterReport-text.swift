@@ -79,9 +79,9 @@ extension ClusterReport {
             }
             let name = replica["name"]?.text ?? ""
             let vhost = replica["vhost"]?.text ?? ""
-            let count = replica["missing_messages"]?.integer ?? 0
+            let count = replica["missing_messages"]?.integer
             return "The replica of '\(name)' in virtual host '\(vhost)' on \(view.names[replica["node"]?.text ?? ""]) "
-                + "lacks \(count) \(count == 1 ? "message" : "messages")"
+                + "lacks \(count.inline) \(count == 1 ? "message" : "messages")"
                 + (ranges.isEmpty ? "." : ": offsets \(ranges.joined(separator: ", ")).")
         }
         let advice =

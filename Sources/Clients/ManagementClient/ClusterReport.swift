@@ -63,9 +63,10 @@ package struct ClusterReport: Sendable {
             parkedQueues = health["parked_queues"]
             zoneCriticalQueues = health["zone_critical_queues"]
             metadataCriticalZones = (health["metadata_critical_zones"]?.array ?? []).map(\.text.printable)
-            let counts = health["failed_links"]
-            failedShovels = Int(counts?["shovels"]?.integer ?? 0)
-            failedFederationLinks = Int(counts?["federation_links"]?.integer ?? 0)
+            // The node omits the counts while no link has failed.
+            guard let counts = health["failed_links"] else { return }
+            failedShovels = Int(try counts.required("shovels"))
+            failedFederationLinks = Int(try counts.required("federation_links"))
         } catch {
             // A node without this path has no streams or links.
             guard case .refused(404, _) = error else { throw error }

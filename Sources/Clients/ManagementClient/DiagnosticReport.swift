@@ -15,6 +15,7 @@ package struct DiagnosticReport: Sendable {
     private static let queueMembers = [
         "name", "vhost", "type", "state", "paused", "leader", "members", "online", "consumers", "messages_ready",
         "messages_unacknowledged", "messages_delayed", "messages_dlx", "messages_ended", "message_bytes",
+        "counts_stale",
     ]
     /// The requests for one address, the most important first.
     private static let requests: [(path: [String], query: String)] = [

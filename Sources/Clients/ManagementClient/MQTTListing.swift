@@ -11,7 +11,7 @@ package enum MQTTListing {
             "message_bytes", "free_bytes",
         ])
         for store in stores {
-            let online = "\(store["online"]?.array?.count ?? 0)/\(store["members"]?.array?.count ?? 0)"
+            let online = ["online", "members"].map { (store[$0]?.array?.count).inline }.joined(separator: "/")
             table.append(
                 store.cells("vhost", "state", "leader") + [online]
                     + store.cells(

@@ -161,7 +161,7 @@ package actor ManagementClient {
             guard count == nil || page["total_count"] == count else { return nil }
             count = page["total_count"]
             items += page["items"]?.array ?? []
-            guard number < page["page_count"]?.integer ?? 0 else { return items }
+            guard try number < page.required("page_count") else { return items }
             number += 1
         }
     }

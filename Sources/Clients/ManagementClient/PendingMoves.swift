@@ -4,6 +4,7 @@ import Primitives
 /// The unfinished replica moves, according to `/api/warren/moves`.
 package struct PendingMoves: Sendable, CustomStringConvertible {
     private let answer: JSON
+    private let count: Int64
 
     /// Returns nil if no move is pending, or if the node's release does not report moves.
     package init?(_ client: ManagementClient, for queue: (vhost: String, name: String)?) async throws(ManagementFailure)
@@ -15,10 +16,9 @@ package struct PendingMoves: Sendable, CustomStringConvertible {
             guard case .refused(404, _) = error else { throw error }
             return nil
         }
+        count = try answer.required("count")
         guard count > 0 else { return nil }
     }
-
-    private var count: Int64 { answer["count"]?.integer ?? 0 }
 
     /// Whether every move is waiting for a node to return.
     package var isBlocked: Bool { answer["blocked_count"]?.integer == count }

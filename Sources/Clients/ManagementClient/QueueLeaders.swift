@@ -15,17 +15,19 @@ struct QueueLeaders: Sendable {
         leaderless = withoutLeader.map(\.name).filter { !$0.isEmpty }
     }
 
-    private init(_ answer: JSON) {
+    private init(_ answer: JSON) throws(ManagementFailure) {
         var leads: [String: Int] = [:]
-        if case .object(let members)? = answer["leaders"] { leads = members.mapValues { Int($0.integer ?? 0) } }
-        count = Int(answer["queues"]?.integer ?? 0)
+        if let leaders = answer["leaders"], case .object(let members) = leaders {
+            for node in members.keys { leads[node] = Int(try leaders.required(node)) }
+        }
+        count = Int(try answer.required("queues"))
         self.leads = leads
         leaderless = (answer["without_leader"]?.array ?? []).map(\.text)
     }
 
     /// Requests the totals. If the node's release lacks that route, lists all queues instead.
     static func fetch(_ client: ManagementClient, nodes: [NodeStatus]) async throws(ManagementFailure) -> Self {
-        if let answer = try await client.getIfPresent(["warren", "leaders"]) { return QueueLeaders(answer) }
+        if let answer = try await client.getIfPresent(["warren", "leaders"]) { return try QueueLeaders(answer) }
         return QueueLeaders(queues: try await client.list(["queues"]).map(QueueSummary.init(json:)), nodes: nodes)
     }
 }

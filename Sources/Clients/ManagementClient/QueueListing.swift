@@ -8,16 +8,18 @@ package enum QueueListing {
     ///   - names: how leaders are named; in full by default.
     ///   - width: the sparklines are shortened or left out to fit in this many columns.
     package static func table(_ queues: [QueueSummary], names: NodeNames = .init([]), width: Int = .max) -> String {
-        // Scripts read the other columns by position, so this one is last, and blank unless it is needed.
+        // Scripts read the other columns by position, so these two are last, and blank unless they are needed.
         let parked = queues.contains(where: \.hasParkedMessages) ? "parked" : ""
+        let counts = queues.contains(where: \.hasLastKnownCounts) ? "counts" : ""
         var table = TextTable([
-            "queue", "vhost", "type", "leader", "online", "ready", "unacked", "consumers", "state", parked,
+            "queue", "vhost", "type", "leader", "online", "ready", "unacked", "consumers", "state", parked, counts,
         ])
         for queue in queues {
             table.append([
                 queue.name, queue.vhost, queue.type, names[queue.leader ?? queue.node ?? ""], queue.onlineCell,
-                queue.messages_ready.cell, queue.messages_unacknowledged.cell, queue.consumers.cell,
+                queue.messages_ready.inline, queue.messages_unacknowledged.inline, queue.consumers.inline,
                 queue.isPaused ? "paused" : queue.state, queue.hasParkedMessages ? queue.messages_dlx.cell : "",
+                queue.countsCell,
             ])
         }
         return QueuePage.addingTrends(of: queues, to: table, width: width).joined(separator: "\n")
@@ -30,7 +32,7 @@ package enum QueueListing {
             (queue.messages_unacknowledged, "unacknowledged"), (queue.messages_dlx, "parked"),
         ]
         let parts = states.filter { $0.0 ?? 0 > 0 }.map { "\($0.cell) \($1)" }
-        return parts.isEmpty ? nil : parts.joined(separator: ", ")
+        return parts.isEmpty ? nil : parts.joined(separator: ", ") + (queue.hasLastKnownCounts ? " (last known)" : "")
     }
 
     package static func details(_ object: JSON) -> String {
@@ -47,6 +49,8 @@ extension QueueSummary {
     /// Exclusive and auto-delete queues live on one node, whatever their type.
     var isReplicated: Bool { !exclusive && !auto_delete }
     package var hasParkedMessages: Bool { messages_dlx ?? 0 > 0 }
+    var hasLastKnownCounts: Bool { counts_stale == true && messages != nil }
+    var countsCell: String { hasLastKnownCounts ? "last known" : "" }
 
     /// How many of the members are online, as in `2/3`; blank if either number is unknown.
     var onlineCell: String {

@@ -38,7 +38,7 @@ package struct QueueReplay: Sendable {
         endOffset = end
         nextOffset = start
         firstTime = plan["first_timestamp"]?.integer
-        removed = plan["removed"]?.integer ?? 0
+        removed = try plan.required("removed")
     }
 
     package var left: Int64 { endOffset - nextOffset }
@@ -51,14 +51,14 @@ package struct QueueReplay: Sendable {
             "id": .integer(id), "destination": .string(destination), "next_offset": .integer(nextOffset),
             "end_offset": .integer(endOffset),
         ])
-        guard let next = answer["next_offset"]?.integer else { throw .malformed("the answer has no 'next_offset'") }
+        let next = try answer.required("next_offset")
         guard answer["end_offset"]?.integer == endOffset else {
             throw .refused(status: 409, reason: "the source was deleted and declared again during the replay")
         }
         nextOffset = next
-        published += answer["messages"]?.integer ?? 0
-        skipped += answer["skipped"]?.integer ?? 0
-        removed += answer["removed"]?.integer ?? 0
+        published += try answer.required("messages")
+        skipped += try answer.required("skipped")
+        removed += try answer.required("removed")
         return answer["blocked"]?.string
     }
 

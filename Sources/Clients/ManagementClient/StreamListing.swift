@@ -5,13 +5,14 @@ package enum StreamListing {
     package static func table(_ streams: [QueueSummary], _ clock: LocalClock) -> String {
         var table = TextTable([
             "stream", "vhost", "leader", "online", "messages", "first_offset", "oldest", "disk_bytes", "consumers",
-            "max_lag", "state",
+            "max_lag", "state", streams.contains(where: \.hasLastKnownCounts) ? "counts" : "",
         ])
         for stream in streams {
             table.append([
-                stream.name, stream.vhost, stream.leader ?? "", stream.onlineCell, stream.messages.cell,
+                stream.name, stream.vhost, stream.leader ?? "", stream.onlineCell, stream.messages.inline,
                 stream.first_offset.cell, stream.first_timestamp.map { clock.text(Int64(clamping: $0)) } ?? "",
-                stream.disk_bytes.cell, stream.consumers.cell, stream.max_offset_lag.cell, state(of: stream),
+                stream.disk_bytes.cell, stream.consumers.inline, stream.max_offset_lag.cell, state(of: stream),
+                stream.countsCell,
             ])
         }
         return table.text
@@ -36,9 +37,9 @@ package enum StreamListing {
     }
 
     /// The extent of a stream, followed by a row for each stored offset and each connected consumer.
-    package static func offsets(_ stream: JSON) -> String {
-        let first = stream["first_offset"]?.integer ?? 0
-        let next = stream["next_offset"]?.integer ?? 0
+    package static func offsets(_ stream: JSON) throws(ManagementFailure) -> String {
+        let first = try stream.required("first_offset")
+        let next = try stream.required("next_offset")
         let extent =
             first == next
             ? "The stream is empty. Its next offset is \(next)." : "The stream holds offsets \(first) to \(next - 1)."

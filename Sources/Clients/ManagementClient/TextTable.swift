@@ -31,10 +31,10 @@ package struct TextTable: Sendable {
 }
 
 extension Optional where Wrapped: BinaryInteger {
-    /// The number as a table cell, which is blank if the number is unknown.
+    /// A table cell for a number that not every row has.
     var cell: String { map { "\($0)" } ?? "" }
-    /// The number within other text, which is a question mark if the number is unknown.
-    var inline: String { map { "\($0)" } ?? "?" }
+    /// The number, or a question mark if it is unknown.
+    package var inline: String { map { "\($0)" } ?? "?" }
 }
 
 extension String {

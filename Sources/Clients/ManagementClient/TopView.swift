@@ -166,10 +166,11 @@ package struct TopView: Sendable {
         for row in visibleRows {
             let queue = row.queue
             var annotations = ["/", ""].contains(queue.vhost) ? "" : "  in \(queue.vhost)"
+            if queue.hasLastKnownCounts { annotations += "  (last known counts)" }
             if queue.isPaused { annotations += "  (paused)" }
             if queue.hasParkedMessages { annotations += "  (\(queue.messages_dlx.inline) parked)" }
             table.append([
-                queue.messages_ready.cell.rightAligned(9), queue.messages_unacknowledged.cell.rightAligned(9),
+                queue.messages_ready.inline.rightAligned(9), queue.messages_unacknowledged.inline.rightAligned(9),
                 (row.input.map(TopView.count) ?? "").rightAligned(8),
                 (row.output.map(TopView.count) ?? "").rightAligned(8),
                 queue.leader.map { names[$0] } ?? "none", queue.name + annotations,

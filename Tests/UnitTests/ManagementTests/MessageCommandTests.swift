@@ -67,13 +67,14 @@ struct MessageTextTests {
         #expect(table == "id  bytes  body\n1   900    \(String(repeating: "x", count: 47))…\n2   1      (binary)")
     }
 
-    @Test func originsAreSummedAcrossResponses() {
+    @Test func originsAreSummedAcrossResponses() throws {
         func group(_ queue: JSON, _ count: Int64) -> JSON {
             ["queue": queue, "reason": "expired", "messages": .integer(count), "exists": true]
         }
         var summary = OriginSummary()
-        summary.add([group("a", 3), group("b", 2)])
-        summary.add([group("b", 2)])
+        try summary.add([group("a", 3), group("b", 2)])
+        try summary.add([group("b", 2)])
         #expect(summary.origins == [group("b", 4), group("a", 3)])
+        #expect(throws: ManagementFailure.self) { try summary.add([["queue": "a", "reason": "expired"]]) }
     }
 }

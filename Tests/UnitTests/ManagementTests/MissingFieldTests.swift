@@ -9,20 +9,32 @@ import Testing
     }
 
     @Test(arguments: [nil, JSON.null, "many", .number(1e30)])
-    func aNumberThatIsMissingOrUnreadableIsABlankCell(value: JSON?) {
+    func aNumberThatIsMissingOrUnreadableIsAQuestionMark(value: JSON?) {
         var fields: [String: JSON] = ["name": "q", "members": ["a", "b", "c"], "state": "running"]
         for name in ["messages", "messages_ready", "messages_unacknowledged", "consumers", "disk_bytes"] {
             fields[name] = value
         }
         let queue = QueueSummary(json: .object(fields))
         #expect(queue.messages_ready == nil && queue.online == nil)
-        #expect(lastRow(QueueListing.table([queue])) == ["q", "running"])
-        #expect(lastRow(StreamListing.table([queue], LocalClock())) == ["q", "running"])
+        #expect(lastRow(QueueListing.table([queue])) == ["q", "?", "?", "?", "running"])
+        #expect(lastRow(StreamListing.table([queue], LocalClock())) == ["q", "?", "?", "running"])
     }
 
     @Test func aZeroThatTheNodeSentIsShown() {
         let queue = QueueSummary(json: ["name": "q", "members": ["a"], "online": [], "consumers": .integer(0)])
-        #expect(lastRow(QueueListing.table([queue])) == ["q", "0/1", "0"])
+        #expect(lastRow(QueueListing.table([queue])) == ["q", "0/1", "?", "?", "0"])
+    }
+
+    @Test func lastKnownCountsAreMarked() {
+        let queue = QueueSummary(
+            json: ["name": "q", "messages": .integer(5), "messages_ready": .integer(5), "counts_stale": true])
+        #expect(lastRow(QueueListing.table([queue])) == ["q", "5", "?", "?", "last", "known"])
+        #expect(QueueListing.contents(of: queue) == "5 ready (last known)")
+    }
+
+    @Test func aStreamWithoutOffsetsIsNotCalledEmpty() {
+        let failure = #expect(throws: ManagementFailure.self) { try StreamListing.offsets([:]) }
+        #expect(failure?.description == "unexpected answer: the number 'first_offset' is missing")
     }
 
     @Test func aMissingNumberWithinTextIsAQuestionMark() {

@@ -82,7 +82,7 @@ import Testing
             view.update(
                 TopSample(
                     overview: [:], nodes: names.map { ["name": .string($0)] }, queues: queues, page: page, time: 1))
-            return view.lines(width: 80, height: 24).last?.text.split(separator: " ").first
+            return view.lines(width: 80, height: 24).last?.text.split(separator: " ").first { $0 != "?" }
         }
         #expect(leader(among: ["a@one", "b@two"]) == "a" && leader(among: ["a@one", "a@two"]) == "a@one")
     }

@@ -40,7 +40,8 @@ package struct MessageChange: Sendable {
             if keepsAddress { request["keep_address"] = true }
         }
         let answer = try await messages.change(action, request)
-        guard let count = answer["messages"]?.integer else { throw .malformed("no count of messages") }
+        let count = try answer.required("messages")
+        // A brief answer omits `skipped`, which is then 0.
         let skippedNow = answer["skipped"]?.integer ?? 0
         // A skipped message counts towards the query's limit, but an ID that matches no message does not.
         query.advance(past: answer, found: request["ids"] == nil ? count &+ skippedNow : count)

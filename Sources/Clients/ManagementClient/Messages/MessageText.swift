@@ -15,12 +15,12 @@ package struct MessageText {
             .filter { name in messages.contains { ![nil, .null, false, ""].contains($0[name]) } }
         var table = TextTable(columns + ["bytes", "body"])
         for message in messages {
-            let size = message["payload_bytes"]?.integer ?? 0
+            let size = message["payload_bytes"]?.integer
             let payload = message["payload"]?.string ?? ""
             let words = payload.printable.split(whereSeparator: \.isWhitespace).joined(separator: " ")
-            let body = Self.shortened(words + (payload.utf8.count < size ? "…" : ""), to: 48)
+            let body = Self.shortened(words + (payload.utf8.count < size ?? .min ? "…" : ""), to: 48)
             let cells = columns.map { Self.shortened(text($0, of: message), to: 32) }
-            table.append(cells + ["\(size)", message["payload_encoding"] == "base64" ? "(binary)" : body])
+            table.append(cells + [size.inline, message["payload_encoding"] == "base64" ? "(binary)" : body])
         }
         return table.text
     }

@@ -6,11 +6,11 @@ package struct OriginSummary: Sendable {
 
     package init() {}
 
-    package mutating func add(_ origins: [JSON]) {
+    package mutating func add(_ origins: [JSON]) throws(ManagementFailure) {
         for origin in origins {
             let key = [origin["queue"] ?? .null, origin["reason"] ?? .null]
             let previousCount = groups[key]?.messages ?? 0
-            groups[key] = (previousCount &+ (origin["messages"]?.integer ?? 0), origin["exists"] ?? false)
+            groups[key] = try (previousCount &+ origin.required("messages"), origin["exists"] ?? false)
         }
     }
 

@@ -51,7 +51,8 @@ struct ForgetCommand: NodeCommand {
             return false
         }
         let displayName = NodeNames(nodes)[node.name]
-        if try await !waitUntilNotVoter(of: node.id, client) {
+        let hasStoppedVoting = try await waitUntilNotVoter(of: node.id, client)
+        if !hasStoppedVoting {
             printError("\(displayName) still votes on the metadata; if it is running, let it run until it exits")
         }
         if attempts.movedQueues > 0 {
@@ -62,7 +63,7 @@ struct ForgetCommand: NodeCommand {
         if attempts.underReplicatedQueues > 0 {
             try await reportMissingReplicas(attempts.underReplicatedQueues, client, among: remainingNodes)
         }
-        return true
+        return hasStoppedVoting
     }
 
     /// Returns a client of a remaining node, if one answers, because the removed node may exit before it responds.
@@ -98,8 +99,8 @@ struct ForgetCommand: NodeCommand {
         // Each request keeps new queues off the node for a while, and moves the replicas that are already there.
         let plan = try await client.post(
             ["rebalance", "queues"], ["without": [.string(name)], "departing": .bool(true)], query: removal.query)
-        attempts.movedQueues += plan["queues"]?.integer ?? 0
-        attempts.underReplicatedQueues = plan["short"]?.integer ?? 0
+        attempts.movedQueues += try plan.required("queues")
+        attempts.underReplicatedQueues = try plan.required("short")
         return false
     }
 

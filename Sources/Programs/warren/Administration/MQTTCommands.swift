@@ -206,8 +206,7 @@ struct MQTTCommands: AsyncParsableCommand {
             let answer = try await namingNotFound("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
                 try await client.delete(vhost.mqttPath + ["retained"], query: "filter=\(filter.percentEncoded)")
             }
-            let count = answer["removed"]?.integer ?? 0
-            print("Deleted \(count) retained message\(count == 1 ? "" : "s").")
+            print("Deleted \(plural(answer["removed"]?.integer, "retained message")).")
             return true
         }
     }

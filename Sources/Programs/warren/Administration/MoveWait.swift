@@ -11,13 +11,12 @@ struct MoveWait: ParsableArguments {
     @Flag(help: "Return at once, without waiting until the replicas have moved.")
     var noWait = false
 
-    @Option(help: "Seconds to wait for the replicas to move.")
+    @Option(help: "Seconds to wait for the replicas to move. Exits with 1 if they have not moved, or cannot move now.")
     var timeout = 3_600
 
-    /// Waits for the moves of one queue, or of all queues. An unfinished move is reported but is not a failure, because
-    /// the cluster continues it.
-    func run(_ client: ManagementClient, for queue: QueueCommand.Name? = nil) async {
-        guard !noWait else { return }
+    /// Waits for the moves of one queue, or of all queues. Returns false if they are not known to have finished.
+    func run(_ client: ManagementClient, for queue: QueueCommand.Name? = nil) async -> Bool {
+        guard !noWait else { return true }
         var progress = Progress()
         var pollInterval = Duration.milliseconds(20)
         do {
@@ -26,13 +25,16 @@ struct MoveWait: ParsableArguments {
                 guard !moves.isBlocked, now - progress.lastProgressAt < Self.stallLimit,
                     (now - progress.startedAt).components.seconds < timeout
                 else {
-                    return printError("not finished, and continuing in the background: \(moves). See 'warren status'")
+                    printError("not finished, and continuing in the background: \(moves). See 'warren status'")
+                    return false
                 }
                 try? await Task.sleep(for: pollInterval)
                 pollInterval = min(pollInterval * 2, .milliseconds(500))
             }
+            return true
         } catch {
             printError("the change was made, but may not have finished: \(error). See 'warren status'")
+            return false
         }
     }
 

@@ -27,8 +27,7 @@ extension QueueCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             _ = try await client.post(queue.membersPath + ["replicas", "add"], ["node": .string(node.node)])
-            await wait.run(client, for: queue)
-            return true
+            return await wait.run(client, for: queue)
         }
     }
 
@@ -45,15 +44,15 @@ extension QueueCommand {
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             try await client.delete(
                 queue.membersPath + ["replicas", "delete"], ["node": .string(node.node)], query: removal.query)
-            await wait.run(client, for: queue)
-            return true
+            return await wait.run(client, for: queue)
         }
     }
 
     struct Transfer: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "transfer",
-            abstract: "Moves a queue's leadership to a node, and makes that node the preferred leader.")
+            abstract: "Moves a queue's leadership to a node, and makes that node the preferred leader.",
+            discussion: "Exits with 1 if the node does not lead yet. It then takes over once it has caught up.")
 
         @OptionGroup var queue: Name
         @OptionGroup var node: Node
@@ -61,8 +60,9 @@ extension QueueCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let answer = try await client.post(queue.membersPath + ["transfer"], ["node": .string(node.node)])
-            if let reason = answer["pending"]?.string { printError(reason) }
-            return true
+            guard let reason = answer["pending"]?.string else { return true }
+            printError(reason)
+            return false
         }
     }
 
@@ -92,9 +92,8 @@ extension QueueCommand {
                     "strategy": .string(strategy), "queue_pattern": .string(queuePattern),
                     "vhost_pattern": .string(vhostPattern),
                 ])
-            print("adding a replica on \(node.node) for \(plural(answer["queues"]?.integer ?? 0, "queue"))")
-            await wait.run(client)
-            return true
+            print("adding a replica on \(node.node) for \(plural(answer["queues"]?.integer, "queue"))")
+            return await wait.run(client)
         }
     }
 
@@ -110,8 +109,7 @@ extension QueueCommand {
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             _ = try await client.delete(
                 ["queues", "quorum", "replicas", "on", node.node, "shrink"], query: removal.query)
-            await wait.run(client)
-            return true
+            return await wait.run(client)
         }
     }
 
@@ -133,13 +131,12 @@ extension QueueCommand {
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let answer = try await client.post(
                 ["rebalance", "queues"], ["without": .array(without.map { .string($0) })], query: removal.query)
-            print("moving \(plural(answer["queues"]?.integer ?? 0, "queue"))")
+            print("moving \(plural(answer["queues"]?.integer, "queue"))")
             if let underReplicatedCount = answer["short"]?.integer, underReplicatedCount > 0 {
                 let queues = underReplicatedCount == 1 ? "1 queue has" : "\(underReplicatedCount) queues have"
                 printError("\(queues) fewer replicas than configured, because there are too few nodes")
             }
-            await wait.run(client)
-            return true
+            return await wait.run(client)
         }
     }
 }

@@ -65,10 +65,12 @@ struct QueueCommand: AsyncParsableCommand {
                 printError("queue '\(queue.name)' has no \(field)")
                 return false
             }
+            if queueInfo["counts_stale"] == true, field.hasPrefix("message") || field == "consumers" {
+                printError("queue '\(queue.name)' is unavailable, so this is the last known value")
+            }
             print(format.isJSON ? value.description : value.text)
             return true
         }
-
     }
 
     struct Declare: NodeCommand {
@@ -126,7 +128,8 @@ struct QueueCommand: AsyncParsableCommand {
             let unknownCountText = "their number is unknown"
             do {
                 let queueInfo = QueueSummary(json: try await client.get(queue.path))
-                return QueueListing.contents(of: queueInfo) ?? (queueInfo.state == "running" ? nil : unknownCountText)
+                let isCounted = queueInfo.state == "running" && queueInfo.counts_stale != true
+                return QueueListing.contents(of: queueInfo) ?? (isCounted ? nil : unknownCountText)
             } catch .refused {
                 return unknownCountText
             }

@@ -108,7 +108,7 @@ struct StreamCommands: AsyncParsableCommand {
             let isArray = isJSON && !follow
             var position = from.map { "\($0.parameterName)=\($0.value)" } ?? "offset=first"
             var printedCount = 0
-            var end: Int64?
+            var end = Int64.max
             while printedCount < limit {
                 let query = "\(position)&count=\(limit - printedCount)" + (truncate.map { "&truncate=\($0)" } ?? "")
                 let page = try await namingNotFound(stream.description) { () throws(ManagementFailure) in
@@ -125,8 +125,8 @@ struct StreamCommands: AsyncParsableCommand {
                 fflush(nil)
                 position = "offset=\(next)"
                 // Without a fixed end, a fast publisher would keep the command from finishing.
-                end = end ?? page["end_offset"]?.integer
-                guard follow || (next < end ?? 0 && !messages.isEmpty) else { break }
+                end = min(end, try page.required("end_offset"))
+                guard follow || (next < end && !messages.isEmpty) else { break }
                 if messages.isEmpty { try? await Task.sleep(for: Read.pollInterval) }
             }
             if isArray { print(printedCount == 0 ? "[]" : "]") }
@@ -177,7 +177,7 @@ struct StreamCommands: AsyncParsableCommand {
             }
             guard case .object(var members) = storedOffsets else { throw .malformed("the answer has no offsets") }
             members["consumers"] = .array((queue["consumer_details"]?.array ?? []).compactMap(Offsets.row))
-            print(format.isJSON ? JSON.object(members).description : StreamListing.offsets(.object(members)))
+            print(format.isJSON ? JSON.object(members).description : try StreamListing.offsets(.object(members)))
             return true
         }
 
@@ -212,9 +212,9 @@ struct StreamCommands: AsyncParsableCommand {
                 try await client.post(
                     stream.path + ["truncate"], [before.parameterName: .string(before.value)], isOnce: true)
             }
-            let removed = result["removed"]?.integer ?? 0
-            let first = result["first_offset"]?.text ?? ""
-            let text = "Removed \(removed) message\(removed == 1 ? "" : "s"). The stream now starts at offset \(first)."
+            let removed = plural(result["removed"]?.integer, "message")
+            let first = (result["first_offset"]?.integer).inline
+            let text = "Removed \(removed). The stream now starts at offset \(first)."
             print(format.isJSON ? result.description : text)
             return true
         }

@@ -59,10 +59,11 @@ struct TraceCommand: NodeCommand {
     /// Returns one table row per step of a trace. The first time is absolute, and the others are relative to it.
     private static func rows(of trace: JSON) -> [JSON] {
         let steps = trace["steps"]?.array ?? []
-        let start = steps.first?["microseconds"]?.integer ?? 0
+        let start = steps.first?["microseconds"]?.integer
         return steps.enumerated().map { index, step in
-            guard case .object(var members) = step else { return step }
-            let microseconds = step["microseconds"]?.integer ?? 0
+            guard case .object(var members) = step, let start, let microseconds = step["microseconds"]?.integer else {
+                return step
+            }
             let date = Date(timeIntervalSince1970: Double(microseconds) / 1_000_000)
             members["time"] = .string(
                 index == 0

@@ -11,7 +11,9 @@ struct ToolListing {
 
     func print(_ items: [JSON], named title: some StringProtocol, columns: [String]) throws {
         let rows = items.map { item in columns.map { item[$0] ?? ($0 == "user" ? item["name"] : nil) } }
-        for (index, column) in columns.enumerated() where !rows.isEmpty && rows.allSatisfy({ $0[index] == nil }) {
+        // A count that is unknown during an outage is not a misspelt column.
+        let isComplete = items.contains { $0["counts_stale"] != true }
+        for (index, column) in columns.enumerated() where isComplete && rows.allSatisfy({ $0[index] == nil }) {
             throw ValidationError("There is no column '\(column)'. See the lists of 'warren --help'.")
         }
         guard !isJSON else {

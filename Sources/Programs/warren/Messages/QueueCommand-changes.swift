@@ -78,7 +78,7 @@ extension QueueCommand {
             while !query.isFinished {
                 progress.report("\(query.scanned) scanned")
                 let answer = try await messages.get(["messages", "origins"], query.request)
-                summary.add(answer["origins"]?.array ?? [])
+                try summary.add(answer["origins"]?.array ?? [])
                 query.advance(past: answer, found: 0)
             }
             if options.output.isJSON {
