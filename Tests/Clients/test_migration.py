@@ -42,7 +42,7 @@ def test_check_changes_nothing_and_reports_the_differences(migration):
     rabbit.put(f"policies/{vhost}/lazy", {"pattern": "^lazy", "definition": {"queue-version": 2}})
     before = warren.get("definitions"), definitions(rabbit, vhost)
 
-    report = json.loads(migration.run("--check", "--format", "json"))
+    report = json.loads(migration.run("--check", "--format", "json", "--stream-client", "reader"))
     found = {finding["code"]: finding["objects"] for finding in report["findings"]}
     assert found["copied-streams"] == [f"queue 'events' in vhost '{vhost}'"]
     assert found["temporary-queues"] == [f"queue 'replies' in vhost '{vhost}'"]

@@ -124,20 +124,21 @@ def test_publishers_may_move_while_the_copy_runs(migration, stream_port):
     migration.wait(lambda: warren.get(f"queues/{vhost}/log")["messages"] == old[29][0] + 22)
 
 
-@pytest.mark.parametrize("cause", ["unreachable", pytest.param("unwanted", marks=pytest.mark.long)])
-def test_old_offset_skips_no_message_in_a_stream_that_is_not_copied(migration, cause):
+def test_old_offset_skips_no_message_in_a_stream_that_is_not_copied(migration):
     warren, vhost = migration.target[0], migration.name
-    options = ("--from-stream", f"127.0.0.1:{free_port()}") if cause == "unreachable" else ("--empty-streams",)
     old = fill_stream(migration, "log", numbered(0, 10))
     fill_stream(migration, "used", numbered(0, 10))
     warren.add_vhost(vhost)
     warren.declare("used", STREAM, vhost)
     warren.publish("used", [b"own"], vhost=vhost)
-    lines = [json.loads(line) for line in migration.run("--format", "json", *options).splitlines()]
-    found = {finding["code"]: finding["objects"] for finding in lines[0]["findings"]}
-    assert found["streams"] == [f"queue 'log' in vhost '{vhost}'"]
-    assert found["streams-in-use"] == [f"queue 'used' in vhost '{vhost}'"]
-    assert len(lines[-2]["not_moved"]) == 2
+    unreachable = ("--from-stream", f"127.0.0.1:{free_port()}")
+    report = json.loads(migration.run("--format", "json", *unreachable, *NAMES, status=1))
+    blockers = [finding for finding in report["findings"] if finding["severity"] == "blocker"]
+    assert {finding["code"]: finding["objects"] for finding in blockers} == {
+        "streams": [f"queue 'log' in vhost '{vhost}'"], "streams-in-use": [f"queue 'used' in vhost '{vhost}'"]}
+    assert warren.ask("GET", f"queues/{vhost}/log")[0] == 404
+    output = migration.run("--format", "json", "--empty-streams", "--queue", "^log$", *unreachable, *NAMES)
+    assert len(json.loads(output.splitlines()[-2])["not_moved"]) == 1
     warren.publish("log", [b"new"], vhost=vhost)
     assert read(warren, "log", 1, old[-1][0] + 1, vhost) == [(RESERVE, b"new")]
     assert warren.get(f"queues/{vhost}/used/copy")["next_offset"] == 1

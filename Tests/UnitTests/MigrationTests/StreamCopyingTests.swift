@@ -1,3 +1,4 @@
+import ManagementFormat
 import Migration
 import Primitives
 import StreamLog
@@ -57,11 +58,26 @@ private func deliveredChunk(at offset: UInt64, _ sizes: [Int]) -> StreamChunk {
             ("streams", StreamProgress(.notCopied("of a reason"))), ("streams-in-use", StreamProgress(.inUse)),
             ("stream-offsets", StreamProgress(.behind(1), mayHaveUnlistedOffsets: true)),
         ])
-    func findingListsOnlyAffectedStreams(code: String, special: StreamProgress) {
-        let findings = StreamChecks([
+    func streamWhoseConsumersWouldSkipMessagesBlocks(code: String, special: StreamProgress) throws {
+        let streams = [
             QueueName(vhost: "/", name: "plain"): StreamProgress(.behind(1)),
             QueueName(vhost: "/", name: "special"): special,
-        ]).findings
-        #expect(findings.first { $0.code == code }?.objects == ["queue 'special' in vhost '/'"])
+        ]
+        func report(_ options: MigrationOptions) -> CheckReport {
+            let findings = StreamChecks(streams, options: options).findings
+            return CheckReport(findings, source: ClusterSnapshot(overview: [:]), options: options)
+        }
+        var chosen = try options()
+        chosen.skipsUnsupported = true
+        #expect(report(chosen).findings.first { $0.code == code }?.objects == ["queue 'special' in vhost '/'"])
+        #expect(report(chosen).isBlocked)
+        (chosen.copiesStreams, chosen.streamClients) = (false, ["reader"])
+        #expect(report(chosen).isBlocked == (code == "streams-in-use"))
+    }
+
+    @Test func anUnknownLengthIsNotCountedAsZero() throws {
+        let queues = try state([queue("up", messages: 3), queue("down", messages: nil)])
+        let progress = MigrationProgress(queues, phase: .moving, moved: 0, needsShovels: true)
+        #expect(progress.headline.hasPrefix("Moving: at least 3 messages ") && progress.json["remaining"] == .null)
     }
 }

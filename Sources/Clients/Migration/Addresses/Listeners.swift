@@ -20,10 +20,11 @@ package struct Listeners: Sendable {
 
     package init(overview: JSON) {
         respondingNode = overview.string("node")
-        listeners = overview.items("listeners").map {
-            Listener(
-                node: $0.string("node"), name: $0.string("protocol"), address: $0.string("ip_address"),
-                port: Int($0["port"]?.integer ?? 0))
+        listeners = overview.items("listeners").compactMap { item -> Listener? in
+            guard let port = item["port"]?.integer else { return nil }
+            return Listener(
+                node: item.string("node"), name: item.string("protocol"), address: item.string("ip_address"),
+                port: Int(port))
         }.sorted { ($0.node, $0.port) < ($1.node, $1.port) }
     }
 

@@ -34,7 +34,7 @@ package struct CheckReport: Sendable {
     private let version: String
     private let sources: [String]
     private let queues: Int
-    private let messages: Int64
+    private let messages: MessageTotal
     private let skipsUnsupported: Bool
 
     /// - Parameter options: must include the addresses that the shovels would use.
@@ -44,7 +44,7 @@ package struct CheckReport: Sendable {
         }
         let movedQueues = source.queues.filter { options.selection.contains($0.id) && $0.exclusion == nil }
         queues = movedQueues.count
-        messages = movedQueues.reduce(0) { $0 &+ ($1.messages ?? 0) }
+        messages = MessageTotal(movedQueues)
         version = source.version
         sources = options.sources.map(\.description)
         skipsUnsupported = options.skipsUnsupported
@@ -63,7 +63,7 @@ package struct CheckReport: Sendable {
         }
         return [
             "rabbitmq_version": .string(version), "amqp_addresses": .array(sources.map { .string($0) }),
-            "queues": .integer(Int64(queues)), "messages": .integer(messages), "blocked": .bool(isBlocked),
+            "queues": .integer(Int64(queues)), "messages": messages.json, "blocked": .bool(isBlocked),
             "findings": .array(items),
         ]
     }
@@ -71,7 +71,7 @@ package struct CheckReport: Sendable {
     /// A table of the findings, then the explanation of each, then the verdict.
     package var text: String {
         let sourcesText = sources.isEmpty ? "" : " through \(sources.joined(separator: ", "))"
-        let size = "\(queues.counting("queue")) with \(messages.counting("message"))"
+        let size = "\(queues.counting("queue")) with \(messages.text)"
         var blocks = ["RabbitMQ \(version): \(size) to move\(sourcesText).".printable]
         var table = TextTable(["SEVERITY", "FINDING", "OBJECTS"])
         for finding in findings { table.append([finding.severity.rawValue, finding.code, "\(finding.objects.count)"]) }

@@ -6,7 +6,7 @@ package struct MigrationProgress: Sendable {
     private static let listLimit = 10
 
     let phase: DrainWatch.Phase
-    private let remaining: Int64
+    private let remaining: MessageTotal
     private let moved: Int64
     private let queues: Int
     private let emptyQueues: Int
@@ -32,7 +32,7 @@ package struct MigrationProgress: Sendable {
         let hasBrokenShovel = state.rows.contains { ["starting", "failed"].contains($0.shovel?.state ?? "") }
         self.phase = phase == .drained && needsShovels && (hasBrokenShovel || !state.starts.isEmpty) ? .settling : phase
         self.moved = moved
-        remaining = state.rows.reduce(0) { $0 &+ ($1.source.messages ?? 0) }
+        remaining = MessageTotal(state.rows.map(\.source))
         queues = state.rows.count
         emptyQueues = state.rows.count { $0.isEmpty }
         shovels = state.rows.count { $0.shovel?.state == "running" }
@@ -52,8 +52,8 @@ package struct MigrationProgress: Sendable {
                 // RabbitMQ's count of a stream's messages lags, so list the stream even if that count is 0.
                 return stream.exclusion.map { "\(queue.id) (stream, not copied: \($0.withoutCredentials))" }
             }
-            guard let exclusion = queue.exclusion, let messages = queue.messages, messages > 0 else { return nil }
-            return "\(queue.id) (\(exclusion.rawValue), messages: \(messages))"
+            guard let exclusion = queue.exclusion, queue.messages != 0 else { return nil }
+            return "\(queue.id) (\(exclusion.rawValue), messages: \(queue.messages.inline))"
         }
     }
 
@@ -73,7 +73,7 @@ package struct MigrationProgress: Sendable {
     package var json: JSON {
         func list(_ lines: [String]) -> JSON { .array(lines.map { .string($0) }) }
         return [
-            "phase": .string(phase.rawValue), "remaining": .integer(remaining), "moved": .integer(moved),
+            "phase": .string(phase.rawValue), "remaining": remaining.json, "moved": .integer(moved),
             "queues": .integer(Int64(queues)), "empty_queues": .integer(Int64(emptyQueues)),
             "running_shovels": .integer(Int64(shovels)), "problems": list(problems), "not_moved": list(unmovedQueues),
             "clients": list(clients), "streams": .integer(Int64(streamCount)),
@@ -86,7 +86,7 @@ package struct MigrationProgress: Sendable {
         var parts: [String] = []
         if hasQueues || moved > 0 || streamCount == 0 {
             let location = streamCount == 0 ? "on RabbitMQ" : "in RabbitMQ's queues"
-            parts += ["\(remaining.counting("message")) \(location)", "\(moved) moved by this run"]
+            parts += ["\(remaining.text) \(location)", "\(moved) moved by this run"]
             parts += ["\(emptyQueues) of \(queues.counting("queue")) empty", "\(shovels.counting("shovel")) running"]
         }
         if streamCount > 0 { parts.append("\(completeStreams) of \(streamCount.counting("stream")) copied") }

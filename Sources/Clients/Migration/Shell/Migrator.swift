@@ -55,7 +55,7 @@ package struct Migrator: Sendable {
             targetHosts: hosts)
         let queues = QueueChecks(source: sourceSnapshot, target: targetSnapshot, options: options)
         let streams = StreamChecks(
-            try await copier.visit(sourceSnapshot.queues, existing: targetSnapshot.queues, .check))
+            try await copier.visit(sourceSnapshot.queues, existing: targetSnapshot.queues, .check), options: options)
         return CheckReport(
             cluster.findings + queues.findings + streams.findings, source: sourceSnapshot, options: options)
     }

@@ -186,7 +186,7 @@ actor StreamCopier {
         let initialOffset = UInt64(clamping: stream.arguments["x-stream-initial-offset"]?.integer ?? 0)
         let start = initialOffset + StreamCopy.reserve
         let state = try await target.client.get(["warren", "streams", stream.id.vhost, stream.id.name, "offsets"])
-        let hasMoved = UInt64(clamping: state["next_offset"]?.integer ?? 0) >= start
+        let hasMoved = UInt64(clamping: try state.required("next_offset")) >= start
         guard hasMoved || state["first_offset"] == state["next_offset"] else { return StreamProgress(.inUse) }
         guard step == .prepare || step == .copy else { return result }
         // Any offset from RabbitMQ now maps to the first message. Do not overwrite offsets stored on Warren.
