@@ -197,7 +197,7 @@ int warren_wont_need(int fd, uint64_t offset, uint64_t length) {
 
 uint64_t warren_monotonic_nanoseconds(void) {
     struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
+    clock_gettime(CLOCK_BOOTTIME, &now);
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 

@@ -70,7 +70,7 @@ int warren_wont_need(int fd, uint64_t offset, uint64_t length);
 /// The system's words for an errno; never changes and lives forever.
 const char *_Nonnull warren_error_text(int error);
 
-/// CLOCK_MONOTONIC in nanoseconds.
+/// CLOCK_BOOTTIME in nanoseconds: the clock of every `Instant` in a server.
 uint64_t warren_monotonic_nanoseconds(void);
 
 /// How late the calling thread's timed waits may end; Linux has 50 µs unless told otherwise.

@@ -47,8 +47,12 @@ final class Monitor: @unchecked Sendable {
 
     /// Like `wait()`, but returns at `deadline` at the latest.
     func wait(until deadline: Instant) {
-        var time = timespec(
-            tv_sec: Int(deadline.nanoseconds / 1_000_000_000), tv_nsec: Int(deadline.nanoseconds % 1_000_000_000))
+        // A condition cannot use the clock of `Instant`, which is ahead of its own after a suspend.
+        var time = timespec()
+        clock_gettime(CLOCK_MONOTONIC, &time)
+        let nanoseconds = UInt64(time.tv_nsec) + min((deadline - .now).nanoseconds, 1 << 62)
+        time.tv_sec += Int(nanoseconds / 1_000_000_000)
+        time.tv_nsec = Int(nanoseconds % 1_000_000_000)
         pthread_cond_timedwait(condition, mutex, &time)
     }
 
