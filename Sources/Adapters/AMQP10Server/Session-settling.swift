@@ -48,7 +48,7 @@ extension Session {
         if case .transactional(let id, let outcome)? = state { (state, transaction) = (outcome, id) }
         var outcome: ReceiverOutcome?
         do throws(AMQP10Error) {
-            if let state { outcome = try ReceiverOutcome(state, now: gateway.node.wallTime) }
+            if let state { outcome = try ReceiverOutcome(state, now: gateway.node.clusterTime) }
         } catch {
             if let transaction { connection.transactions.fail(transaction, because: error.text) }
             guard let link = link(ofDelivery: tags.lowerBound) else { throw error }

@@ -67,8 +67,18 @@ package protocol BrokerNode: AnyObject {
     func forgetKeys(above ceiling: Int, for node: NodeID, logger: Logger)
     /// The current monotonic time. `GatewayLoop.now` is the time of the last tick.
     var instant: Instant { get }
+    /// This machine's clock. Compare a time that a client has given with `clusterTime` instead.
     var wallTime: WallTime { get }
+    /// The milliseconds by which `wallTime` is ahead of the clocks of the majority; negative if it is behind.
+    var clockCorrection: Int64 { get }
     /// Returns at least 12 letters and digits from the system's cryptographic random number generator.
     func newSecret() -> String
     func schedule(after delay: Interval, _ action: @escaping () -> Void)
+}
+
+extension BrokerNode {
+    /// The time by the clocks of the majority, which one wrong clock does not change.
+    package var clusterTime: WallTime {
+        WallTime(milliseconds: UInt64(clamping: Int64(clamping: wallTime.milliseconds) - clockCorrection))
+    }
 }

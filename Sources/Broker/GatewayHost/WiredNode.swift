@@ -24,6 +24,7 @@ extension WiredNode {
     package var incarnation: Incarnation { shard.incarnation }
     package var members: [NodeID] { shard.clusterMembers }
     package var topology: Topology { shard.topology }
+    package var clockCorrection: Int64 { shard.clock.correction }
 
     package func flush() { wiring.flush() }
     package func flushed() { wiring.flushed() }

@@ -243,6 +243,7 @@ extension CostNode: BrokerNode {
     /// The clock runs during a measured turn, so that the broker can limit the length of its turns.
     var instant: Instant { cluster.now + (cluster.meter?.elapsed ?? .zero) }
     var wallTime: WallTime { cluster.wall }
+    var clockCorrection: Int64 { shard.clock.correction }
 
     func schedule(after delay: Interval, _ action: @escaping () -> Void) {
         if cluster.meter == nil { eventLoop.schedule(after: delay, action) } else { newTimers.append((delay, action)) }

@@ -93,6 +93,20 @@ import Testing
     }
 
     /// The time is unknown until a majority is heard. If a peer goes away, the last known time continues.
+    @Test func twoClocksThatDifferDoNotChangeTheCorrection() {
+        let start = ClusterClockTests.start
+        var clock = ClusterClock()
+        clock.size = 3
+        clock.record(ClusterClockTests.correct, at: start)
+        clock.record(ClusterClockTests.wallTimeAhead(-90_000), of: NodeID(2), sequence: 1, at: start)
+        #expect(clock.correction == nil)
+        clock.record(ClusterClockTests.correct, of: NodeID(3), sequence: 1, at: start)
+        clock.forget(NodeID(3))
+        #expect(clock.correction == 0)
+        clock.record(ClusterClockTests.wallTimeAhead(60_000), at: start)
+        #expect(clock.correction == 60_000)
+    }
+
     @Test func clusterTimeNeedsMajority() {
         let start = ClusterClockTests.start
         var clock = ClusterClock()

@@ -63,7 +63,7 @@ final class PublishingLink: IncomingLink {
     override func receive(message: UnsafeRawBufferPointer, _ delivery: IncomingDelivery, transaction: Bytes?) {
         do throws(AMQP10Error) {
             var arrived = try decoding { () throws(DecodingFailure) in
-                try InboundAMQP10Message(message, now: session.gateway.node.wallTime)
+                try InboundAMQP10Message(message, now: session.gateway.node.clusterTime)
             }
             if arrived.ignoresDelay { session.connection.gatewayConnection.noteIgnoredDelay() }
             // Another client that forwards a JMS message leaves the annotation of its former destination in it.

@@ -39,7 +39,7 @@ extension Operations {
                 return try channel.subscriptions.subscribe(
                     to: record, try options.forQueue(), for: subscriber, onAttached, ifGone: ifGone)
             }
-            let arguments = try StreamArguments(options, for: record, now: gateway.node.wallTime)
+            let arguments = try StreamArguments(options, for: record, now: gateway.node.clusterTime)
             read(name, from: arguments.position) { result in
                 switch result {
                 case .success(let cursor):

@@ -203,7 +203,7 @@ final class StreamFeed {
     private func matchesMessageFilter(_ message: UnsafeRawBufferPointer) -> Bool {
         guard let messageFilter else { return true }
         byteBudget -= messageFilter.cost(forMessageOf: message.count)
-        let now = subscription.map { Int64(clamping: $0.channel.gateway.node.wallTime.milliseconds) }
+        let now = subscription.map { Int64(clamping: $0.channel.gateway.node.clusterTime.milliseconds) }
         return (try? AMQP10Message(message)).map { messageFilter.matches($0, now: now) } ?? false
     }
 

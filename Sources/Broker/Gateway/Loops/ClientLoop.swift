@@ -200,6 +200,7 @@ extension ClientLoop: BrokerNode {
 
     var instant: Instant { executor.instant }
     var wallTime: WallTime { executor.wallTime }
+    var clockCorrection: Int64 { peers.clockCorrection }
     func newSecret() -> String { executor.newSecret() }
     func schedule(after delay: Interval, _ action: @escaping () -> Void) { executor.schedule(after: delay, action) }
 }

@@ -121,7 +121,7 @@ package final class GatewayLoops {
         let sortedNodes = knownNodes.sorted()
         let peers = PeerStates(
             members: members, up: sortedNodes.filter(node.isUp), linked: sortedNodes.filter(node.isLinked),
-            ended: sortedNodes.filter(node.hasEnded))
+            ended: sortedNodes.filter(node.hasEnded), clockCorrection: node.clockCorrection)
         guard peers != sentPeers else { return }
         sentPeers = peers
         broadcast(.peers(peers))

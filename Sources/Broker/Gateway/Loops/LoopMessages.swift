@@ -30,6 +30,7 @@ struct PeerStates: Equatable, Sendable {
     var up: [NodeID] = []
     var linked: [NodeID] = []
     var ended: [NodeID] = []
+    var clockCorrection: Int64 = 0
 }
 
 enum LoopRequest: Sendable {

@@ -120,7 +120,7 @@ package final class PooledPublisher {
         encodedProperties.withUnsafeBytes { head.finish(properties: $0) }
         var options = PublishOptions(
             expiration: properties.expiration.flatMap { UInt64($0) },
-            delay: properties.headers?["x-opt-delivery-time"]?.delay(from: gateway.node.wallTime), publishingID: id)
+            delay: properties.headers?["x-opt-delivery-time"]?.delay(from: gateway.node.clusterTime), publishingID: id)
         if !isAnswered { options.exemptDelayedFromLimit(in: gateway.node.topology) }
         if options.delay == nil, let headers = properties.headers,
             headers["x-opt-delivery-time"]?.isMalformedDeliveryTime == true || headers["x-delay"]?.milliseconds ?? 0 > 0

@@ -172,7 +172,7 @@ package final class Publisher {
             var ignoresDelay = false
             publish.options = try PublishOptions(
                 headers: scan, in: properties, trace: &publish.trace, ignoresDelay: &ignoresDelay,
-                now: gateway.node.wallTime)
+                now: gateway.node.clusterTime)
             if ignoresDelay { connection.noteIgnoredDelay() }
         }
         if scan.flags.contains(.priority) { publish.options.priority = scan.priority }

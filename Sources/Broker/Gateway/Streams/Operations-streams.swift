@@ -89,7 +89,7 @@ extension Operations {
                 guard case .position(let end, let before) = reply else { return }
                 // A mistyped position must not empty the stream.
                 var isBeyondEnd = end > before.nextOffset
-                if case .time(let time) = position { isBeyondEnd = time > gateway.node.wallTime }
+                if case .time(let time) = position { isBeyondEnd = time > gateway.node.clusterTime }
                 guard !isBeyondEnd else {
                     let text = "the position is beyond the end of the stream, at offset \(before.nextOffset)"
                     return answer(.failure(.invalid(text + "; use 'next' to remove all messages")))

@@ -66,7 +66,7 @@ final class StreamProgress {
         self.epoch = epoch
         self.context = context
         startedAt = context.now
-        startWallTime = context.gateway.node.wallTime
+        startWallTime = context.gateway.node.clusterTime
         maxUnsaved = max(1, min(2_048, Int(UInt16.max - options.prefetch)))
         maxRepeats = UInt16(clamping: Int(options.prefetch) + maxUnsaved)
         checkpointer = PositionCheckpointer(token: token, epoch: epoch, context)

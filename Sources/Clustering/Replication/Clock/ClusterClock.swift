@@ -14,6 +14,8 @@ package struct ClusterClock {
     private var peerReadings: [NodeID: Reading] = [:]
     private var ownOffset: Int64 = 0
     private var medianOffset: Int64 = 0
+    /// The last median that one wrong clock cannot have decided. Of two clocks that differ, either may be right.
+    private var trustedOffset: Int64?
     /// The number of nodes in the cluster, including this one.
     package var size = 1 {
         didSet { update() }
@@ -71,10 +73,24 @@ package struct ClusterClock {
         // A minority of the nodes can serve if it has most of the voters. Three clocks suffice to outvote a wrong one.
         medianOffset = hasMajority || offsets.count >= 3 ? offsets[(offsets.count - 1) / 2] : ownOffset
         isKnown = hasMajority
+        if hasMajority, offsets.count >= 3 || offsets[offsets.count - 1] - offsets[0] <= ClusterClock.agreement {
+            trustedOffset = medianOffset
+        }
     }
 
     /// The milliseconds by which this node's clock is ahead of the median; negative if it is behind.
     package var error: Int64 { ownOffset - medianOffset }
+
+    /// The milliseconds to subtract from this node's clock to get the time by which clients mean their dates; nil until
+    /// the clocks have outvoted a wrong one, or agreed.
+    package var correction: Int64? {
+        trustedOffset.map { 0...ClusterClock.agreement ~= ownOffset - $0 ? 0 : ownOffset - $0 }
+    }
+
+    /// The milliseconds by which `time` is ahead of the corrected clock.
+    func lead(of time: WallTime, at now: Instant) -> UInt64? {
+        correction.map { UInt64(clamping: ClusterClock.offset(of: time, at: now) - ownOffset + $0) }
+    }
 
     package subscript(now: Instant) -> WallTime {
         let offset = 0...ClusterClock.agreement ~= error ? ownOffset : medianOffset

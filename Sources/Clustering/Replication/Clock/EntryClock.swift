@@ -35,6 +35,10 @@ package final class EntryClock {
         return knowsTime(replica, now: now) ? max(clusterClock[now], currentGroupTime) : currentGroupTime
     }
 
+    /// The milliseconds by which a group's time is ahead of the cluster's clock, because that clock was set back; nil
+    /// until a majority has reported its clocks.
+    func lead(of replica: Replica, now: Instant) -> UInt64? { clusterClock.lead(of: replica.groupTime[now], at: now) }
+
     private func waitEnd(of replica: Replica) -> Instant {
         (replica.leadership?.since ?? .zero) + Self.majorityTimeout
     }
@@ -69,4 +73,6 @@ package final class EntryClock {
 
     /// The milliseconds by which this node's clock is ahead of the cluster's median; negative if it is behind.
     package var error: Int64 { clusterClock.error }
+    /// The milliseconds to subtract from this node's clock to get the cluster's time.
+    package var correction: Int64 { clusterClock.correction ?? 0 }
 }

@@ -45,7 +45,7 @@ struct MessageImports {
             throw HTTPError(.badRequest, message: "'id' needs 'first', the number of this request's first message")
         }
         var report = ChangeReport()
-        let messages = try parse(changeRequest.json, for: target, &report)
+        let messages = try parse(changeRequest.json, for: target, now: try await view.read { $0.clusterTime }, &report)
         try await authorize(messages, for: target, context)
         if !changeRequest.isDryRun { try await store(messages, in: target.queue, context) }
         report.messages = messages.count
@@ -62,7 +62,9 @@ struct MessageImports {
         }
     }
 
-    private func parse(_ body: JSON, for target: Target, _ report: inout ChangeReport) throws -> [ImportedMessage] {
+    private func parse(_ body: JSON, for target: Target, now: WallTime, _ report: inout ChangeReport) throws
+        -> [ImportedMessage]
+    {
         guard let lines = body["messages"]?.array, lines.count <= MessageImports.messageLimit else {
             throw HTTPError(
                 .badRequest, message: "'messages' must be a list of at most \(MessageImports.messageLimit) messages")
@@ -79,7 +81,7 @@ struct MessageImports {
             do {
                 let line = try MessageLine(json, queue: target.queue.name)
                 for note in line.notes { report.note(note) }
-                let message = try convert(line, id: id, for: target)
+                let message = try convert(line, id: id, for: target, now: now)
                 if !target.isTrusted { claims.formUnion(message.claims) }
                 guard claims.count <= Self.claimLimit else {
                     throw Refusal.invalid("the request has more than \(Self.claimLimit) different addresses and users")
@@ -93,8 +95,9 @@ struct MessageImports {
         return messages
     }
 
-    private func convert(_ line: MessageLine, id: PublishingID, for target: Target) throws -> ImportedMessage {
-        let now = WallTime.now
+    private func convert(_ line: MessageLine, id: PublishingID, for target: Target, now: WallTime) throws
+        -> ImportedMessage
+    {
         guard line.due <= now || target.queue.type != .stream else {
             throw Refusal.invalid("a stream cannot delay a message; remove 'due'")
         }

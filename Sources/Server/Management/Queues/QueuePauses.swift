@@ -1,6 +1,7 @@
 import Gateway
 import Hummingbird
 import ManagementFormat
+import NodeRuntime
 import Primitives
 import QuorumQueue
 import Replication
@@ -18,9 +19,10 @@ struct QueuePauses {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.put("queues/:vhost/:name/pause") { request, context in
             let end = try QueuePauses.end(in: try await request.json(context))
-            let now = WallTime.now
+            let now = try await view.read { $0.clusterTime }
             guard end > now else {
-                throw HTTPError(.badRequest, message: "'until' is in the past: the node's time is \(now.milliseconds)")
+                throw HTTPError(
+                    .badRequest, message: "'until' is in the past: the cluster's time is \(now.milliseconds)")
             }
             return try await pause(until: end, context)
         }
