@@ -70,7 +70,10 @@ final class GroupKeyReader {
 extension QueueService {
     /// The pause, the limits and the group counts of a queue; nil without a replica.
     package func deliveryStatus(of group: GroupID) -> DeliveryStatus? {
-        queues[group]?.readMachine { $0.deliveryStatus }
+        guard let queue = queues[group] else { return nil }
+        var status = queue.readMachine { $0.deliveryStatus }
+        status.pausedUntil = status.pausedUntil?.subtracting(lead: queue.clockLead)
+        return status
     }
 
     /// The number of deduplication keys that a queue holds or remembers; 0 without a replica.

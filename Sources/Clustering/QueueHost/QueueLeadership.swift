@@ -12,6 +12,8 @@ final class QueueLeadership {
     var proposedRules: QueueRules?
     var proposedVersion: UInt32 = 0
     var proposedStreamRole: StreamState.Role?
+    /// `QueueMachine.clockLead` once this leader's proposals are applied; nil before its first client message.
+    var clockLead: UInt64?
     /// The counters up to which removed messages have been added to the metrics, by this leader or an earlier one.
     var countedTraffic: QueueTraffic
     /// `QueueTraffic.stored` when this leader began to serve; nil until then.

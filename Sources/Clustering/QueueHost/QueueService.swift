@@ -121,6 +121,7 @@ package final class QueueService: MachineService {
         guard let queue = queues[group] else { return refuse(message, group: group) }
         queue.replica.wake()
         guard let leadership = queue.leadership else { return refuse(message, group: group) }
+        queue.proposeClockLead(leadership)
         queue.receive(message, leadership)
     }
 

@@ -43,6 +43,9 @@ package struct QueueBehaviour: Sendable {
     package var reappliesRulesAtUpgrade: Bool { version >= 7 }
     package var forgetsKeys: Bool { version >= 7 }
 
+    /// Times that clients give, and those of a stream's chunks, follow the cluster's clock after it was set back.
+    package var knowsClockLead: Bool { version >= 9 }
+
     package var usesDeadLetterFloors: Bool { version >= 8 }
     package var recallsSingleDeadLetters: Bool { version >= 8 }
     package var expiresBeforeCounting: Bool { version >= 8 }

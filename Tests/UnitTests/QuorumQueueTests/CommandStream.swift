@@ -260,6 +260,7 @@ struct CommandStream {
         switch random.next(below: 6) {
         case 0, 1: return .gatewayDown(id)
         case 2, 3: return .gatewayUp(id, Incarnation(incarnations[node]))
+        case 4 where version >= 9 && time > 50 && time % 2 == 0: return .setClockLead(random.next(below: 4))
         case 4: return random.oneIn(3) ? .gatewayExpired(id) : .tick
         default:
             guard let session = sessions.last else { return .tick }

@@ -51,6 +51,7 @@ struct ReferenceModel {
     var isSealed = false
     var rules = QueueRules()
     var rulesIndex = LogIndex.zero
+    private var clockLead: UInt64 = 0
     /// The first and the highest number of each publisher.
     var publishedRanges: [UInt64: ClosedRange<UInt64>] = [:]
     var refused: Set<PublishingID> = []
@@ -272,6 +273,7 @@ struct ReferenceModel {
 
     mutating func applyLeaderCommand(_ command: Command) {
         switch command {
+        case .setClockLead(let lead): clockLead = lead
         case .gatewayDown(let node):
             for id in sessions.keys where id.gateway.node == node { sessions[id]?.suspended = true }
         case .gatewayUp(let node, let incarnation):
@@ -392,14 +394,16 @@ struct ReferenceModel {
             released(consumer)
         case .postpone(let number, let numbers, let reason, let due):
             let consumer = ConsumerID(session: id, number: number)
-            releaseAndRequeue(reason, until: due.milliseconds) { numbers.contains($0.number) && $0.holder == consumer }
+            releaseAndRequeue(reason, until: max(due.milliseconds, due.milliseconds &+ clockLead)) {
+                numbers.contains($0.number) && $0.holder == consumer
+            }
             released(consumer)
         case .annotate(let number, let numbers, let annotations):
             annotate(numbers, of: ConsumerID(session: id, number: number), with: annotations)
         case .credit(let number, let limit, let drains):
             setCredit(limit, drains: drains, of: ConsumerID(session: id, number: number), sequence)
         case .get, .take: get(id, sequence, isOperator: command == .take)
-        case .pause(let end): groupingState.pausedUntil = end.milliseconds
+        case .pause(let end): groupingState.pausedUntil = max(end.milliseconds, end.milliseconds &+ clockLead)
         case .purge:
             let before = messages.count
             messages.removeAll { $0.isReady || $0.due != nil }

@@ -49,6 +49,7 @@ extension CommandEncoder {
         case .upgrade(let version): upgrade(to: version)
         case .seal(let conditions): seal(conditions)
         case .sealUnused: sealUnused()
+        case .setClockLead(let milliseconds): setClockLead(milliseconds)
         case .forgetKeys(let count): forgetKeys(keeping: count)
         case .stream(let embedded), .leaderStream(let embedded):
             stream(embedded.command, isLeaderOnly: command.isLeaderOnly)

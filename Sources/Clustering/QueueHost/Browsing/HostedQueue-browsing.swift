@@ -49,7 +49,7 @@ extension HostedQueue {
         invariant(request.limit >= 1, "a scan asks for at least one message, or it would not advance")
         var chunk = ScanChunk(
             end: request.end ?? MessageID(index: replica.applied, ordinal: 0).endOfEntry,
-            total: machine.count(of: request.state), time: replica.time)
+            total: machine.count(of: request.state), time: replica.time, clockLead: clockLead)
         var locations: [EntryLocation] = []
         switch request.subject {
         case .deliveryOrder:

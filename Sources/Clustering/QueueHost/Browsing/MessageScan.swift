@@ -116,7 +116,8 @@ package struct MessageScan: Sendable {
                 guard let (body, time, checksum) = storedMessage(id) else { continue }
                 var message = BrowsedMessage(
                     id: id, publishedAt: time, checksum: checksum, deliveryRecord: range.deliveryRecord,
-                    due: range.due, consumer: range.consumer, isReserved: range.isReserved, place: chunk.places?[id])
+                    due: range.due?.subtracting(lead: chunk.clockLead), consumer: range.consumer,
+                    isReserved: range.isReserved, place: chunk.places?[id])
                 if let due = range.due, due > chunk.time { message.delay = due.milliseconds - chunk.time.milliseconds }
                 let envelope = Self.annotated(body, with: chunk.annotations[id])
                 if envelope.withUnsafeBytes({ selects(&message, $0, now: chunk.time) }) { collect(message, envelope) }

@@ -50,7 +50,9 @@ package struct ScanChunk: Sendable {
     var next: MessageID?
     var end: MessageID
     var total: Int
+    /// The queue's time, and the milliseconds by which it is ahead of the cluster's clock.
     var time: WallTime
+    var clockLead: UInt64
 }
 
 extension ListedRange {

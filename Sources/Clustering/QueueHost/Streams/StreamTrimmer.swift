@@ -35,7 +35,8 @@ final class StreamTrimmer {
         guard !retention.isUnlimited else { return }
         // Wait for current metadata: a stale retention limit would delete records that must now be kept.
         guard stream.host.isMetadataCurrent else { return stream.wake(at: now + .seconds(1)) }
-        let time = queue.replica.time.milliseconds
+        // Measure the age by the clock that stamps the chunks.
+        let time = queue.replica.time.subtracting(lead: queue.readMachine { $0.clockLead }).milliseconds
         let age = time - min(time, oldest.milliseconds)
         let isTooOld = retention.maxAge.map { age > $0 } ?? false
         // The newest chunk stays even if it is above the size limit.

@@ -35,6 +35,9 @@ package final class ReplicaHandle {
     /// The timestamp that an entry would get now.
     package var time: WallTime { shard.clock.time(of: replica, now: shard.now) }
 
+    /// The milliseconds by which `time` is ahead of the cluster's clock; nil while that clock is unknown.
+    package var clockLead: UInt64? { shard.clock.lead(of: replica, now: shard.now) }
+
     /// Stops or continues applying committed entries, so that a machine with files of its own can bound its backlog.
     package func pauseApplying(_ isPaused: Bool) {
         guard isPaused != replica.isApplyPaused else { return }

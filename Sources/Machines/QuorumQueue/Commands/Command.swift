@@ -47,6 +47,7 @@ enum CommandTag: UInt8 {
     case lookAhead = 42
     case readFloor = 43
     case floor = 44
+    case setClockLead = 55
 }
 
 /// The reason why a message is requeued.
@@ -132,6 +133,8 @@ public enum Command: Hashable, Sendable {
     case sealUnused
     /// A command from the leader for a stream, or for the stream in which a queue archives acknowledged messages.
     case leaderStream(EmbeddedStreamCommand)
+    /// Says by how many milliseconds the queue's time is ahead of the cluster's clock. Requires `queue_rules_9`.
+    case setClockLead(UInt64)
     /// Evicts remembered job keys early, to free memory. Requires state machine version 7.
     case forgetKeys(keeping: UInt32)
 
@@ -148,7 +151,7 @@ public enum Command: Hashable, Sendable {
     public var isLeaderOnly: Bool {
         switch self {
         case .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick, .configure, .upgrade, .sealUnused,
-            .leaderStream, .forgetKeys:
+            .leaderStream, .setClockLead, .forgetKeys:
             true
         default: false
         }

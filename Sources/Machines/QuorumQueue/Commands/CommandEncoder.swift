@@ -313,6 +313,12 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Leader only: closes the queue for deletion unless it has consumers. Requires state machine version 3 everywhere.
     public mutating func sealUnused() { beginLeaderCommand(.sealUnused) }
 
+    /// Leader only: says how far the queue's time is ahead of the cluster's clock. Requires state machine version 9.
+    public mutating func setClockLead(_ milliseconds: UInt64) {
+        beginLeaderCommand(.setClockLead)
+        headers.writeVarint(milliseconds)
+    }
+
     public mutating func forgetKeys(keeping count: UInt32) {
         beginLeaderCommand(.forgetKeys)
         headers.writeVarint(UInt64(count))

@@ -69,6 +69,7 @@ public struct CommandReader {
             return .configure(rules, asOf: LogIndex(try reader.readVarint()))
         case .upgrade: return .upgrade(try reader.readVarint32("machine version"))
         case .sealUnused: return .sealUnused
+        case .setClockLead: return .setClockLead(try reader.readVarint())
         case .forgetKeys: return .forgetKeys(keeping: try reader.readVarint32("number of keys"))
         case .serve: return .serve
         case .peek:

@@ -6,6 +6,7 @@ package final class DormantQueue {
     private let planted: BugSwitch<QueueBug>
     private let appliedIndex: LogIndex
     private let time: WallTime
+    private let clockLead: UInt64
     private let rules: QueueRules
     private let rulesIndex: LogIndex
     private let publishers: Publishers
@@ -25,6 +26,7 @@ package final class DormantQueue {
         planted = machine.planted
         appliedIndex = machine.appliedIndex
         time = machine.time
+        clockLead = machine.clockLead
         rules = machine.rules
         rulesIndex = machine.rulesIndex
         publishers = machine.publishers
@@ -44,6 +46,7 @@ package final class DormantQueue {
         machine.planted = planted
         machine.appliedIndex = appliedIndex
         machine.time = time
+        machine.clockLead = clockLead
         machine.rules = rules
         machine.rulesIndex = rulesIndex
         machine.publishers = publishers

@@ -44,7 +44,7 @@ extension QueueMachine {
         case .postpone(let number, let numbers, let reason, let time):
             if let slot = sessions[index].slot(of: number) {
                 take(numbers, from: slot, reason)
-                requeueCollectedMessages(reason, until: time)
+                requeueCollectedMessages(reason, until: queueTime(at: time))
                 resumeOrDeleteConsumer(slot)
             }
         case .annotate(let number, let numbers, let annotations):
@@ -62,7 +62,9 @@ extension QueueMachine {
         case .get(let autoAck):
             get(autoAck: autoAck, at: index, sequence: sequence, into: &effects)
         case .take: get(autoAck: false, isOperator: true, at: index, sequence: sequence, into: &effects)
-        case .pause(let end): rotation.throttle.pausedUntil = end > time ? end.milliseconds : 0
+        case .pause(let clusterTime):
+            let end = queueTime(at: clusterTime)
+            rotation.throttle.pausedUntil = end > time ? end.milliseconds : 0
         case .purge:
             forgetPurgedReceipts(ofDeadLetters: false)
             record(recordPurged(backlog.purge()), at: index, sequence: sequence, into: &effects)

@@ -15,6 +15,7 @@ extension QueueMachine {
             if QueueMachine.versions.contains(version) { self.version = max(self.version, version) }
             if behaviour.reappliesRulesAtUpgrade { configure(rules, asOf: rulesIndex) }
         case .sealUnused: if attachedConsumerCount == 0 { isSealed = true } else { effects.append(.stays) }
+        case .setClockLead(let milliseconds): setClockLead(milliseconds)
         case .forgetKeys(let count): backlog.jobs.evictRememberedKeys(keeping: Int(count))
         case .leaderStream(let streamCommand): _ = apply(streamCommand, from: nil, of: entry)
         default:

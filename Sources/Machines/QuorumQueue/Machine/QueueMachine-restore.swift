@@ -34,6 +34,7 @@ extension QueueMachine {
         try backlog.deadLetters.blocked.restoreSection(&reader)
         guard backlog.deadLetters.blocked.count == 0 || deadLetterSlot != nil else { throw .invalid("blocked letters") }
         try rotation.throttle.restoreSection(&reader)
+        try restoreClockLead(&reader)
         try backlog.restoreSections(&reader, decoder)
         try publishers.receipts.restoreSection(.receipts, &reader, decoder)
         try restoreGroups(&reader, decoder)

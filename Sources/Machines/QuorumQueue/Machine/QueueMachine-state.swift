@@ -47,6 +47,7 @@ extension QueueMachine {
         backlog.annotations.encode(into: &writer)
         backlog.deadLetters.blocked.encodeSection(into: &writer)
         rotation.throttle.encodeSection(into: &writer)
+        encodeClockLead(into: &writer)
         backlog.encodeSections(into: &writer)
         publishers.receipts.encodeSection(.receipts, into: &writer)
         if backlog.ready.hasGroups { backlog.ready.groups.encodeSection(into: &writer) }

@@ -42,7 +42,7 @@ extension QueueMachine {
             case .keepHistory(true): stream = StreamState(role: .history)
             default: return true
             }
-            stream?.begin(time: time, term: entry.term, version: version)
+            stream?.begin(time: time, lead: clockLead, term: entry.term, version: version)
         }
         return stream?.apply(streamCommand.command, from: session.map { StreamSessionID($0) }) ?? true
     }

@@ -19,6 +19,8 @@ public struct QueueMachine: Sendable {
     public internal(set) var appliedIndex = LogIndex.zero
     /// The highest timestamp of any applied entry. It never decreases.
     public internal(set) var time = WallTime.zero
+    /// The milliseconds by which `time` is ahead of the cluster's clock, as a leader last reported. At most `time`.
+    public internal(set) var clockLead: UInt64 = 0
     /// The number of malformed entry parts that were ignored. It is 0 unless an entry was proposed without validation.
     public internal(set) var ignoredCount: UInt64 = 0
 
@@ -114,7 +116,7 @@ public struct QueueMachine: Sendable {
         }
         appliedIndex = entry.index
         time = max(time, min(entry.header.timestamp, QueueMachine.maxTimestamp))
-        stream?.begin(time: time, term: entry.term, version: version)
+        stream?.begin(time: time, lead: clockLead, term: entry.term, version: version)
         guard entry.header.kind == .commands else {
             if behaviour.numbersDeadLetters { deadLetterNumbers.skip(at: entry, time: time) }
             if entry.header.kind == .noop { reserveLookaheadMessages() }

@@ -65,6 +65,10 @@ package struct StreamState: Sendable {
     private static let givenUpRangeLimit = 65_536
     /// A bit in a snapshot's role byte, which says that `givenUp` follows.
     private static let givenUpFlag: UInt8 = 0x80
+    /// From this state machine version on, chunks are stamped by the cluster's clock instead of the queue's time.
+    private static let clusterTimeVersion: UInt32 = 9
+    /// A bit in a snapshot's role byte, which says that `newestTime` follows.
+    private static let newestTimeFlag: UInt8 = 0x40
     static let storedOffsetLimit = 65_536
     /// The first byte of the snapshot section that only a stream with a copy or a gap has.
     private static let copyMarker: UInt8 = 0x43
@@ -85,6 +89,8 @@ package struct StreamState: Sendable {
     package private(set) var copying: StreamCopy?
     /// The widest range of offsets without messages. Only this one is tracked, to keep the state's size bounded.
     private var widestGap: Range<UInt64> = 0..<0
+    /// No chunk has a later time. Nil before `clusterTimeVersion`.
+    private var newestTime: WallTime?
 
     /// The current entry's appends, in order. This and the next five properties are not replicated.
     package private(set) var appended: [StreamAppend] = []
@@ -121,13 +127,23 @@ package struct StreamState: Sendable {
 
     /// Starts the next log entry.
     ///
-    /// - Parameter version: the machine version of the queue.
-    package mutating func begin(time: WallTime, term: Term, version: UInt32 = 1) {
+    /// - Parameters:
+    ///   - lead: the milliseconds by which the queue's `time` is ahead of the cluster's clock.
+    ///   - version: the machine version of the queue.
+    package mutating func begin(time: WallTime, lead: UInt64 = 0, term: Term, version: UInt32 = 1) {
         precondition(firstOffset <= nextOffset, "the stream starts after its end")
         evictsObsoleteOffsetsFirst = version >= StreamState.obsoleteOffsetEvictionVersion
         appended.removeAll(keepingCapacity: appended.capacity <= 16)
-        self.time = time
+        setTime(time, lead: lead, version: version)
         epoch = term.rawValue
+    }
+
+    /// Sets the time of the next chunks. It never precedes an earlier chunk's, because the files are searched by time.
+    package mutating func setTime(_ queueTime: WallTime, lead: UInt64, version: UInt32) {
+        if newestTime == nil && version >= StreamState.clusterTimeVersion {
+            newestTime = firstOffset == nextOffset ? .zero : queueTime
+        }
+        time = max(WallTime(milliseconds: queueTime.milliseconds - lead), newestTime ?? .zero)
     }
 
     /// Appends `count` published bodies of equal length, which start at `start` in the entry's bodies.
@@ -233,6 +249,7 @@ package struct StreamState: Sendable {
         chunk.firstOffset = nextOffset
         chunk.time = time
         chunk.epoch = epoch
+        newestTime = newestTime.map { max($0, time) }
         if chunk.format == .gap {
             if chunk.recordCount >= widestGap.count { widestGap = nextOffset..<chunk.endOffset }
             skippedCount += UInt64(chunk.recordCount)
@@ -367,7 +384,9 @@ package struct StreamState: Sendable {
 
     package func encode(into writer: inout ByteWriter) {
         precondition(lastChunkOffset <= nextOffset, "the newest chunk starts after the stream's end")
-        writer.write(role.rawValue | (givenUp.isEmpty ? 0 : StreamState.givenUpFlag))
+        let timeFlag = newestTime == nil ? 0 : StreamState.newestTimeFlag
+        writer.write(role.rawValue | timeFlag | (givenUp.isEmpty ? 0 : StreamState.givenUpFlag))
+        if let newestTime { writer.writeVarint(newestTime.milliseconds) }
         if !givenUp.isEmpty {
             precondition(givenUp.ranges.count <= StreamState.givenUpRangeLimit, "too many ranges for a snapshot")
             writer.writeVarint(UInt64(givenUp.ranges.count))
@@ -387,8 +406,10 @@ package struct StreamState: Sendable {
 
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let roleByte = try reader.read(UInt8.self)
-        guard let role = Role(rawValue: roleByte & ~StreamState.givenUpFlag) else { throw .invalid("stream role") }
+        let flags = StreamState.givenUpFlag | StreamState.newestTimeFlag
+        guard let role = Role(rawValue: roleByte & ~flags) else { throw .invalid("stream role") }
         self.role = role
+        if roleByte & StreamState.newestTimeFlag != 0 { newestTime = WallTime(milliseconds: try reader.readVarint()) }
         if roleByte & StreamState.givenUpFlag != 0 {
             let count = try reader.readVarint()
             guard count <= UInt64(StreamState.givenUpRangeLimit) else { throw .invalid("number of ranges") }

@@ -119,8 +119,11 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
             annotations.append(.init(.symbol(SimulatedAMQP10Receiver.annotationKey), .long(Int64(message))))
         }
         if settlement != .discard && random.oneIn(3) {
-            // A node's own clock may be far ahead of the queue's, and the message must return before the run ends.
-            let time = (simulation.queueChecker.models[queue.group]?.time ?? 0) + random.next(below: 600)
+            // The message must return before the run ends, even if the clocks are set back in the meantime.
+            let (clocks, model) = (simulation.plan.clocks, simulation.queueChecker.models[queue.group])
+            let slowestClock = WallClocks.epoch + simulation.now.nanoseconds / 1_000_000
+            let clusterTime = model.map { $0.time - $0.work.clockLead } ?? 0
+            let time = (clocks.jump == nil && !clocks.mayBeSlow ? clusterTime : slowestClock) + random.next(below: 600)
             annotations.append(.init(.symbol("x-opt-delivery-time"), .timestamp(Int64(time))))
         }
         return .modified(

@@ -7,6 +7,8 @@ struct WorkRecords {
     /// Whether the queue has ever had groups, limits or a pause.
     var isUsed = false
     var pausedUntil: UInt64 = 0
+    /// How far the queue's time is ahead of the clock by which clients give times.
+    var clockLead: UInt64 = 0
     var keys = KeyRecords()
     var jobs = JobRecords()
     var stored: [(stamp: MessageStamp, group: UInt32)] = []

@@ -64,6 +64,7 @@ extension QueueModel {
             if rules.limits != self.rules.limits { noteLimitsChanged() }
             self.rules = rules
             if !rules.singleActiveConsumer { active = ActiveConsumer() }
+        case .setClockLead(let lead): work.clockLead = lead
         case .forgetKeys(let keptCount): forgetKeys(keeping: Int(keptCount))
         case .upgrade(let next): version = max(version, next)
         case .sealUnused:
@@ -118,8 +119,9 @@ extension QueueModel {
         case .blocked(let number, let deadLetters): consumers[id(number)]?.blocked = deadLetters.count
         case .return(let number, let numbers, let reason):
             for position in removeHeld(numbers, from: id(number)) { requeue(position, reason) }
-        case .postpone(let number, let numbers, let reason, let due):
+        case .postpone(let number, let numbers, let reason, let time):
             hasOptions = true
+            let due = WallTime(milliseconds: time.milliseconds + work.clockLead)
             for position in removeHeld(numbers, from: id(number)) { requeue(position, reason, until: due) }
         case .annotate(let number, let numbers, let annotations): annotate(numbers, of: id(number), with: annotations)
         case .credit(let number, let limit, _): setCredit(limit, of: id(number))
@@ -132,7 +134,7 @@ extension QueueModel {
         case .purgeDeadLetters, .reviveDeadLetters: unpark(revives: command == .reviveDeadLetters)
         case .pause(let end):
             work.isUsed = true
-            work.pausedUntil = end.milliseconds
+            work.pausedUntil = end.milliseconds + (end == QueueMachine.indefinitely ? 0 : work.clockLead)
         default: break
         }
     }

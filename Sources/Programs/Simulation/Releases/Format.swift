@@ -95,6 +95,7 @@ struct Format: CustomStringConvertible {
     private static func level(of command: Command, _ headers: UnsafeRawBufferPointer) -> UInt8 {
         switch command {
         case .readFloor: return 14
+        case .setClockLead: return 15
         case .transactionPart, .forgetKeys, .lookAhead: return 13
         case .edit(let edit):
             switch edit.action {

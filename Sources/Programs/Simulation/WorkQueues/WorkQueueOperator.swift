@@ -48,7 +48,9 @@ struct WorkQueueOperator: SimulationComponent {
         switch random.next(below: 20) {
         case 0..<10 where isPausedIndefinitely: pause(until: .zero)
         case 0: pause(until: QueueMachine.indefinitely)
-        case 1: pause(until: WallTime(milliseconds: model.time + random.next(below: Self.longestTimedPause)))
+        case 1:
+            let clusterTime = model.time - model.work.clockLead
+            pause(until: WallTime(milliseconds: clusterTime + random.next(below: Self.longestTimedPause)))
         case 10..<13 where plant == nil: changePolicy(of: name, profile.grouping, process)
         case 13..<15: take(from: name, process)
         case 15... where model.machine.messagesDead > 0 && profile.arguments["x-dead-letter-exchange"] == nil:
