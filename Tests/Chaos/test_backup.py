@@ -1,14 +1,21 @@
 """A backup holds what a cluster had at one moment, and another cluster goes on with it."""
+import contextlib
+import http.server
+import json
 import os
 import re
+import signal
 import subprocess
+import threading
+import time
 
 import pika
 import pytest
 
-from channels import PERSISTENT, numbered
-from cluster_state import await_metadata_leader
-from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for, warren
+from channels import PERSISTENT, confirming, message_count, numbered, publish_in_transaction
+from cluster_state import await_metadata_leader, leader
+from leader_faults import pid_of
+from local_cluster import BINARY, NODES, OFFSET, ask, connect, ensure_up, exchange, http_port, run, wait_for, warren
 from machine import needs_root
 from single import ROOT
 from traffic import Publisher, drain, fill, judge
@@ -77,6 +84,185 @@ def test_a_backup_under_load_has_all_that_was_confirmed(alone, tmp_path):
     assert ours == [b"p-%d" % number for number in range(len(ours))] and len(before) <= len(ours) <= len(after) + 1
 
 
+JOBS = numbered(0, 500)
+
+
+def declare_cycle(node=1):
+    """Declares the manual's retry queues through `node`, and publishes the jobs."""
+    with connect(node) as connection:
+        channel = confirming(connection)
+        route = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "mail.wait"}
+        channel.queue_declare("mail", durable=True, arguments=route)
+        channel.queue_declare("mail.wait", durable=True,
+                              arguments=route | {"x-dead-letter-routing-key": "mail", "x-message-ttl": 50})
+        for job in JOBS:
+            channel.basic_publish("", "mail", job, PERSISTENT)
+
+
+@contextlib.contextmanager
+def repeating(step):
+    """Calls `step` again and again in a thread."""
+    done = threading.Event()
+
+    def repeat():
+        while not done.is_set():
+            step()
+
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
+
+
+@contextlib.contextmanager
+def rejecting_worker(node):
+    """Rejects every job of `mail`. Yields a function that waits until the jobs go round."""
+    rejected = []
+    with connect(node) as connection:
+        channel = connection.channel()
+        channel.basic_qos(prefetch_count=20)
+
+        def reject(_channel, method, *_):
+            channel.basic_reject(method.delivery_tag, requeue=False)
+            rejected.append(method.delivery_tag)
+
+        channel.basic_consume("mail", reject)
+
+        def await_round():
+            goal = len(rejected) + len(JOBS) + 100
+            wait_for(lambda: len(rejected) > goal, what="circulating jobs")
+
+        with repeating(lambda: connection.process_data_events(0.05)):
+            await_round()
+            yield await_round
+
+
+def restored_jobs(file, queues=("mail", "mail.wait")):
+    """Replaces the queues by those of a backup, and returns the jobs."""
+    with connect(2) as connection:
+        for queue in queues:
+            connection.channel().queue_delete(queue)
+    total = int(re.search(r"(\d+) messages", run_restore(file).stdout)[1])
+    jobs = []
+    # A queue whose messages expire is not drained, because they could leave it meanwhile.
+    kept = [queue for queue in queues if queue != "mail.wait"]
+    wait_for(lambda: jobs.extend(job for queue in kept for job in drain(queue)) or len(jobs) == total, what="the restored jobs")
+    return sorted(jobs, key=int)
+
+
+@pytest.mark.parametrize("backups", [4, pytest.param(20, marks=pytest.mark.long)])
+def test_backups_have_all_circulating_jobs(alone, tmp_path, backups):
+    """Every fourth backup runs while the leader of one of the queues is killed."""
+    declare_cycle()
+    nodes = ",".join(f"http://127.0.0.1:{http_port(node)}" for node in NODES)
+    files = []
+    with rejecting_worker(2) as await_round:
+        for number in range(backups):
+            has_failover, file = number % 4 == 3, tmp_path / f"backup-{number}"
+            if has_failover:
+                queue = ("mail", "mail.wait")[number // 4 % 2]
+                assert exchange(2, f"queues/quorum/%2F/{queue}/transfer", b'{"node": "warren-3"}')[0] // 100 == 2
+                wait_for(lambda queue=queue: leader(queue) == 3, what="the new leader")
+                process = pid_of(3)
+            command = [BINARY, "backup", file, "--node", nodes]
+            with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as backup:
+                if has_failover:
+                    # The backup creates its file just before its first request.
+                    while backup.poll() is None and not list(tmp_path.glob(f"*{file.name}*")):
+                        time.sleep(0.001)
+                    time.sleep(number // 4 * 0.02)
+                    os.kill(process, signal.SIGKILL)
+                errors = backup.communicate(timeout=300)[1]
+            assert backup.returncode == 0 or (has_failover and errors and not file.exists()), errors
+            if backup.returncode == 0:
+                files.append(file)
+            ensure_up()
+            await_round()
+    for file in files:
+        assert sorted(set(restored_jobs(file)), key=int) == JOBS, file.name
+
+
+def test_forwarding_resumes_when_a_backup_has_died(alone):
+    declare_cycle()
+    with rejecting_worker(2) as await_round:
+        node = leader("mail.wait")
+        hold = ask("queues/%2F/mail.wait/hold?seconds=2", node, b"{}")["hold"]
+        await_round()
+        assert exchange(node, f"queues/%2F/mail.wait/image?hold={hold}", b"{}")[0] == 410
+        assert exchange(node, "queues/%2F/mail.wait/hold?seconds=3600", b"{}")[0] == 400
+
+
+@pytest.mark.parametrize("mover", ["operator", "shovel"])
+def test_a_backup_has_the_jobs_that_are_moved_back(alone, tmp_path, mover):
+    """The rejected jobs go to `parked`, from where they are moved back."""
+    with connect(1) as connection:
+        channel = confirming(connection)
+        channel.queue_declare("parked", durable=True)
+        channel.queue_declare("mail", durable=True,
+                              arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "parked"})
+        for job in JOBS:
+            channel.basic_publish("", "mail", job, PERSISTENT)
+    if mover == "shovel":
+        shovel = {"src-uri": "amqp://", "src-queue": "parked", "dest-uri": "amqp://", "dest-queue": "mail"}
+        assert exchange(1, "parameters/shovel/%2F/back", json.dumps({"value": shovel}).encode(), "PUT")[0] // 100 == 2
+
+    def move():
+        exchange(1, "queues/%2F/parked/move", b'{"destination": "mail"}')
+
+    files = [tmp_path / f"backup-{number}" for number in range(3)]
+    with repeating(move) if mover == "operator" else contextlib.nullcontext(), rejecting_worker(2):
+        for file in files:
+            warren("backup", file)
+    exchange(1, "parameters/shovel/%2F/back", method="DELETE")
+    for file in files:
+        assert sorted(set(restored_jobs(file, ("mail", "parked"))), key=int) == JOBS
+
+
+def test_a_backup_has_the_backlog_of_a_shovel_from_an_exchange(alone, tmp_path):
+    """The name of the shovel's own queue sorts after that of its target, and after a queue that takes time to copy."""
+    fill(["filler"], 5_000)
+    with connect(1) as connection:
+        channel = confirming(connection)
+        channel.queue_declare("arrived", durable=True)
+        shovel = {"src-uri": "amqp://", "src-exchange": "amq.fanout", "src-exchange-key": "k", "src-prefetch-count": 1,
+                  "dest-uri": "amqp://", "dest-queue": "arrived"}
+        assert exchange(1, "parameters/shovel/%2F/s", json.dumps({"value": shovel}).encode(), "PUT")[0] // 100 == 2
+        wait_for(lambda: ask("exchanges/%2F/amq.fanout/bindings/source", 1), what="the shovel's binding")
+        publish_in_transaction(connection, ask("exchanges/%2F/amq.fanout/bindings/source", 1)[0]["destination"],
+                               numbered(0, 5_000))
+        wait_for(lambda: message_count(channel, "arrived") > 0, what="the first message")
+        saved = int(re.search(r"(\d+) messages", warren("backup", tmp_path / "backup").stdout)[1])
+        assert saved >= 10_000
+
+
+def test_a_missing_total_is_an_error(tmp_path):
+    """The node is an older one, whose page of an MQTT store lacks the number of sessions."""
+    answers = {"definitions": {"vhosts": [{"name": "v"}]}, "queues": [], "warren/mqtt": [],
+               "warren/mqtt/v/backup": {"contents": {"queued": 1, "retained": 1}}}
+
+    class Node(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            answer = answers.get(self.path.removeprefix("/api/").partition("?")[0])
+            body = json.dumps(answer).encode() + b"\n"
+            self.send_response(404 if answer is None else 200)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Node) as server:
+        server.timeout = 0.05
+        command = [BINARY, "backup", tmp_path / "backup", "--node", f"http://127.0.0.1:{server.server_port}"]
+        with repeating(server.handle_request):
+            older = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+            answers["warren/mqtt"] = [{"vhost": "v"}]
+            failed = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert failed.returncode != 0 and "the number 'sessions' is missing" in failed.stderr
+    assert older.returncode == 0 and "not all nodes had the feature 'consistent_backups'" in older.stderr
+
+
 def test_a_queue_with_other_arguments_gets_no_messages(queue, tmp_path):
     file = tmp_path / "backup"
     warren("backup", file)
@@ -109,8 +295,7 @@ def test_messages_that_are_sent_again_are_stored_once(queue):
     channel.confirm_delivery()
     for number in range(10):
         channel.basic_publish("", queue, b"m-%d" % number, PERSISTENT)
-    leader = ask(f"queues/%2F/{queue}")["leader"]
-    node = next(node for node in NODES if ask("overview", node)["node"] == leader)
+    node = leader(queue)
     image = ask(f"queues/%2F/{queue}/image", node, b"{}")
     assert image["messages"] == 10
     status, part = exchange(node, f"queues/%2F/{queue}/image/{image['image']}?from=0")

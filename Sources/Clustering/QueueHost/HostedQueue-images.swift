@@ -7,12 +7,26 @@ extension QueueService {
     /// Takes an image (a point-in-time view for a backup) of a queue's messages, once a quorum has confirmed that this
     /// node is the leader. The image replaces any earlier one.
     ///
+    /// - Parameter hold: The result of `holdForwarding`. The image then includes what was forwarded despite that hold.
     /// - Returns: The image's ID, which also identifies the answer in `QueueOutput.images`.
-    package func openImage(of group: GroupID, now: Instant) -> UInt64 {
+    package func openImage(of group: GroupID, hold: UInt64?, now: Instant) -> UInt64 {
         host.now = now
         queues[group]?.replica.wake()
         guard let queue = queues[group], queue.replica.isServing else { return refuseImage(host.nextRequestID()) }
-        return queue.beginRead(.image)
+        return queue.beginRead(.image(hold: hold))
+    }
+
+    /// Keeps an image for another `QueueImage.idleTimeout`, and ends the hold under which it was taken.
+    ///
+    /// - Returns: Whether the image exists.
+    package func renewImage(_ id: UInt64, of group: GroupID, now: Instant) -> Bool {
+        host.now = now
+        guard let queue = queues[group] else { return false }
+        queue.replica.wake()
+        if queue.leadership?.hold?.imageID == id { queue.endHold() }
+        guard queue.image?.id == id else { return false }
+        queue.image?.lastUse = now
+        return true
     }
 
     /// Reads a part of an image.
@@ -48,13 +62,22 @@ extension LiveRange {
 
 extension HostedQueue {
     /// Takes an image. Every message that was confirmed before the request has been applied.
-    func takeImage(id: UInt64) {
+    func takeImage(id: UInt64, under holdID: UInt64?) {
         dropImage()
-        let ranges = machine.liveRanges
-        image = QueueImage(id: id, ranges: ranges, logSize: replica.logByteCount, lastUse: host.now)
+        let hold = leadership?.hold.flatMap { $0.id == holdID ? $0 : nil }
+        hold?.imageID = id
+        var ranges = machine.liveRanges
+        if let inTransit = hold?.inTransit, !service.planted(.omitsMessagesInTransit) {
+            ranges = inTransit.merged(with: ranges)
+        }
+        let (lead, time) = (clockLead, replica.time.milliseconds)
+        image = QueueImage(id: id, ranges: ranges, logSize: replica.logByteCount, clockLead: lead, lastUse: host.now)
         service.timers.images.insert(replica.group, at: host.now + QueueImage.idleTimeout)
-        let count = ranges.reduce(0) { $0 + Int($1.count) }
-        service.output.images.append((id, .opened(id, messages: count, pausedUntil: machine.pausedUntil)))
+        let opened = OpenedImage(
+            id: id, messageCount: ranges.reduce(0) { $0 + Int($1.count) },
+            pausedUntil: machine.pausedUntil?.subtracting(lead: lead), isHeld: hold?.inTransit != nil,
+            millisecondsSinceMove: time - min(time, lastMove.milliseconds))
+        service.output.images.append((id, .opened(opened)))
     }
 
     fileprivate func read(_ image: QueueImage, from position: Int, requestID: UInt64) {
@@ -127,6 +150,7 @@ extension HostedQueue {
             for ordinal in range.ordinals {
                 guard let location = table[ordinal] else { continue }
                 let due = range.savedDue(location.options, publishedAt: entry.header.timestamp)
+                    .subtracting(lead: image.clockLead)
                 part.messages.append(QueueImagePart.Message(body: entry.bodies[location.range], due: due))
             }
             position += 1
@@ -136,8 +160,9 @@ extension HostedQueue {
         service.output.images.append((reading.requestID, madeNoProgress ? .unreadable : .part(part)))
     }
 
-    /// Whether snapshots must keep the log's entries: an image is being read, or the stream's files were just synced.
+    /// Whether snapshots must keep the log's entries: an image needs them, or the stream's files were just synced.
     func pinsLog() -> Bool {
+        guard leadership?.hold == nil else { return true }
         guard let image else { return stream?.writer.defersSnapshot ?? false }
         if replica.logByteCount - image.logSize < QueueImage.growthLimit { return true }
         dropImage()

@@ -26,6 +26,8 @@ final class HostedQueue: HostedMachine {
     /// Nil until the management API asks for the key of a message group.
     var keyReader: GroupKeyReader?
     var image: QueueImage?
+    /// In the queue's time, no operator's move has taken a message out of the queue after this.
+    private(set) var lastMove = WallTime.zero
     /// Linearizable reads that have not been answered. A read that a quorum has confirmed survives a step-down.
     private var reads: [UInt64: Read] = [:]
     /// When the leader last requested a dead-letter publisher; nil once one is attached.
@@ -34,7 +36,7 @@ final class HostedQueue: HostedMachine {
 
     enum Read {
         case counts(GatewayID, requestID: UInt64)
-        case image
+        case image(hold: UInt64?)
         case chunk(ScanChunkRequest, ticket: UInt64)
         case stream(StreamReplicaRequest)
     }
@@ -114,11 +116,16 @@ final class HostedQueue: HostedMachine {
             samples.noteActivity(at: now, isBacklogged: isBacklogged, sample)
             if !isChanged { noteChange() }
         }
+        if storage.awake?.pointee.backlog.reservedCount ?? 0 > 0 { lastMove = entry.header.timestamp }
         machine.apply(entry, into: &service.effects)
         if readMachine({ $0.stream != nil }) { hostedStream().applied(entry) }
         // Followers drop the effects.
         if let leadership {
-            leadership.port.perform(service.effects)
+            if let hold = leadership.hold {
+                perform(service.effects, under: hold)
+            } else {
+                leadership.port.perform(service.effects)
+            }
             if !leadership.hasConfirmed && confirmed != confirmedInEarlierTerms {
                 leadership.hasConfirmed = true
                 replica.noteFirstConfirm()
@@ -140,6 +147,7 @@ final class HostedQueue: HostedMachine {
             return
         }
         machine = restored
+        lastMove = restored.time
         #if TEST_HOOKS
             if service.streams.planted(.forgetsSequences) { machine.forgetStreamSequences() }
         #endif
@@ -408,7 +416,7 @@ final class HostedQueue: HostedMachine {
             // Postpone the answer while the queue may be deleted. If it is, the client gets `groupGone` instead.
             guard !isAbandoned, leadership?.autoDeletion?.end ?? .open == .open else { return false }
             service.deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)
-        case .image?: takeImage(id: id)
+        case .image(let hold)?: takeImage(id: id, under: hold)
         case .chunk(let request, let ticket)?: readScanChunk(request, ticket: ticket)
         case .stream(let request)?:
             if let stream {

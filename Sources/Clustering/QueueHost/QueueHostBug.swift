@@ -11,6 +11,8 @@ package enum QueueHostBug: Sendable {
     case dropsOrphanedSpools
     /// During a memory alarm, every queue evicts the same fraction of its deduplication keys, however few it has.
     case cutsAllKeysAlike
+    /// A backup's image lacks the messages that left the queue during its hold.
+    case omitsMessagesInTransit
 }
 
 #if TEST_HOOKS

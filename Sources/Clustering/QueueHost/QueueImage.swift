@@ -3,12 +3,24 @@ package import Primitives
 import QuorumQueue
 
 package enum QueueImageAnswer: Sendable {
-    /// The new image's ID, its number of messages, and the end of the queue's pause if it is paused.
-    case opened(UInt64, messages: Int, pausedUntil: WallTime?)
+    /// The ID of a hold that has taken effect.
+    case held(UInt64)
+    case opened(OpenedImage)
     case part(QueueImagePart)
     case unreadable
     /// This node does not lead the queue, or no longer has the image.
     case gone
+}
+
+package struct OpenedImage: Sendable {
+    package let id: UInt64
+    package let messageCount: Int
+    /// The end of the queue's pause; nil unless it is paused.
+    package let pausedUntil: WallTime?
+    /// Whether the hold that the request named has lasted until the image was taken.
+    package let isHeld: Bool
+    /// For at least this long, no operator's move has taken a message out of the queue.
+    package let millisecondsSinceMove: UInt64
 }
 
 package struct QueueImagePart: Sendable {
@@ -32,6 +44,8 @@ struct QueueImage {
     let ranges: [LiveRange]
     /// The size in bytes of the replica's log when the image was taken.
     let logSize: Int
+    /// The milliseconds by which the due times in `ranges` are ahead of the cluster's clock.
+    let clockLead: UInt64
     var lastUse: Instant
     var reading: Reading?
 

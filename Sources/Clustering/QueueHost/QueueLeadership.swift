@@ -14,6 +14,7 @@ final class QueueLeadership {
     var proposedStreamRole: StreamState.Role?
     /// `QueueMachine.clockLead` once this leader's proposals are applied; nil before its first client message.
     var clockLead: UInt64?
+    var hold: ForwardingHold?
     /// The counters up to which removed messages have been added to the metrics, by this leader or an earlier one.
     var countedTraffic: QueueTraffic
     /// `QueueTraffic.stored` when this leader began to serve; nil until then.

@@ -122,6 +122,7 @@ package final class QueueService: MachineService {
         queue.replica.wake()
         guard let leadership = queue.leadership else { return refuse(message, group: group) }
         queue.proposeClockLead(leadership)
+        if case .resume = message { queue.prepareHold(forHandshakeOf: message.gateway) }
         queue.receive(message, leadership)
     }
 
@@ -246,6 +247,7 @@ package final class QueueService: MachineService {
             queues[expiry.group]?.sessionTimerFired(of: expiry.node)
         }
         while timers.next <= now, let group = timers.images.pop(due: now) { queues[group]?.imageTimerFired() }
+        while timers.next <= now, let hold = timers.holds.pop(due: now) { holdTimerFired(hold.id, of: hold.group) }
         while timers.next <= now, let group = timers.streams.pop(due: now) { streams.timerFired(group) }
         continuePolicyPass()
     }

@@ -170,6 +170,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case orphanedSpool = "spools that outlived their writer"
     case retakenQueue = "exclusive queues declared again after their node died"
     case lateBinding = "delayed messages whose queue was bound after the publish"
+    case heldForwarding = "backups of queues that forward to each other"
     case directReply = "direct replies"
     case deletedDeadLetter = "dead letters deleted while others were blocked"
     case overtakenReservation = "messages overtaken while they were reserved for a fast worker"

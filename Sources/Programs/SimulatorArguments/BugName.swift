@@ -40,6 +40,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "feature-gate-removed", "compaction-before-staging", "late-answer-trusted", "delayed-message-dropped",
         "spool-dropped", "alarms-kept-on-main-loop", "leader-guessed", "close-confirmed-early",
         "all-letters-recalled", "floor-not-sent", "floor-passes-blocked", "keys-cut-alike", "key-ceiling-not-sent",
+        "transit-not-saved",
         "spooled-for-each-queue", "commit-abandoned", "deliver-ahead-ignored",
         "stream-not-delayed", "queue-marked-by-name",
         "unrelated-route-refused", "topic-waits-after-pause", "partition-hidden", "waiting-node-counted",

@@ -10,7 +10,8 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "mqtt-slow-commit", "mqtt-abandoned", "mqtt-full-queue",
         "lost-zone", "lost-node", "growth", "forgotten-candidacy", "bounded-waits", "slow-syncs",
         "slow-followers", "fast-worker", "cut-off-member", "closed-channels", "replaced-worker", "strict-worker",
-        "blocked-letters", "delayed-targets", "follower-keys", "silent-subscribers", "abandoned-commit",
+        "blocked-letters", "delayed-targets", "held-cycle", "held-backlog", "clocks-set-back",
+        "follower-keys", "silent-subscribers", "abandoned-commit",
         "stalled-publisher", "several-cuts", "waiting-node", "repeated-declarations",
     ]
 

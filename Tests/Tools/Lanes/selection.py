@@ -53,7 +53,8 @@ JOBS_BY_SOURCE = {
     "Sources/Machines/Queue* Sources/Machines/QuorumQueue/* Sources/Clustering/QueueHost/*":
         "*-work_queue* *-backlogs *-pausing *-retries *-scattered_reads planted-*",
     "Sources/Machines/Raft/* Sources/Clustering/Replication/* Sources/Clustering/PeerLink/*":
-        "*-leadership *-members *-minority *-recover *-many_queues *-transfers *-zone_* *-failover *-storm planted-*",
+        "*-leadership *-members *-minority *-recover *-many_queues *-transfers *-zone_* *-failover *-storm *-clocks "
+        "planted-*",
     "Sources/Clustering/LogStore/*": "*-disk_use *-backlogs planted-*",
     "Sources/Clustering/Discovery/*": "*-discovery",
     "Sources/Programs/Simulat* Tests/Tools/planted-*": "planted-*",

@@ -23,10 +23,10 @@ import Topology
 
     /// Opens an image on `node`. Returns nil if the node refuses.
     private func open(at node: UInt16, _ queue: QueueRecord, _ nodes: ToyNodes) -> (id: UInt64, count: Int)? {
-        let id = nodes[node].queues.openImage(of: queue.group, now: nodes.now)
+        let id = nodes[node].queues.openImage(of: queue.group, hold: nil, now: nodes.now)
         nodes.runUntilIdle()
-        guard case .opened(_, let count, _)? = nodes.images[id] else { return nil }
-        return (id, count)
+        guard case .opened(let image)? = nodes.images[id] else { return nil }
+        return (id, image.messageCount)
     }
 
     private func read(_ id: UInt64, _ queue: QueueRecord, _ nodes: ToyNodes) throws -> [String] {

@@ -33,11 +33,12 @@ package struct MQTTContents: Hashable, Sendable {
     package private(set) var retained: Int64 = 0
 
     /// - Parameter page: the counts that a node reports for one page.
-    fileprivate func adding(_ page: JSON?) -> MQTTContents {
+    fileprivate func adding(_ page: JSON?) throws(ManagementFailure) -> MQTTContents {
+        let page = page ?? .null
         var sum = self
-        sum.sessions &+= page?["sessions"]?.integer ?? 0
-        sum.queued &+= page?["queued"]?.integer ?? 0
-        sum.retained &+= page?["retained"]?.integer ?? 0
+        try sum.sessions &+= page.required("sessions")
+        try sum.queued &+= page.required("queued")
+        try sum.retained &+= page.required("retained")
         return sum
     }
 }
@@ -52,6 +53,23 @@ package struct ClusterBackup: Sendable {
 
     /// How often a queue's image (its snapshot on the leader) may be lost during a backup, usually to a leader change.
     private static let snapshotAttemptLimit = 5
+    /// How often the queues are copied before the backup gives up, because operators keep moving their messages.
+    private static let passLimit = 3
+
+    /// What a backup has written of its queues.
+    private struct Progress {
+        var summary = BackupSummary()
+        var pauses = PauseBackup()
+        /// The queues from which an operator may have moved messages since the first queue was copied.
+        var moveSources: Set<QualifiedQueue> = []
+    }
+
+    /// The order in which the queues are copied.
+    private struct Pass {
+        let groups: [[QualifiedQueue]]
+        let histories: Set<QualifiedQueue>
+        let start = ContinuousClock.now
+    }
 
     // MARK: Backup
 
@@ -87,25 +105,8 @@ package struct ClusterBackup: Sendable {
             definedQueues + vhosts.map { QualifiedQueue(vhost: $0, name: QueueRecord.delayQueueName) }
         )
         .filter { QueueSummary(json: $0).isReplicated }
-        var summary = BackupSummary()
-        var nodes = NodeClients(client)
-        var pauses = PauseBackup()
-        let streams = Set(queues.filter(\.isStreamType).compactMap { QualifiedQueue($0) })
-        let histories = Set(queues.filter(\.hasHistoryPolicy).compactMap { QualifiedQueue($0) })
-        // Delay queues are not in the definitions. They forward their messages, so they come first too.
-        let delayQueues = queues.compactMap { QualifiedQueue($0) }.filter(\.isDelayQueue)
-        for queue in delayQueues + DeadLetterOrder(definitions).sort(queues).filter({ !$0.isDelayQueue }) {
-            let streamBackup = StreamBackup(queue, client: client)
-            let count =
-                streams.contains(queue)
-                ? try await streamBackup.writeStream(to: &file, &summary)
-                : try await write(queue, to: &file, asking: &nodes, &pauses)
-            guard let count else { continue }
-            // In this order, a message that is acknowledged in between is in the backup twice instead of missing.
-            if histories.contains(queue) { try await streamBackup.writeHistory(to: &file, &summary) }
-            summary.queues += 1
-            summary.messages += count
-        }
+        let progress = try await write(queues, of: definitions, to: &file)
+        var summary = progress.summary
         // A release without MQTT does not have the route.
         let defined = Set(vhosts)
         let stores = try await client.retrying { try await client.getIfPresent(["warren", "mqtt"])?.array ?? [] }
@@ -115,7 +116,7 @@ package struct ClusterBackup: Sendable {
         }
         var notes: [String: JSON] = ["omissions": .array(summary.omissions.map { .string($0) })]
         if let links { notes["links"] = .array(try await LinkBackup(client: client).droppingStalePositions(links)) }
-        if !pauses.entries.isEmpty { notes["pauses"] = .array(pauses.entries) }
+        if !progress.pauses.entries.isEmpty { notes["pauses"] = .array(progress.pauses.entries) }
         try file.append(.end(messages: summary.messages, notes: Bytes("\(JSON.object(notes))")))
         try file.finish()
         return summary
@@ -136,29 +137,81 @@ package struct ClusterBackup: Sendable {
         return queues
     }
 
-    /// Writes a queue's messages, and starts again if its leader fails. Returns their number, or nil if it was deleted.
+    /// Writes all queues and streams. It starts again if an operator has moved messages that the order did not expect.
+    private func write(_ queues: [JSON], of definitions: JSON, to file: inout BackupFile) async throws -> Progress {
+        let features = try await client.retrying { try await client.getIfPresent(["feature-flags"])?.array ?? [] }
+        let isConsistent = features.contains {
+            $0["name"]?.string == ClusterFeature.consistentBackups.rawValue && $0["state"] == "enabled"
+        }
+        let shovels = try await client.retrying { try await client.getIfPresent(["shovels"])?.array ?? [] }
+        let order = ForwardingOrder(definitions, shovels: shovels)
+        let streams = Set(queues.filter(\.isStreamType).compactMap { QualifiedQueue($0) })
+        let histories = Set(queues.filter(\.hasHistoryPolicy).compactMap { QualifiedQueue($0) })
+        let start = file.offset
+        var nodes = NodeClients(client)
+        var moveSources: Set<QualifiedQueue> = []
+        for _ in 0..<ClusterBackup.passLimit {
+            let groups = order.groups(of: queues, moveSources: moveSources)
+            let pass = Pass(groups: isConsistent ? groups : groups.joined().map { [$0] }, histories: histories)
+            var progress = Progress()
+            for group in pass.groups {
+                if !streams.contains(group[0]) {
+                    try await write(group, in: pass, to: &file, asking: &nodes, &progress)
+                } else if let count = try await StreamBackup(group[0], client: client).writeStream(
+                    to: &file, &progress.summary)
+                {
+                    progress.summary.queues += 1
+                    progress.summary.messages += count
+                }
+            }
+            if !isConsistent {
+                progress.summary.omissions.append(
+                    "the backup may lack messages that were dead-lettered in a cycle or moved while it was taken, "
+                        + "because not all nodes had the feature '\(ClusterFeature.consistentBackups.rawValue)'")
+            }
+            if !isConsistent || progress.moveSources.isSubset(of: moveSources) { return progress }
+            moveSources.formUnion(progress.moveSources)
+            try file.truncate(to: start)
+        }
+        throw BackupFailure(description: "messages keep being moved between queues; try again when that has ended")
+    }
+
+    /// Writes the messages of a queue, or of the queues of a cycle, and starts again if one of their leaders fails.
     private func write(
-        _ queue: QualifiedQueue, to file: inout BackupFile, asking nodes: inout NodeClients, _ pauses: inout PauseBackup
-    ) async throws -> UInt64? {
+        _ group: [QualifiedQueue], in pass: Pass, to file: inout BackupFile, asking nodes: inout NodeClients,
+        _ progress: inout Progress
+    ) async throws {
         let start = file.offset
         var deadline = ContinuousClock.now + ManagementClient.retryTimeout
         var snapshotAttempts = 0
         while true {
             do {
-                guard let leader = try await nodes.leader(of: queue) else { return nil }
-                let image = try await leader.post(queue.path + ["image"])
-                guard let id = image["image"]?.text, let count = image["messages"]?.integer else {
-                    throw ManagementFailure.malformed("no image")
+                let images = try await RemoteImage.open(group, asking: &nodes, attempt: snapshotAttempts + 1)
+                let keeper = images.count > 1 ? Task { try await RemoteImage.keep(images) } : nil
+                defer { keeper?.cancel() }
+                var summary = progress.summary
+                progress.moveSources.formUnion(images.filter { $0.mayLackMoves(since: pass.start) }.map(\.queue))
+                for image in images {
+                    try await image.copy(to: &file, retryingWith: client)
+                    // In this order, a message that is acknowledged in between is in the backup twice, not missing.
+                    if pass.histories.contains(image.queue) {
+                        try await StreamBackup(image.queue, client: client).writeHistory(to: &file, &summary)
+                    }
+                    summary.queues += 1
+                    summary.messages += image.messageCount
                 }
-                snapshotAttempts += 1
-                try file.append(.queue(vhost: queue.vhost, name: queue.name))
-                try await copy(queue.path + ["image", id], from: leader, to: &file)
-                pauses.recordPause(image, of: queue)
-                return UInt64(clamping: count)
+                for image in images { progress.pauses.recordPause(of: image) }
+                progress.summary = summary
+                return
             } catch let failure as ManagementFailure {
-                if file.offset > start { deadline = ContinuousClock.now + ManagementClient.retryTimeout }
-                try file.truncate(to: start)
                 if case .unauthorized = failure { throw failure }
+                if file.offset > start {
+                    deadline = ContinuousClock.now + ManagementClient.retryTimeout
+                    snapshotAttempts += 1
+                } else if case .refused(status: 410, _) = failure {
+                    snapshotAttempts += 1
+                }
+                try file.truncate(to: start)
                 nodes.clearCache()
                 await client.preferNextNode()
                 guard ContinuousClock.now < deadline, snapshotAttempts < ClusterBackup.snapshotAttemptLimit else {
@@ -168,16 +221,6 @@ package struct ClusterBackup: Sendable {
             // Jitter keeps two concurrent backups from repeatedly evicting each other's images.
             try await Task.sleep(for: ManagementClient.retryDelay * Int.random(in: 1...1 + snapshotAttempts * 5))
         }
-    }
-
-    private func copy(_ image: [String], from leader: ManagementClient, to file: inout BackupFile) async throws {
-        var position: UInt64 = 0
-        repeat {
-            let part = Bytes(try await client.retrying { try await leader.image(image, from: position) })
-            guard part.count >= 8 else { throw ManagementFailure.malformed("a part of a queue image is too short") }
-            position = part.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
-            if part.count > 8 { try file.append(.messages(part[8..<part.count])) }
-        } while position != 0
     }
 
     /// - Returns: the totals including this store; nil if it was deleted.
@@ -195,7 +238,7 @@ package struct ClusterBackup: Sendable {
                 }
                 let header = try ManagementClient.decode(Array(answer[..<end]))
                 cursor = header["next"]?.string ?? ""
-                total = total.adding(header["contents"])
+                total = try total.adding(header["contents"])
                 try file.require(version: 2)
                 try file.append(.mqtt(vhost: vhost, page: Bytes(Array(answer[(end + 1)...]))))
             } while !cursor.isEmpty
@@ -274,8 +317,8 @@ package struct ClusterBackup: Sendable {
                 let answer = try await client.retrying {
                     try await client.restore(messages, to: queue.path + ["restore"], query: query)
                 }
-                next += UInt64(clamping: answer["messages"]?.integer ?? 0)
-                let refused = Int(clamping: answer["refused"]?.integer ?? 0)
+                next += UInt64(try answer.required("messages"))
+                let refused = Int(try answer.required("refused"))
                 if refused > 0 { summary.refused["\(queue)", default: 0] += refused }
             case .chunks(let bytes):
                 let part = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
@@ -284,10 +327,10 @@ package struct ClusterBackup: Sendable {
                 let body = page.withUnsafeBytes { ByteBuffer(bytes: $0) }
                 let path = ["warren", "mqtt", vhost, "backup"]
                 let answer = try await client.retrying { try await client.restore(body, to: path) }
-                let refused = Int(clamping: answer["refused"]?.integer ?? 0)
+                let refused = Int(try answer.required("refused"))
                 if refused > 0 { summary.refused["the MQTT store of virtual host '\(vhost)'", default: 0] += refused }
-                summary.mqtt = (summary.mqtt ?? MQTTContents()).adding(answer["contents"])
-                summary.existingSessions += Int(clamping: answer["existing_sessions"]?.integer ?? 0)
+                summary.mqtt = try (summary.mqtt ?? MQTTContents()).adding(answer["contents"])
+                summary.existingSessions += Int(try answer.required("existing_sessions"))
             case .history: break
             case .end(let messages, _):
                 summary.messages = messages
@@ -356,10 +399,16 @@ package struct ClusterBackup: Sendable {
             guard let queue = QualifiedQueue(queueInfo), let arguments = queues[queue] else { continue }
             if queueInfo["arguments"] != arguments && !queue.isDelayQueue { mismatched.append(queue) }
             // A node without a replica of the queue does not know its messages.
-            guard let state = try await client.retrying({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
-                continue
+            let queueSummary = try await client.retrying { () -> QueueSummary? in
+                guard let state = try await nodes.leader(of: queue)?.get(queue.path) else { return nil }
+                guard case let summary = QueueSummary(json: state), summary.messages != nil,
+                    summary.counts_stale != true
+                else {
+                    throw ManagementFailure.refused(status: 503, reason: "the length of \(queue) is unknown")
+                }
+                return summary
             }
-            let queueSummary = QueueSummary(json: state)
+            guard let queueSummary else { continue }
             if queueInfo.isStreamType {
                 if queueSummary.messages != 0 { nonEmptyStreams.append(queue) }
             } else if queueSummary.messages != 0 || queueSummary.messages_delayed != 0 || queueSummary.messages_dlx != 0

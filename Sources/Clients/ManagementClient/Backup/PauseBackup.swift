@@ -5,9 +5,9 @@ struct PauseBackup {
     /// One object for each queue, with its `vhost`, its `name` and the `pause` from its backup snapshot.
     var entries: [JSON] = []
 
-    mutating func recordPause(_ image: JSON, of queue: QualifiedQueue) {
-        guard let pause = image["pause"], pause != .null else { return }
-        entries.append(["vhost": .string(queue.vhost), "name": .string(queue.name), "pause": pause])
+    mutating func recordPause(of image: RemoteImage) {
+        guard let pause = image.pause else { return }
+        entries.append(["vhost": .string(image.queue.vhost), "name": .string(image.queue.name), "pause": pause])
     }
 
     /// Pauses the queues again, unless their pauses have ended in the meantime.

@@ -99,6 +99,7 @@ extension PlantedBug {
         case .floorPassesBlocked: "no loss"
         case .keysCutAlike: ClientScenarios.keyInvariant
         case .keyCeilingNotSent: "memory"
+        case .transitNotSaved: BackupScenarios.invariant
         case .spooledForEachQueue: ClientScenarios.spoolInvariant
         case .commitAbandoned: ClientScenarios.commitInvariant
         case .unrelatedRouteRefused: RefusalCheck.invariant

@@ -79,6 +79,7 @@ extension PlantedBug {
         case .leaseNotSealed: .endsLeasesUnsealed
         case .spoolDropped: .dropsOrphanedSpools
         case .keysCutAlike: .cutsAllKeysAlike
+        case .transitNotSaved: .omitsMessagesInTransit
         default: nil
         }
     }

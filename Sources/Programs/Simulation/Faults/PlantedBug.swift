@@ -266,6 +266,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case keysCutAlike = "keys-cut-alike"
     /// A follower's memory alarm does not make the leaders evict deduplication keys.
     case keyCeilingNotSent = "key-ceiling-not-sent"
+    /// A backup omits the blocked dead letters that were forwarded while it took its images.
+    case transitNotSaved = "transit-not-saved"
     /// A message is spooled separately for each queue of an unreachable node.
     case spooledForEachQueue = "spooled-for-each-queue"
     /// A commit in progress is aborted when its client disconnects.

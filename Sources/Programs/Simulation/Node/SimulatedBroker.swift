@@ -20,6 +20,7 @@ final class SimulatedBroker {
     private lazy var streamFiles = SimulatedStreamFiles(process)
     var resources = SimulatedResources()
     private var scanChunkRequests: [UInt64: (ScanChunkAnswer) -> Void] = [:]
+    private var imageRequests: [UInt64: (QueueImageAnswer) -> Void] = [:]
     var loop: GatewayLoop { wiring.gateways.main }
     var loops: [GatewayLoop] { wiring.gateways.accessors.compactMap { $0() } }
 
@@ -83,6 +84,14 @@ final class SimulatedBroker {
         }
     }
 
+    /// - Parameter request: returns the ID of its answer.
+    func requestImage(
+        of group: GroupID, _ request: @escaping (QueueService) -> UInt64, _ answer: @escaping (QueueImageAnswer) -> Void
+    ) {
+        let host = process.shard(of: group)
+        process.answer(host) { [unowned self] in imageRequests[request(host.queues)] = answer }
+    }
+
     func plant(_ bug: MQTTBug) {
         for loop in loops { (loop.bridge as? MQTTRouter)?.planted.activeBug = bug }
     }
@@ -109,6 +118,7 @@ extension SimulatedBroker: NodeDelegate {
             }
             wiring.handle(event)
         }
+        for (id, answer) in queueOutput.images { imageRequests.removeValue(forKey: id)?(answer) }
         for (ticket, answer) in queueOutput.scanChunks { scanChunkRequests.removeValue(forKey: ticket)?(answer) }
     }
 

@@ -40,6 +40,9 @@ package enum Scenario: String, CaseIterable, Sendable {
     case strictWorker = "strict-worker"
     case blockedLetters = "blocked-letters"
     case delayedTargets = "delayed-targets"
+    case heldCycle = "held-cycle"
+    case heldBacklog = "held-backlog"
+    case clocksSetBack = "clocks-set-back"
     case followerKeys = "follower-keys"
     case silentSubscribers = "silent-subscribers"
     case abandonedCommit = "abandoned-commit"
@@ -50,7 +53,7 @@ package enum Scenario: String, CaseIterable, Sendable {
 
     var usesTenant: Bool {
         [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
-            .contains(self) || self == .mqttFullQueue
+            .contains(self) || [.mqttFullQueue, .heldCycle, .heldBacklog, .clocksSetBack].contains(self)
     }
 
     var needsLoops: Bool { self == .cutOffMember || self == .closedChannels }
@@ -84,6 +87,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .strictWorker: .workerWithoutLookahead
         case .blockedLetters: .deletedDeadLetter
         case .delayedTargets: .lateBinding
+        case .heldCycle, .heldBacklog: .heldForwarding
+        case .clocksSetBack: .clockJump
         case .followerKeys: .memoryAlarm
         case .silentSubscribers: .spooledMessage
         case .abandonedCommit: .abandonedCommit
@@ -114,6 +119,9 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .strictWorker: try WorkerScenarios(script: script).killWorkerWithoutLookahead()
         case .blockedLetters: try DeadLetterScenarios(script: script).deleteBlockedDeadLetter()
         case .delayedTargets: try DeadLetterScenarios(script: script).delayForStreamAndSuccessor()
+        case .heldCycle: try BackupScenarios(script: script).backUpRetryCycle()
+        case .heldBacklog: try BackupScenarios(script: script).backUpBlockedDeadLetters()
+        case .clocksSetBack: try ClockScenarios(script: script).setClocksBack()
         case .followerKeys: try ClientScenarios(script: script).fillFollowerWithKeys()
         case .silentSubscribers: try ClientScenarios(script: script).pauseManySubscribers()
         case .abandonedCommit: try ClientScenarios(script: script).leaveDuringCommit()
@@ -161,6 +169,7 @@ extension PlantedBug {
         case .allLettersRecalled, .floorNotSent, .floorPassesBlocked: .blockedLetters
         case .streamNotDelayed, .queueMarkedByName: .delayedTargets
         case .keysCutAlike, .keyCeilingNotSent: .followerKeys
+        case .transitNotSaved: .heldBacklog
         case .spooledForEachQueue: .silentSubscribers
         case .commitAbandoned: .abandonedCommit
         case .unrelatedRouteRefused, .topicWaitsAfterPause: .stalledPublisher
@@ -221,6 +230,7 @@ extension FaultPlan {
             prepareForTiming(sync: .milliseconds(1))
             shard = ShardConfiguration()
             if scenario == .followerKeys { load.limits.memory[NodeID(3)] = ClientScenarios.followerMemory }
+        case .heldCycle, .heldBacklog, .clocksSetBack: prepareForTiming(sync: .milliseconds(1))
         case .stalledPublisher:
             prepareForTiming(sync: .milliseconds(1))
             load.limits.hasMQTTListener = true

@@ -7,7 +7,8 @@ struct BackupCommand: ReadingCommand {
         abstract: "Writes the definitions and the messages of all durable queues to a file. Clients keep running.",
         discussion: """
             The file holds a point-in-time snapshot of each queue: every message that was confirmed and not yet \
-            acknowledged at that time. Streams and the histories of queues are saved with their offsets. \
+            acknowledged at that time. Queues that forward to each other, such as a queue and its retry queue, stop \
+            doing so for a moment. Streams and the histories of queues are saved with their offsets. \
             Persistent MQTT sessions and retained messages are saved too. Only the file's owner can read it. If a \
             stream has lost messages, the command names them, saves everything else and exits with 1.
             """)

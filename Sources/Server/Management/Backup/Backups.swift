@@ -18,12 +18,22 @@ import Topology
 /// stores such messages and answers when a majority has them on disk. Their `PublishingID`s count up from `first`, so a
 /// repeated request stores nothing twice. `POST …/restore/pause` takes the `pause` of an image, and needs no permission
 /// in the virtual host.
+///
+/// For queues that forward to each other, `POST …/hold?seconds=N` first stops the forwarding. `POST …/image?hold=ID`
+/// answers 410 unless that hold has lasted. `POST …/image/ID` ends the hold, and keeps an image that is not being read.
 struct Backups {
     let view: NodeView
+
+    private static let holdSeconds: ClosedRange<UInt64> = 1...60
+
+    private struct HoldView: ResponseEncodable {
+        var hold: UInt64
+    }
 
     private struct ImageView: ResponseEncodable {
         var image: UInt64
         var messages: Int
+        var milliseconds_since_move: UInt64
         /// Nil unless the queue is paused.
         var pause: Pause?
     }
@@ -43,7 +53,24 @@ struct Backups {
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.post("queues/:vhost/:name/image") { _, context in try await open(try await queue(context)) }
+        group.post("queues/:vhost/:name/hold") { request, context in
+            let queue = try await self.queue(context)
+            guard let seconds = request.query["seconds"].flatMap({ UInt64($0) }), Backups.holdSeconds ~= seconds else {
+                throw HTTPError(.badRequest, message: "'seconds' must be from 1 to \(Backups.holdSeconds.upperBound)")
+            }
+            return try await hold(queue, for: .seconds(seconds))
+        }
+        group.post("queues/:vhost/:name/image") { request, context in
+            let queue = try await self.queue(context)
+            return try await open(queue, under: try request.query["hold"].map { try Backups.id(String($0)) })
+        }
+        group.post("queues/:vhost/:name/image/:id") { _, context in
+            let (queue, id) = (try await self.queue(context), try Backups.id(try context.part("id")))
+            guard try await view.read({ $0.renewImage(id, of: queue.group) }) else {
+                throw HTTPError(.gone, message: Backups.imageGoneMessage)
+            }
+            return Response(status: .noContent)
+        }
         group.get("queues/:vhost/:name/image/:id") { request, context in
             guard let id = UInt64(try context.part("id")),
                 let position = Int(request.query["from"] ?? "0")
@@ -72,7 +99,7 @@ struct Backups {
     }
 
     private func pause(_ queue: QueueRecord, until end: WallTime, user: String) async throws -> RestoredPause {
-        guard end > WallTime.now else { return RestoredPause(paused: false) }
+        guard try await view.read({ end > $0.clusterTime }) else { return RestoredPause(paused: false) }
         let deadline = Instant.now + NodeView.changeTimeout
         let exists: Bool = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
@@ -107,16 +134,34 @@ struct Backups {
         }
     }
 
-    private func open(_ queue: QueueRecord) async throws -> ImageView {
+    private static func id(_ text: String) throws -> UInt64 {
+        guard let id = UInt64(text) else { throw HTTPError(.badRequest, message: "an ID must be a number") }
+        return id
+    }
+
+    private func hold(_ queue: QueueRecord, for lease: Interval) async throws -> HoldView {
         try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
-            broker.openImage(of: queue.group) { answer in
-                guard case .opened(let id, let count, let pausedUntil) = answer else {
-                    return done(.failure(Backups.notLeaderError(queue)))
-                }
-                let pause = pausedUntil.map { Pause(until: $0 == QueueMachine.indefinitely ? nil : $0.milliseconds) }
-                done(.success(ImageView(image: id, messages: count, pause: pause)))
+            broker.holdForwarding(of: queue.group, for: lease) { answer in
+                guard case .held(let id) = answer else { return done(.failure(Backups.notLeaderError(queue))) }
+                done(.success(HoldView(hold: id)))
             }
         }
+    }
+
+    private func open(_ queue: QueueRecord, under hold: UInt64?) async throws -> ImageView {
+        let answer: QueueImageAnswer = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+            broker.openImage(of: queue.group, hold: hold) { done(.success($0)) }
+        }
+        guard case .opened(let image) = answer else { throw Backups.notLeaderError(queue) }
+        guard image.isHeld || hold == nil else {
+            throw HTTPError(
+                .gone,
+                message: "queue '\(queue.name)' may have forwarded messages that the backup lacks, because its leader "
+                    + "changed, another backup started or this one was too slow")
+        }
+        return ImageView(
+            image: image.id, messages: image.messageCount, milliseconds_since_move: image.millisecondsSinceMove,
+            pause: image.pausedUntil.map { Pause(until: $0 == QueueMachine.indefinitely ? nil : $0.milliseconds) })
     }
 
     private static let imageGoneMessage =
@@ -132,7 +177,7 @@ struct Backups {
                 switch answer {
                 case .part(let part): done(.success(part))
                 case .gone: done(.failure(HTTPError(.gone, message: Backups.imageGoneMessage)))
-                case .opened, .unreadable:
+                case .held, .opened, .unreadable:
                     done(
                         .failure(
                             HTTPError(.serviceUnavailable, message: "the queue image cannot be read at the moment")))
@@ -155,7 +200,7 @@ struct Backups {
     private func restore(
         _ bytes: Bytes, from first: PublishingID, into queue: QueueRecord
     ) async throws -> RestoreResult {
-        let now = WallTime.now
+        let now = try await view.read { $0.clusterTime }
         let messages: [RestoredMessage]
         do {
             messages = try BackupMessages(decoding: bytes).messages.enumerated().map { position, entry in

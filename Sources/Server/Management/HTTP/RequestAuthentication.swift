@@ -101,13 +101,15 @@ struct RequestAuthentication: RouterMiddleware {
     }
 
     /// Operations on messages, such as `/api/queues/VHOST/NAME/get`, are logged only at debug level.
-    private static let messageActions: Set<Substring> = ["publish", "get", "move", "image", "restore"]
+    private static let messageActions: Set<Substring> = ["publish", "get", "move", "hold", "image", "restore"]
 
     /// Writes an audit log line for each request other than GET and HEAD.
     private func log(_ request: Request, _ status: String, _ context: ManagementContext) {
         guard ![.get, .head].contains(request.method) else { return }
         let parts = request.uri.path.split(separator: "/")
-        let isMessage = parts.count == 5 && RequestAuthentication.messageActions.contains(parts[4])
+        let isMessage =
+            parts.count == 5 && RequestAuthentication.messageActions.contains(parts[4])
+            || parts.count == 6 && parts[1] == "queues" && parts[4] == "image"
         context.logger.log(
             level: isMessage ? .debug : .info, "\(request.method) \(request.uri.path)",
             metadata: [
