@@ -170,9 +170,10 @@ def test_replay_into_its_own_busy_source_terminates(http, archived_queue, connec
     assert bodies(consumer.rest()) == numbered(0, 2500) * 2
 
 
-def test_an_interrupted_replay_resumes_without_duplicates(http, warren, stream, queue, connect, channel):
+@pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])
+def test_an_interrupted_replay_resumes_without_duplicates(http, warren, stream, queue, connect, channel, overflow):
     publish_in_transaction(connect(), stream, numbered(0, 15))
-    small = queue(max_length=10, overflow="reject-publish")
+    small = queue(max_length=10, overflow=overflow)
     command = [BINARY, "queue", "replay", stream, "--since", "1h", "--to", small, "--node", http.address]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
         assert any(f"Waiting: queue '{small}' is full" in line for line in process.stderr)

@@ -162,7 +162,7 @@ struct Replays {
     private func store(_ messages: [RestoredMessage], in queue: QueueRecord) async throws -> (Int, String)? {
         let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
-            loop.restore(messages, into: queue.group) { done(.success($0)) }
+            loop.restore(messages, into: queue.group, mustFit: queue.type != .stream) { done(.success($0)) }
         }
         switch outcome {
         case .stored(refused: 0): return nil
