@@ -15,13 +15,14 @@ from concurrent.futures import ThreadPoolExecutor
 import pika
 import pytest
 
-from channels import confirming
+from channels import confirming, message_count, numbered, publish_and_close, publish_in_transaction
 from cluster_state import leader
 from local_cluster import amqp_port, ask, connect, exchange, is_healthy, run, wait_for, warren
+from local_mqtt import await_all_nodes, mqtt_port
 from machine import needs_faketime
 from many_queues import PacedLoad, assert_delivered, declare_all
 from mqtt_clients import MQTTCluster, VirtualHost
-from mqtt_wire import V311
+from mqtt_wire import MQTT, V311
 from placement import (
     assert_one_replica_per_zone,
     await_fault_tolerance,
@@ -189,6 +190,68 @@ def test_dead_letters_and_moves_in_transit_arrive_once(older):
     wait_for(lambda: ask("queues/%2F/audit/messages")["total"] == 0, what="the last move")
     judge(confirmed, drain("full"))
     assert sorted(drain("archive")) == sorted(confirmed)
+
+
+def test_jobs_transactions_and_sessions_survive_an_upgrade_and_the_way_back(older, tmp_path):
+    """Each node stops while a lone worker takes one job at a time, and other jobs circle through a retry queue."""
+    def forward(target):
+        return {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": target}
+
+    def work(channel, method, _properties, body):
+        worked.append(body)
+        channel.basic_ack(method.delivery_tag)
+
+    def retry(channel, method, _properties, _body):
+        channel.basic_reject(method.delivery_tag, requeue=False)
+
+    def session():
+        return contextlib.closing(MQTT.open(mqtt_port(1)).connect("device", version=V311, clean=False))
+
+    queues = {"jobs": {}, "batches": {}, "mail": forward("mail.wait"),
+              "mail.wait": {"x-message-ttl": 500, **forward("mail")},
+              "blocked": {"x-message-ttl": 0, "x-dead-letter-strategy": "at-least-once", **forward("late")}}
+    wait_for(lambda: not features(1, "disabled"), what="the features of the older release")
+    await_all_nodes()
+    with connect(1) as connection, session() as device:
+        for name, arguments in queues.items():
+            connection.channel().queue_declare(name, durable=True, arguments=arguments)
+        publish_in_transaction(connection, "mail", numbered(0, 100))
+        device.subscribe("news")
+    jobs, worked, batches, letters, old = [], [], [], [], {"WARREN_BINARY": OLD}
+    steps = [(1, "stop", None), (2, "kill", None), (2, "stop", old), (1, "kill", old), (1, "stop", None),
+             (2, "stop", None), (3, "kill", None)]
+    for step, (changed, verb, release) in enumerate(steps):
+        node = changed % 3 + 1
+        load = Load(node, ["jobs"], b"p%d" % step)
+        with connect(node) as connection, ThreadPoolExecutor() as pool:
+            for queue, prefetch, on_message in ("jobs", 1, work), ("mail", 10, retry):
+                channel = connection.channel()
+                channel.basic_qos(prefetch_count=prefetch)
+                channel.basic_consume(queue, on_message)
+            for action, env in (verb, None), ("start", release):
+                change = pool.submit(run, "Cluster/node", changed, action, env=env)
+                batch = [(b"%d-%d " % (len(batches), number)).ljust(100_000) for number in range(30)]
+                publish_in_transaction(connection, "batches", batch)
+                batches += batch
+                wait_for(change.done, 120, connection=connection)
+                change.result()
+            wait_for(is_healthy, 60, what="a healthy cluster", connection=connection)
+            jobs += load.stop()["jobs"]
+            wait_for(lambda: len(worked) >= len(jobs), 60, what="all jobs", connection=connection)
+        letters.append(b"%d" % step)
+        publish_and_close(connect(changed), "blocked", letters[-1:])
+        publish_and_close(connect(changed), "news", letters[-1:], exchange="amq.topic")
+        warren("backup", tmp_path / f"step-{step}", node=changed)
+    wait_for(lambda: not features(1, "disabled"), what="the new features")
+    assert worked == jobs
+    assert drain("batches") == batches
+    with connect(1) as connection, session() as device:
+        channel = connection.channel()
+        channel.queue_declare("late", durable=True)
+        for queue, expected in ("mail", numbered(0, 100)), ("late", letters):
+            wait_for(lambda: message_count(channel, queue) >= len(expected), 60, what=f"the messages of {queue}")
+            assert sorted(drain(queue)) == sorted(expected)
+        assert device.payloads(len(letters)) == letters
 
 
 @pytest.mark.long
