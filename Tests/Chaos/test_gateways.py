@@ -1,4 +1,5 @@
 """Client-facing nodes while peer links or peers are down: no confirmed message is lost, and local queues survive."""
+import contextlib
 import json
 import os
 import time
@@ -71,6 +72,32 @@ def test_node_with_stale_metadata_confirms_no_message_that_is_lost(queue, mandat
     other.exchange_delete(bound)
 
 
+def test_node_with_stale_metadata_misses_no_alternate_exchange_of_a_policy(queue):
+    events, orders, fallback, last = (f"{queue}-{name}" for name in ("events", "orders", "fallback", "last"))
+    leader, cut_off, _ = leader_and_followers()
+    channel = connect(leader).channel()
+    channel.exchange_declare(events, "fanout")
+    channel.exchange_declare(orders, "fanout", arguments={"alternate-exchange": fallback})
+    channel.exchange_declare(last, "fanout")
+    channel.queue_declare(last, durable=True)
+    channel.queue_bind(last, last)
+    channel.queue_bind(queue, events)
+    channel.exchange_bind(orders, events)
+    policy = {"pattern": fallback, "definition": {"alternate-exchange": last}, "apply-to": "exchanges"}
+    assert exchange(leader, f"policies/%2F/{queue}", json.dumps(policy).encode(), "PUT")[0] == 201
+    publisher = confirming(connect(cut_off))
+    process = cut_link(cut_off, leader, 6)
+    try:
+        channel.exchange_declare(fallback, "fanout")
+        with contextlib.suppress(pika.exceptions.NackError):
+            publisher.basic_publish(events, "", b"x", PERSISTENT)
+            assert channel.basic_get(last)[2] == b"x"
+    finally:
+        heal_link(process)
+        exchange(leader, f"policies/%2F/{queue}", method="DELETE")
+        channel.queue_delete(last)
+
+
 def test_temporary_queues_survive_a_cut_link_to_the_metadata_leader(queue):
     """The node is cut off from the metadata leader, but the third node receives its heartbeats throughout."""
     leader, cut_off, _ = leader_and_followers()
@@ -79,7 +106,7 @@ def test_temporary_queues_survive_a_cut_link_to_the_metadata_leader(queue):
     channel.queue_declare(exclusive_queue, exclusive=True)
     channel.basic_publish("", exclusive_queue, b"x")
     temporary = connect(cut_off).channel()
-    temporary.queue_declare(f"{queue}-left", durable=True, auto_delete=True)
+    temporary.queue_declare(f"{queue}-left", auto_delete=True)
     temporary.basic_consume(f"{queue}-left", lambda *_: None)
     process = cut_link(cut_off, leader, 60)
     try:

@@ -25,7 +25,7 @@ package struct NewRoute: Hashable {
             exchange = binding.source
             destination = binding.destination
             routingKey = binding.routingKey
-        case .exchangeCreated(let record) where record.alternate != nil:
+        case .exchangeCreated(let record) where NewRoute.routesWithoutBindings(record, topology):
             vhost = record.vhost
             exchange = record.name
         case .policySet(let policy) where policy.definition["alternate-exchange"] != nil: vhost = policy.vhost
@@ -54,6 +54,11 @@ package struct NewRoute: Hashable {
 
     /// Whether the change is a metadata snapshot, which may have added any route.
     package var isAny: Bool { vhost == nil }
+
+    /// Other exchanges may already name a new exchange as their alternate, so it is a route if it passes messages on.
+    private static func routesWithoutBindings(_ exchange: ExchangeRecord, _ topology: Topology) -> Bool {
+        topology.alternate(of: exchange) != nil || exchange.historyQueue != nil
+    }
 
     /// Only one policy applies to an exchange, so changing or deleting it can put another into effect.
     private static func mayUncoverAlternate(in vhost: String, _ topology: Topology) -> Bool {

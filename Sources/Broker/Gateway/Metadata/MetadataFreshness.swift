@@ -81,7 +81,7 @@ extension Topology {
         switch exchange.routingType {
         case .consistentHash, .modulusHash, .random, .localRandom: return true
         case .direct, .fanout, .topic, .headers, .recentHistory, .delayedMessage, .federationUpstream:
-            return exchange.alternate != nil || effectivePolicy(of: exchange)["alternate-exchange"] != nil
+            return alternate(of: exchange) != nil
         }
     }
 }

@@ -62,6 +62,11 @@ extension Topology {
         PolicyRecord.merge(policy(.user, of: exchange), policy(.operator, of: exchange))
     }
 
+    /// The alternate exchange that an argument or a policy gives an exchange.
+    package func alternate(of exchange: ExchangeRecord) -> String? {
+        box.state.hosts[Bytes(exchange.vhost)]?.alternate(of: exchange)
+    }
+
     package func policy(_ kind: PolicyKind, of queue: QueueRecord) -> PolicyRecord? {
         guard let table = policies(queue.vhost), !table.isEmpty else { return nil }
         return table.policy(
