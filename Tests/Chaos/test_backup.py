@@ -26,7 +26,7 @@ def test_a_backup_comes_back_in_another_cluster(alone, tmp_path):
     channel = connection.channel()
     channel.confirm_delivery()
     channel.exchange_declare("orders", "topic", durable=True)
-    channel.queue_declare("q", durable=True, arguments={"x-max-priority": 5})
+    channel.queue_declare("q", durable=True, auto_delete=True, arguments={"x-max-priority": 5})
     channel.queue_declare("empty", durable=True, arguments={"x-queue-type": "classic"})
     channel.queue_bind("q", "orders", "order.#")
     for number in range(300):

@@ -246,13 +246,15 @@ def test_messages_that_a_filter_skips_use_no_credit(proton_connect, wire_session
     assert bodies(receiver.drain()) == [b"3000"]
 
 
-@pytest.mark.parametrize("queue_type, wanted", [
-    ("quorum", {**FROM_FIRST, "rabbitmq:stream-filter": "asia", "rabbitmq:stream-match-unfiltered": False}),
-    ("stream", {"example:unknown": "anything"}),
-], ids=["queue", "unknown"])
-def test_ignored_filter_is_omitted_from_the_attach_response(wire_session, new_queue, queue_type, wanted):
-    queue = new_queue(queue_type=queue_type)
-    receiver = wire_session.receiver(queue.address, credit=1, filter=filter_set(wanted))
+@pytest.mark.parametrize("wanted", [FROM_FIRST, {"rabbitmq:stream-filter": "asia"}], ids=["offset", "label"])
+def test_a_queue_refuses_the_filters_of_a_stream(wire_session, new_queue, wanted):
+    receiver = wire_session.receiver(new_queue().address, filter=filter_set(wanted))
+    assert not receiver.attached.source and receiver.failure() == "amqp:precondition-failed"
+
+
+def test_unknown_filter_is_omitted_from_the_attach_response(wire_session, new_queue):
+    queue = new_queue(queue_type="stream")
+    receiver = wire_session.receiver(queue.address, credit=1, filter=filter_set({"example:unknown": "anything"}))
     assert not receiver.attached.source.filter
     wire_session.sender(queue.address).publish(ORDERS[0])
     assert receiver.receive().body == b"0"

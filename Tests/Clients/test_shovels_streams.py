@@ -132,6 +132,21 @@ def test_a_new_stream_of_the_same_name_is_read_from_its_first_record(shovel_node
         assert bodies(shovel_node, f"{name}-copy", length) == numbered(100, 100 + length)
 
 
+@pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
+def test_a_queue_that_replaces_a_stream_is_consumed_without_an_offset(shovel_node, name, protocol):
+    shovel_node.declare(name, STREAM)
+    with shovel_from(shovel_node, name, protocol=protocol) as shovel:
+        shovel.wait_until(state="running")
+        shovel_node.publish(name, [b"record"])
+        assert bodies(shovel_node, f"{name}-copy", 1) == [b"record"]
+        shovel.pause()
+        shovel_node.delete(f"queues/%2F/{name}")
+        shovel_node.declare(name)
+        shovel_node.publish(name, [b"job"])
+        shovel.resume()
+        assert bodies(shovel_node, f"{name}-copy", 1) == [b"job"]
+
+
 def test_stream_is_reread_only_for_a_changed_start_offset_or_a_new_shovel(shovel_node, name):
     shovel_node.declare(name, STREAM)
     shovel_node.publish(name, numbered(0, 10))

@@ -3,6 +3,7 @@ import gzip
 import socket
 import struct
 
+import pika
 import pytest
 import rstream
 from local_cluster import OFFSET
@@ -42,10 +43,19 @@ def read_stream(connect, name):
     return consume
 
 
-def sub_batch(*messages, compressed=False):
+def lz4(data):
+    """A frame with one stored block. Like those of most clients, it has no content size."""
+    return bytes.fromhex("04224d18604082") + struct.pack("<I", len(data) | 1 << 31) + data + bytes(4)
+
+
+PLAIN, GZIP, LZ4 = (0x80, bytes), (0x90, gzip.compress), (0xB0, lz4)
+
+
+def sub_batch(*messages, codec=PLAIN):
     data = b"".join(map(entry, messages))
-    packed = gzip.compress(data) if compressed else data
-    return struct.pack(">BHII", 0x90 if compressed else 0x80, len(messages), len(data), len(packed)) + packed
+    kind, compress = codec
+    packed = compress(data)
+    return struct.pack(">BHII", kind, len(messages), len(data), len(packed)) + packed
 
 
 def test_sections_become_properties_and_other_bytes_become_the_body(publish, read_stream):
@@ -57,10 +67,29 @@ def test_sections_become_properties_and_other_bytes_become_the_body(publish, rea
 
 
 @pytest.mark.parametrize("start", [0, 1, 4])
-def test_plain_sub_batches_are_unpacked_and_compressed_ones_are_skipped(publish, read_stream, start):
-    publish(sub_batch(b"0", b"1", b"2"), sub_batch(b"3", b"4", compressed=True), entry(b"5"), sub_batch(b"6"))
-    wanted = [(offset, b"%d" % offset) for offset in (0, 1, 2, 5, 6) if offset >= start]
+def test_plain_and_lz4_sub_batches_are_unpacked(publish, read_stream, management, name, start):
+    publish(
+        sub_batch(b"0", b"1", b"2"), sub_batch(b"3", b"4", b"5", codec=LZ4), entry(b"6"), sub_batch(b"7", codec=LZ4))
+    wanted = [(offset, b"%d" % offset) for offset in range(start, 8)]
     assert [message[:2] for message in read_stream(len(wanted), start)] == wanted
+    shown = management().get(f"warren/streams/%2F/{name}/messages?offset={start}")["messages"]
+    assert [(message["offset"], message["payload"].encode()) for message in shown] == wanted
+
+
+@pytest.mark.parametrize("codec, acknowledges", [(GZIP, True), ((0xB0, bytes), False)], ids=["gzip", "damaged"])
+def test_a_sub_batch_that_cannot_be_unpacked_ends_the_subscription(
+    publish, read_stream, connect, name, codec, acknowledges):
+    publish(entry(b"0"), sub_batch(b"1", b"2", codec=codec), entry(b"3"))
+    channel = connect(2).channel()
+    channel.basic_qos(prefetch_count=10)
+    deliveries = channel.consume(name, arguments={"x-stream-offset": "first"}, inactivity_timeout=20)
+    method, _, body = next(deliveries)
+    assert body == b"0"
+    if acknowledges:
+        channel.basic_ack(method.delivery_tag)
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="offsets 1 to 2 .* set x-stream-offset to 3"):
+        next(deliveries)
+    assert read_stream(1, 3)[0][:2] == (3, b"3")
 
 
 def test_a_filter_skips_chunks(publish, read_stream):

@@ -124,12 +124,34 @@ def test_get_and_purge_are_refused_on_a_stream(channel, stream, method):
     assert not channel.connection.is_open
 
 
-def test_deleting_ignores_the_conditions_and_cancels_consumers(channel, stream, publish, start_consumer):
+@differs("if-unused and if-empty protect a stream", rabbitmq="ok", warren=406)
+@pytest.mark.parametrize("condition", ["if_empty", "if_unused"])
+def test_deleting_a_stream_that_has_a_message_and_a_consumer(
+    channel, stream, publish, start_consumer, condition, expected):
+    name = stream()
+    publish(name, b"0")
+    start_consumer(name, node=1).wait(1)
+    assert outcome(channel.queue_delete, name, **{condition: True}) == expected
+
+
+def test_a_stream_is_deleted_once_it_meets_the_conditions(warren, http, channel, stream, publish, start_consumer):
+    used, filled = stream(), stream()
+    publish(filled, b"0")
+    consumer = start_consumer(used, node=2)
+    assert http.request("DELETE", path("queues", "/", used) + "?if-unused=true")[0] == 400
+    assert http.request("DELETE", path("queues", "/", filled) + "?if-empty=true")[0] == 400
+    consumer.channel.close()
+    channel.queue_delete(used, if_unused=True, if_empty=True)
+    channel.queue_delete(filled, if_unused=True)
+    assert [http.request("GET", path("queues", "/", name))[0] for name in (used, filled)] == [404, 404]
+
+
+def test_deleting_cancels_consumers(channel, stream, publish, start_consumer):
     name = stream()
     publish(name, b"0")
     consumer = start_consumer(name, node=1)
     consumer.wait(1)
-    assert channel.queue_delete(name, if_unused=True, if_empty=True).method.message_count == 0
+    assert channel.queue_delete(name).method.message_count == 0
     wait_for(lambda: consumer.cancelled, connection=consumer.channel.connection)
 
 
@@ -362,8 +384,26 @@ def test_queue_history_survives_a_temporary_replacement_of_its_policy(
     assert start_consumer(name, node=2).wait(1)[0].body == b"kept"
 
 
-def test_a_queue_without_a_history_ignores_the_offset(queue, publish, start_consumer):
+def test_a_queue_without_a_history_refuses_the_offset(broker, queue, publish, start_consumer):
     name = queue()
     publish(name, b"live")
-    message, = start_consumer(name).wait(1)
-    assert message.body == b"live" and "x-stream-offset" not in message.headers
+    with refused(406, "invalid arg 'x-stream-offset'"):
+        start_consumer(name)
+    assert broker.count(name) == 1
+
+
+@pytest.mark.parametrize("has_history", [False, True])
+def test_a_queue_refuses_a_filter_without_an_offset(warren, queue, start_consumer, set_policy, has_history):
+    name = queue()
+    if has_history:
+        set_policy(name, {"history-max-age": "1h"})
+    with refused(406, "invalid arg 'x-stream-filter'"):
+        start_consumer(name, offset=None, stream_filter="red")
+
+
+def test_a_queue_refuses_the_offset_of_a_stomp_subscription(warren, broker, stomp, queue, publish):
+    name, client = queue(), stomp()
+    publish(name, b"live")
+    client.send("SUBSCRIBE", destination=f"/amq/queue/{name}", id="s", **x(stream_offset="first"))
+    assert b"x-stream-offset" in client.error().body
+    assert broker.count(name) == 1

@@ -96,7 +96,7 @@ final class STOMPSubscriptions {
             })
     }
 
-    /// Translates RabbitMQ's headers for streams. A queue ignores them, so invalid values are left to the gateway.
+    /// Translates RabbitMQ's headers for streams. The gateway refuses invalid values, and any for a queue.
     private static func addStreamArguments(of frame: STOMPFrame, to arguments: inout FieldTable) {
         if let offset = frame.string("x-stream-offset") {
             let parts = offset.split(separator: "=", maxSplits: 1)

@@ -40,10 +40,7 @@ public enum LZ4Frame {
     public static func decompress(_ bytes: Bytes, limit: Int) throws(LZ4Failure) -> Bytes {
         try bytes.withUnsafeBytes { source throws(LZ4Failure) in
             guard let base = source.baseAddress else { throw .truncated }
-            var context: OpaquePointer?
-            guard LZ4F_isError(LZ4F_createDecompressionContext(&context, UInt32(LZ4F_VERSION))) == 0, let context else {
-                throw .outOfMemory
-            }
+            let context = try makeContext()
             defer { LZ4F_freeDecompressionContext(context) }
             var headerLength = source.count
             let size = try contentSize(context, base, &headerLength)
@@ -52,6 +49,24 @@ public enum LZ4Frame {
             guard size / 255 <= UInt64(source.count) else { throw .invalid("content size") }
             return try content(context, UnsafeRawBufferPointer(rebasing: source[headerLength...]), size: Int(size))
         }
+    }
+
+    /// Decompresses one frame of any LZ4 library, which need not have a content size or a checksum. The caller limits
+    /// `size`. The decoder itself needs up to 8 MiB.
+    /// - Throws: if the frame is truncated, corrupt or followed by other bytes, or its content has another size.
+    public static func decompress(_ frame: UnsafeRawBufferPointer, size: Int) throws(LZ4Failure) -> Bytes {
+        guard size / 255 <= frame.count else { throw .invalid("content size") }
+        let context = try makeContext()
+        defer { LZ4F_freeDecompressionContext(context) }
+        return try content(context, frame, size: size)
+    }
+
+    private static func makeContext() throws(LZ4Failure) -> OpaquePointer {
+        var context: OpaquePointer?
+        guard LZ4F_isError(LZ4F_createDecompressionContext(&context, UInt32(LZ4F_VERSION))) == 0, let context else {
+            throw .outOfMemory
+        }
+        return context
     }
 
     /// Reads the frame's header. `headerLength` is the available length on entry, and the header's length on return.
@@ -69,7 +84,7 @@ public enum LZ4Frame {
         return info.contentSize
     }
 
-    /// Decodes the blocks after the header. They must yield exactly `size` bytes, and end where the frame ends.
+    /// Decodes the rest of a frame. It must yield exactly `size` bytes, and end where the frame ends.
     private static func content(
         _ context: OpaquePointer, _ blocks: UnsafeRawBufferPointer, size: Int
     ) throws(LZ4Failure) -> Bytes {

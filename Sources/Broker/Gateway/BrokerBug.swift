@@ -26,6 +26,10 @@ package enum BrokerBug: Sendable {
     case renumbersLetters
     /// Dead letters carry no `DeadLetterFloor`, so their targets remember only a fixed range of recent numbers.
     case sendsNoFloor
+    /// A durable auto-delete queue is not replicated.
+    case keepsAutoDeleteLocal
+    /// A client is refused if the clean-up after another client has deleted what it has just declared.
+    case forgetsDeclarations
     /// A conditional delete checks stale counts instead of sealing the queue.
     case deletesUnsealed
     /// A metadata change is acknowledged before the other nodes have applied it.

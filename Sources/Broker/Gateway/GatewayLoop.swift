@@ -164,6 +164,7 @@ package final class GatewayLoop {
         alarms.abortTransactionsForMemoryAlarm(now: now)
         queueAlarms.releaseConnections()
         deleter.retryCleanups()
+        metadataWork.expireDeclarations(now: now)
     }
 
     // MARK: Connections

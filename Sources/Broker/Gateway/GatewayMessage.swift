@@ -13,6 +13,9 @@ package enum GatewayMessage: Sendable {
     /// The sender's counts towards the limits of virtual hosts and users.
     case usage([Usage: Int])
     case rpc(NodeRPC)
+    /// Asks whether a stream has a consumer; see `StreamConsumerSearch`.
+    case consumerQuery(UInt64, of: GroupID, from: GatewayID)
+    case consumerAnswer(UInt64, isFound: Bool)
     /// Tells a queue's leader that a message is traced. It is sent after the commands that contain the message.
     case trace(String, in: GroupID)
     /// The number of deduplication keys that the sender can keep per replica. Requires the feature `key_ceilings`.
@@ -49,6 +52,16 @@ extension GatewayMessage {
             writer.write(UInt8(18))
             writer.writeVarint(number)
             writer.writeLengthPrefixed(text)
+        case .consumerQuery(let number, let stream, let origin):
+            writer.write(UInt8(30))
+            writer.writeVarint(number)
+            writer.writeVarint(stream.rawValue)
+            writer.write(origin.node.rawValue)
+            writer.write(origin.loop)
+        case .consumerAnswer(let number, let isFound):
+            writer.write(UInt8(31))
+            writer.writeVarint(number)
+            writer.write(UInt8(isFound ? 1 : 0))
         case .trace(let trace, let group):
             writer.write(UInt8(19))
             writer.writeVarint(group.rawValue)
@@ -67,6 +80,11 @@ extension GatewayMessage {
         case 16: self = .usage(try reader.usage())
         case 17: self = .rpc(.request(try reader.readVarint(), try reader.rpcPayload()))
         case 18: self = .rpc(.answer(try reader.readVarint(), try reader.rpcPayload()))
+        case 30:
+            self = .consumerQuery(
+                try reader.readVarint(), of: GroupID(try reader.readVarint()),
+                from: GatewayID(node: NodeID(try reader.read()), loop: try reader.read()))
+        case 31: self = .consumerAnswer(try reader.readVarint(), isFound: try reader.read(UInt8.self) != 0)
         case 19:
             let group = GroupID(try reader.readVarint())
             self = .trace(try reader.name(), in: group)

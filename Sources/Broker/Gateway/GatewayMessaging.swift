@@ -76,6 +76,10 @@ package final class GatewayMessaging {
         case .directReply(let message): gateway.replies.receive(message, from: sender)
         case .usage(let counts): gateway.usage.setPeerUsage(counts, of: sender)
         case .rpc(let rpc): requests.receive(rpc, from: sender)
+        case .consumerQuery(let number, let stream, let origin):
+            gateway.streams.consumerSearch.receiveQuery(number, of: stream, from: origin)
+        case .consumerAnswer(let number, let isFound):
+            gateway.streams.consumerSearch.receiveAnswer(number, isFound: isFound, from: sender)
         case .trace(let trace, let group): node.trace(trace, in: group)
         case .keyCeiling(let count): node.forgetKeys(above: count, for: sender, logger: gateway.logger)
         }

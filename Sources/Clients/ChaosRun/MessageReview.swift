@@ -26,7 +26,7 @@ struct MessageReview {
         if !temporary.isEmpty {
             notes.append(
                 "It acknowledges messages from \(temporary.sorted().prefix(5).map { "'\($0)'" }.listed()) as if from a "
-                    + "work queue. An exclusive or auto-delete queue vanishes with its node, and so do its messages; "
+                    + "work queue. An exclusive or auto-delete queue vanishes with its consumer, messages included; "
                     + "declare a work queue as durable, and as neither of those.")
         }
     }

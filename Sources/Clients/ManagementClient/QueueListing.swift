@@ -46,8 +46,8 @@ package enum QueueListing {
 extension QueueSummary {
     /// An outage matters more than a pause, and hides it.
     var isPaused: Bool { paused && state == "running" }
-    /// Exclusive and auto-delete queues live on one node, whatever their type.
-    var isReplicated: Bool { !exclusive && !auto_delete }
+    /// A durable auto-delete queue lives on one node if an earlier release has created it, so the flags do not tell.
+    var isReplicated: Bool { replicated ?? (!exclusive && !auto_delete) }
     package var hasParkedMessages: Bool { messages_dlx ?? 0 > 0 }
     var hasLastKnownCounts: Bool { counts_stale == true && messages != nil }
     var countsCell: String { hasLastKnownCounts ? "last known" : "" }

@@ -53,7 +53,7 @@ extension HostedQueue {
     var isAbandoned: Bool {
         if machine.isSealed { return true }
         guard let autoDeletion = leadership?.autoDeletion, autoDeletion.isAutoDelete else { return false }
-        return machine.attachments > 0 && machine.consumerCount == 0
+        return machine.hasLostLastConsumer
     }
 
     /// Starts the deletion if it is due, and otherwise schedules the next check.

@@ -4,6 +4,8 @@ package struct QueueSummary: APIObject {
     package var vhost = ""
     package var type = ""
     package var auto_delete = false
+    /// Set only for an auto-delete queue that is replicated.
+    package var replicated: Bool?
     package var exclusive = false
     /// `running`, `minority` when too few members are up, `down` without a leader.
     package var state = ""

@@ -13,6 +13,10 @@ package struct QueueBehaviour: Sendable {
     package var storesGapsAsRanges: Bool { version >= 2 }
 
     package var sealsBeforeAutoDeletion: Bool { version >= 3 }
+    /// A snapshot records that the last consumer has left, so that any leader deletes an auto-delete queue.
+    package var snapshotsAbandonment: Bool { version >= 9 }
+    /// The messages of a stream count for `ifEmpty`.
+    package var sealsOnlyEmptyStreams: Bool { version >= 9 }
     package var ordersDueMessagesByAge: Bool { version >= 3 }
     /// Deduplication tracks gaps in a publisher's sequence numbers, so that messages may arrive out of order.
     package var tracksSkippedNumbers: Bool { version >= 3 }

@@ -44,7 +44,8 @@ JOBS_BY_SOURCE = {
         "*-ldap *-oauth2 *backend* *_login *-outgoing_* *-trust_store",
     "Sources/Broker/Links/*": "*-shovel* *-federation *-link_*",
     "Sources/Broker/Gateway* Sources/Adapters/AMQPServer/* Sources/Server/NodeRuntime/*":
-        "*-bounded_* *-contract_* *-gateways *-hostile *-memory_* *-temporary_queues *-delayed_exchange applications-*",
+        "*-bounded_* *-contract_* *-gateways *-hostile *-memory_* *-temporary_queues *-delayed_exchange applications-* "
+        "*-auto_delete",
     "Sources/*/MQTT*": "*-mqtt_*",
     "Sources/*/AMQP10*": "*amqp10*",
     "Sources/*/STOMP*": "*-stomp_*",

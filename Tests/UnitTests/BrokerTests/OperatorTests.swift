@@ -173,8 +173,11 @@ import Topology
             try declare("q").placement
                 == .quorum(members: [NodeID(1), NodeID(2), NodeID(3)], preferredLeader: NodeID(2)))
         #expect(
-            try declare("q", autoDelete: true).placement
+            try declare("q", durable: false, autoDelete: true).placement
                 == .transient(owner: NodeID(2), incarnation: Incarnation(1), connection: nil))
+        #expect(
+            try declare("q", autoDelete: true).placement
+                == .quorum(members: [NodeID(1), NodeID(2), NodeID(3)], preferredLeader: NodeID(2)))
         #expect(try declare("q", ["x-max-length": 5]).arguments["x-max-length"] == .int(5))
         func declarationError(_ name: String, _ arguments: FieldTable = [:]) -> String? {
             do throws(Refusal) {

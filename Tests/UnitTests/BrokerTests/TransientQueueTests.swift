@@ -44,6 +44,20 @@ import Topology
         #expect(server.read() == ["return 312 /\(name) [too late]", "ack 2"])
     }
 
+    @Test func durableAutoDeleteQueueOfAnEarlierLevelStaysLocalAndCanBeDeclaredAgain() {
+        let cluster = TestCluster(nodes: 2, level: ClusterFeature.deadLetterFloors.level)
+        func declare(_ name: String, through node: Int) -> Bool? {
+            let client = TestClient.open(cluster, node: node)
+            client.send(.queueDeclare(QueueDeclare(queue: name, durable: true, autoDelete: true)))
+            #expect(client.read() == ["declare-ok \(name) 0 0"])
+            return cluster[1].gateway.node.topology.queue(name, vhost: "/")?.isTransient
+        }
+        #expect(declare("old", through: 1) == true)
+        cluster.change(.raiseFeatureLevel(.newest))
+        #expect(declare("old", through: 2) == true)
+        #expect(declare("new", through: 2) == false)
+    }
+
     @Test func transientQueueCanBeUsedFromAnotherNode() {
         let cluster = TestCluster(nodes: 2)
         let local = TestClient.open(cluster, node: 1)

@@ -13,6 +13,19 @@ extension QueueMachine {
 
 /// A machine restored from a snapshot behaves like the original.
 struct SnapshotTests {
+    @Test func lossOfTheLastConsumerSurvivesASnapshot() throws {
+        var queue = QueueHarness()
+        func hasLostLastConsumer() throws -> Bool {
+            try QueueMachine(snapshot: queue.machine.snapshot, settings: QueueSettings()).hasLostLastConsumer
+        }
+        _ = queue.apply(.upgrade(9), .session(session(1), 1), .open)
+        #expect(try !hasLostLastConsumer())
+        _ = queue.apply(.session(session(1), 2), .attach(consumer: 1, ConsumerOptions()))
+        #expect(try !hasLostLastConsumer())
+        _ = queue.apply(.session(session(1), 3), .close)
+        #expect(try hasLostLastConsumer())
+    }
+
     /// At random points, restores a machine from a snapshot of the original or of the restored machine, and applies the
     /// same entries to both. State that a snapshot omits shows up as different bytes or different effects.
     @Test(arguments: TestSeeds.sample(1_000..<1_120))

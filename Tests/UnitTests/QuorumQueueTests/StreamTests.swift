@@ -37,6 +37,14 @@ extension QueueHarness {
         #expect(stream.machine.reportedReadyCount == 4 && stream.machine.messagesReady == 0)
     }
 
+    @Test(arguments: [8, 9] as [UInt32])
+    func messagesOfAStreamPreventASealFromVersion9(version: UInt32) {
+        var stream = QueueHarness()
+        _ = stream.apply(.upgrade(version), .session(a, 1), .open, .client(.create(initialOffset: 0)), .enqueue(1))
+        _ = stream.apply(.session(a, 4), .seal(.ifEmpty))
+        #expect(stream.machine.isSealed == (version == 8))
+    }
+
     @Test func archiveKeepsMessagesInAcknowledgementOrder() {
         var queue = QueueHarness()
         _ = queue.apply(.session(a, 1), .open, .enqueue(5), .attach(consumer: 1, ConsumerOptions()))

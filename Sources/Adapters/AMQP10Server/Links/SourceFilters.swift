@@ -4,8 +4,7 @@ import Messages
 
 /// The filters of a source. Each kind of link refuses those that select messages and that it cannot apply.
 ///
-/// RabbitMQ's stream offset and filter values only say where to read, so a queue omits them from its `attach` reply.
-/// Filters of an unknown type are omitted too, which is how the specification declines a filter.
+/// Filters of an unknown type are omitted from the `attach` reply, which is how the specification declines a filter.
 struct SourceFilters {
     /// The numeric descriptors of Apache's filters have this domain in their upper half.
     private static let apacheDomain: UInt64 = 0x468C

@@ -6,7 +6,9 @@ struct ChunkRecords {
     enum Step {
         /// A record, and where it lies in the chunk's data.
         case record(offset: UInt64, Range<Int>)
-        case skipped(offsets: Range<UInt64>)
+        /// A compressed sub-batch. This step repeats until `leaveSubBatch` is called.
+        case compressed(StreamEntry, offsets: Range<UInt64>)
+        case malformed(offsets: Range<UInt64>)
     }
 
     let chunk: StreamChunk
@@ -40,9 +42,14 @@ struct ChunkRecords {
         }
         guard let subBatch = entry.subBatch else { return record(entry.payload) }
         let endOffset = min(offset + UInt64(entry.recordCount), chunk.endOffset)
+        guard subBatch.compression == 0 else { return .compressed(entry, offsets: offset..<endOffset) }
         position = entry.payload.lowerBound
         subBatchEnd = (endOffset, entry.payload.upperBound)
-        return subBatch.compression == 0 ? next(in: data) : skip(to: endOffset)
+        return next(in: data)
+    }
+
+    mutating func leaveSubBatch(_ entry: StreamEntry, offsets: Range<UInt64>) {
+        (position, offset) = (entry.payload.upperBound, offsets.upperBound)
     }
 
     private mutating func record(_ range: Range<Int>) -> Step {
@@ -53,6 +60,6 @@ struct ChunkRecords {
 
     private mutating func skip(to end: UInt64) -> Step {
         defer { offset = end }
-        return .skipped(offsets: offset..<end)
+        return .malformed(offsets: offset..<end)
     }
 }

@@ -11,7 +11,14 @@ extension Operations {
         to name: String, _ options: SubscriptionOptions, for subscriber: any Subscriber,
         _ answer: @escaping Answer<Subscription>
     ) {
-        subscribe(to: name, options, for: subscriber, retry: TakeoverRetry(), answer)
+        redeclaringIfMissing(answer) { answer in
+            subscribe(to: name, options, for: subscriber, retry: TakeoverRetry()) { result in
+                if case .success(let subscription) = result {
+                    updateRecentDeclarations { $0.forget(.queue(subscription.queue)) }
+                }
+                answer(result)
+            }
+        }
     }
 
     /// Whether a node became unreachable so recently that queues still protect its consumers from takeover.
@@ -34,10 +41,9 @@ extension Operations {
             guard let channel else { throw .invalid("consuming requires a channel") }
             let asksForOffset = options.arguments[StreamArguments.offsetName] != nil
             guard record.type == .stream || (asksForOffset && hasStreamLog(record)) else {
-                // The policy may be so new that this node lacks it, and the consumer would then take live messages.
-                if asksForOffset && topology.isEnabled(.streams) { try requireCurrentMetadata() }
+                try checkQueueConsumer(options, of: record)
                 return try channel.subscriptions.subscribe(
-                    to: record, try options.forQueue(), for: subscriber, onAttached, ifGone: ifGone)
+                    to: record, options, for: subscriber, onAttached, ifGone: ifGone)
             }
             let arguments = try StreamArguments(options, for: record, now: gateway.node.clusterTime)
             read(name, from: arguments.position) { result in
@@ -49,19 +55,18 @@ extension Operations {
             }
         }
     }
-}
 
-extension SubscriptionOptions {
-    /// The options without the stream arguments of an AMQP 1.0 link, which a queue would only keep in memory.
-    ///
-    /// - Throws: if there is a filter, because the consumer would take messages that it has excluded.
-    fileprivate func forQueue() throws(Refusal) -> SubscriptionOptions {
-        guard filter.isEmpty else { throw .unsupported("property filters and SQL filters work only on a stream") }
-        guard readsAMQP10 else { return self }
-        var options = self
-        for name in [StreamArguments.offsetName, "x-stream-filter", "x-stream-match-unfiltered"] {
-            options.arguments[name] = nil
+    /// Refuses the options of a stream's reader, who expects the messages to stay, or has excluded some of them.
+    private func checkQueueConsumer(_ options: SubscriptionOptions, of queue: QueueRecord) throws(Refusal) {
+        guard options.filter.isEmpty else {
+            throw .unsupported("property filters and SQL filters work only on a stream")
         }
-        return options
+        guard let name = StreamArguments.names.first(where: { options.arguments[$0] != nil }) else { return }
+        // A policy that keeps a history may be so new that this node lacks it.
+        try requireCurrentMetadata()
+        let reason =
+            hasStreamLog(queue)
+            ? "its history is read only with '\(StreamArguments.offsetName)'" : "it is not a stream, and has no history"
+        throw .invalid("invalid arg '\(name)' for \(TopologyResource.queue(queue.name, vhost: vhost)): \(reason)")
     }
 }

@@ -5,6 +5,7 @@ import Topology
 
 struct StreamArguments {
     static let offsetName = "x-stream-offset"
+    static let names = [offsetName, "x-stream-filter", "x-stream-match-unfiltered"]
 
     let position: StreamPosition
     let filter: StreamFilter?

@@ -1,11 +1,11 @@
 import AMQP
 import AMQP10
-import Logging
 import Messages
 import Primitives
 import QueueClient
 import QuorumQueue
 import StreamLog
+import StreamProtocol
 import Topology
 
 /// Supplies a subscription with the records of a stream, or of a queue's history, as far as its prefetch count allows.
@@ -22,6 +22,8 @@ final class StreamFeed {
     private static let yieldTime = Interval.microseconds(100)
     /// RabbitMQ's Python client runs its message handler too early if transfers arrive together with the `attach`.
     private static let firstTransferDelay = Interval.milliseconds(25)
+    /// How long a consumer has to settle its deliveries before unreadable records end its subscription.
+    private static let settlementTime = Interval.seconds(5)
 
     let isStream: Bool
     private let cursor: StreamCursor
@@ -41,9 +43,9 @@ final class StreamFeed {
     private var byteBudget = 0
     /// Whether the next pass is scheduled, or waits for the client to read.
     private var isPassPending = false
-    private var hasReportedSkip = false
-    /// Offsets that cannot be unpacked. A shovel stops there, because it must not skip records.
+    /// Offsets that cannot be unpacked. The subscription ends there, so that its consumer misses nothing unawares.
     private var unreadableOffsets: Range<UInt64>?
+    private var awaitsSettlement = true
     /// Counts drains. Each one refreshes the stream's end offset, which a cursor without credit does not track.
     private var drainsBegun = 0
     private var drainsRefreshing = 0
@@ -64,6 +66,7 @@ final class StreamFeed {
         wake(after: readsAMQP10 ? StreamFeed.firstTransferDelay : .zero)
     }
 
+    var stream: GroupID { cursor.queue.group }
     var start: StreamStart { StreamStart(stream: cursor.queue.streamIdentity, offset: cursor.startOffset) }
 
     func close() {
@@ -138,10 +141,13 @@ final class StreamFeed {
 
     // MARK: Collecting a run
 
+    @inline(__always)
+    private func hasRoom(below limit: Int) -> Bool {
+        lengths.count < limit && run.count < StreamFeed.runSize && byteBudget > 0 && unreadableOffsets == nil
+    }
+
     private func collectEnvelopes(atMost limit: Int, for subscription: Subscription) {
-        var hasCapacity: Bool {
-            lengths.count < limit && run.count < StreamFeed.runSize && byteBudget > 0 && unreadableOffsets == nil
-        }
+        var hasCapacity: Bool { hasRoom(below: limit) }
         while hasCapacity, var current = nextChunk() {
             let data = current.chunk.data
             data.withUnsafeBytes { bytes in
@@ -154,13 +160,54 @@ final class StreamFeed {
                             UnsafeRawBufferPointer(rebasing: bytes[range]), current.chunk.format, offset: offset,
                             maxSize: subscription.channel.connection.propertiesLimit)
                     case .record: break
-                    case .skipped(let offsets): reportSkip(of: offsets, subscription)
+                    case .compressed(let entry, let offsets):
+                        guard collectSubBatch(entry, in: bytes, offsets, atMost: limit, for: subscription) else {
+                            return
+                        }
+                        current.leaveSubBatch(entry, offsets: offsets)
+                    case .malformed(let offsets): noteUnreadable(offsets, subscription)
                     }
                 }
             }
             if !current.isAtEnd { records = current }
             cursor.advance(to: current.offset)
         }
+    }
+
+    /// Collects at least one record of a compressed sub-batch. Returns false if some are left for the next run.
+    private func collectSubBatch(
+        _ entry: StreamEntry, in bytes: UnsafeRawBufferPointer, _ offsets: Range<UInt64>, atMost limit: Int,
+        for subscription: Subscription
+    ) -> Bool {
+        guard offsets.upperBound > cursor.position else { return true }
+        guard let batch = unpack(entry, in: bytes, at: offsets.lowerBound, subscription.channel.gateway.streams) else {
+            noteUnreadable(offsets, subscription)
+            return true
+        }
+        var offset = max(offsets.lowerBound, cursor.position)
+        batch.data.withUnsafeBytes { data in
+            repeat {
+                let range = batch.messages[Int(offset - offsets.lowerBound)]
+                byteBudget -= StreamFeed.recordCost + range.count
+                append(
+                    UnsafeRawBufferPointer(rebasing: data[range]), .amqp10, offset: offset,
+                    maxSize: subscription.channel.connection.propertiesLimit)
+                offset += 1
+            } while offset < offsets.upperBound && hasRoom(below: limit)
+        }
+        guard offset < offsets.upperBound else { return true }
+        cursor.advance(to: offset)
+        return false
+    }
+
+    private func unpack(
+        _ entry: StreamEntry, in bytes: UnsafeRawBufferPointer, at offset: UInt64, _ streams: StreamRequests
+    ) -> UnpackedSubBatch? {
+        if let last = streams.lastSubBatch, last.stream == stream, last.offset == offset { return last.content }
+        guard let batch = UnpackedSubBatch(entry, in: bytes) else { return nil }
+        byteBudget -= batch.data.count
+        streams.lastSubBatch = (stream, offset, batch)
+        return batch
     }
 
     /// The rest of the next chunk that may have a wanted record. Only stream protocol clients' chunks have a filter.
@@ -239,29 +286,25 @@ final class StreamFeed {
         }
     }
 
-    /// Ends the subscription once earlier records are settled, so that the shovel's retries do not move them again.
+    /// Ends the subscription once earlier records are settled. A client may drop those that it has not handled yet, and
+    /// a shovel's retries would move them again.
     private func end(_ subscription: Subscription, at offsets: Range<UInt64>) {
-        guard subscription.outstanding == 0 else { return }
+        guard subscription.outstanding == 0 || !awaitsSettlement else { return }
         let text =
-            "the offsets \(offsets.lowerBound) to \(offsets.upperBound - 1) are a compressed or malformed sub-batch; "
-            + "set x-stream-offset to \(offsets.upperBound) to skip them"
+            "the offsets \(offsets.lowerBound) to \(offsets.upperBound - 1) are a compressed or malformed sub-batch "
+            + "that only stream protocol clients can read; set x-stream-offset to \(offsets.upperBound) to skip them"
         subscription.table.stop(subscription, because: .unreadable(text))
     }
 
-    private func reportSkip(of offsets: Range<UInt64>, _ subscription: Subscription) {
+    private func noteUnreadable(_ offsets: Range<UInt64>, _ subscription: Subscription) {
         guard offsets.upperBound > cursor.startOffset else { return }
-        if subscription.options.link != 0 || subscription.options.knownStream != nil {
-            unreadableOffsets = offsets
-            return
+        unreadableOffsets = offsets
+        guard subscription.options.link == 0, subscription.options.knownStream == nil else { return }
+        // Unlike a shovel, a consumer may wait for further messages before it acknowledges any.
+        subscription.channel.gateway.node.schedule(after: StreamFeed.settlementTime) { [self] in
+            awaitsSettlement = false
+            wake()
         }
-        guard !hasReportedSkip else { return }
-        hasReportedSkip = true
-        subscription.channel.gateway.logger.warning(
-            "a consumer skips compressed or malformed sub-batches, which only stream protocol clients can receive",
-            metadata: [
-                "connection": "\(subscription.channel.connection.endpoints.name)", "queue": "\(subscription.queue)",
-                "consumer": "\(subscription.tag)", "offset": "\(offsets.lowerBound)",
-            ])
     }
 }
 

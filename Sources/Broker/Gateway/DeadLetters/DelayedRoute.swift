@@ -45,7 +45,7 @@ package struct DelayedRoute {
         let hashesAllByIdentity = topology.isEnabled(.routeMarksByIdentity) && !gateway.planted(.marksQueuesByName)
         for queue in queues where !streams.contains(queue.group) {
             let isTemporary =
-                queue.isTransient
+                queue.isTransient || queue.autoDelete
                 || topology.maySet("x-expires", of: queue) && gateway.effectiveArguments(of: queue)["expires"] != nil
             receivers.insert(DelayedRoute.queueHash(of: queue, byIdentity: isTemporary || hashesAllByIdentity))
             if isTemporary { temporaryQueueIDs.insert(queue.id) }

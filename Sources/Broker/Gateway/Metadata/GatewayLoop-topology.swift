@@ -10,9 +10,20 @@ package protocol TopologyObserver: AnyObject {
 package struct MetadataWork {
     /// Required changes whose proposal failed and will be retried.
     var cleanups: [TopologyCommand] = []
+    /// By connection ID.
+    var recentDeclarations: [UInt64: RecentDeclarations] = [:]
     fileprivate var effectiveArguments: [GroupID: TopologyArguments] = [:]
     let filters = SubscriptionFilters()
     package var observer: (any TopologyObserver)?
+
+    mutating func expireDeclarations(now: Instant) {
+        guard !recentDeclarations.isEmpty else { return }
+        recentDeclarations = recentDeclarations.compactMapValues { recent in
+            var recent = recent
+            recent.expire(now: now)
+            return recent.items.isEmpty ? nil : recent
+        }
+    }
 }
 
 extension GatewayLoop {

@@ -50,7 +50,18 @@ extension Operations {
         replyWithCounts(record, answer, onTimeout: { replyOnceCounted(record, answer, ifGone: ifGone) }, ifGone: ifGone)
     }
 
-    package func declare(_ clientRequest: QueueRequest, _ answer: @escaping Answer<DeclaredQueue>) {
+    package func declare(_ request: QueueRequest, _ answer: @escaping Answer<DeclaredQueue>) {
+        findOrCreate(request) { result in
+            if case .success(let queue) = result, !queue.isNew, request.autoDelete, !request.exclusive {
+                updateRecentDeclarations {
+                    $0.declared(.queue(queue.record.declaration), existed: true, now: gateway.now)
+                }
+            }
+            answer(result)
+        }
+    }
+
+    private func findOrCreate(_ clientRequest: QueueRequest, _ answer: @escaping Answer<DeclaredQueue>) {
         // Every attempt must use the same name, because a login backend decides for that name.
         var generatedName: String?
         attempt(answer) { () throws(Refusal) in
@@ -85,7 +96,7 @@ extension Operations {
             }
             // Local metadata may still list another connection's deleted queue, so the cluster decides conflicts.
             guard let existing = topology.queue(request.name, vhost: vhost), access.isOpen(existing),
-                existing.isExclusive == request.exclusive, existing.isTransient == arguments.isTransient,
+                existing.isExclusive == request.exclusive,
                 difference(of: existing, from: request) == nil, !existing.losesClassicDefaults(to: arguments.arguments),
                 !isOnUnreachableNode(existing)
             else { return create(request, arguments, answer) }

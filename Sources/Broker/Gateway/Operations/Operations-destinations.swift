@@ -8,6 +8,10 @@ extension Operations {
     ///
     /// - Parameter key: nil if each message has its own.
     package func checkPublishing(to exchange: String, key: String?, _ answer: @escaping Answer<Void>) {
+        redeclaringIfMissing(answer) { checkDestination(exchange, key: key, $0) }
+    }
+
+    private func checkDestination(_ exchange: String, key: String?, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
             let name = access.normalizedName(exchange: exchange)
             try access.check(.write, exchange: name)

@@ -56,7 +56,14 @@ extension Operations {
                 if let difference = existing.difference(from: record) { throw .conflict(difference.description) }
                 return answer(.success(()))
             }
-            propose(.declareExchange(record), answer) { answer(.success(())) }
+            propose(.declareExchange(record), answer) {
+                if record.autoDelete {
+                    updateRecentDeclarations {
+                        $0.declared(.exchange(record), existed: existing != nil, now: gateway.now)
+                    }
+                }
+                answer(.success(()))
+            }
         }
     }
 
@@ -74,6 +81,7 @@ extension Operations {
                 throw .reserved("deletion of system \(TopologyResource.exchange(name, vhost: vhost)) not allowed")
             }
             try access.check(.configure, exchange: name)
+            updateRecentDeclarations { $0.deleted(exchange: name) }
             propose(.deleteExchange(vhost: vhost, name: name, ifUnused: ifUnused), answer) { answer(.success(())) }
         }
     }
@@ -88,7 +96,11 @@ extension Operations {
     // MARK: Bindings
 
     /// Creates a binding. A new binding to a recent-history exchange is answered after the history is replayed.
-    package func bind(_ requestedBinding: Binding, _ answer: @escaping Answer<Void>) {
+    package func bind(_ binding: Binding, _ answer: @escaping Answer<Void>) {
+        redeclaringIfMissing(answer) { bindOnce(binding, $0) }
+    }
+
+    func bindOnce(_ requestedBinding: Binding, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
             let binding = try authorizedBinding(requestedBinding)
             if let problem = binding.arguments.problem { throw .invalid(problem) }
@@ -97,6 +109,7 @@ extension Operations {
                 exchange?.historyQueue != nil
                 && !topology.bindings(source: binding.source, vhost: vhost).contains(binding)
             propose(.bind(binding), answer) {
+                updateRecentDeclarations { $0.bound(binding) }
                 guard hasHistory, let exchange else { return answer(.success(())) }
                 RecentHistoryReplay(gateway: gateway, exchange: exchange, destination: binding.destination).run {
                     answer(.success(()))
@@ -107,7 +120,9 @@ extension Operations {
 
     package func unbind(_ requestedBinding: Binding, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
-            propose(.unbind(try authorizedBinding(requestedBinding)), answer) { answer(.success(())) }
+            let binding = try authorizedBinding(requestedBinding)
+            updateRecentDeclarations { $0.unbound(binding) }
+            propose(.unbind(binding), answer) { answer(.success(())) }
         }
     }
 

@@ -33,9 +33,9 @@ extension Operations {
             try requireCurrentMetadata()
             guard let record = topology.queue(name, vhost: vhost) else { return answer(.success(nil)) }
             try access.checkExclusive(record)
+            updateRecentDeclarations { $0.forget(.queue(name)) }
             if record.type == .stream {
-                // As in RabbitMQ, the conditions do not apply to a stream and no messages are reported.
-                delete(record, ready: 0, answer)
+                try deleteStream(record, conditions, answer)
             } else if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !gateway.planted(.deletesUnsealed)
             {
                 sealAndDelete(record, conditions, answer)
@@ -44,6 +44,32 @@ extension Operations {
             } else {
                 gateway.deleter.afterDeadLetters(record) { delete(record, ready: 0, answer) }
             }
+        }
+    }
+
+    /// As in RabbitMQ, no messages are reported for a stream.
+    private func deleteStream(
+        _ stream: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>
+    ) throws(Refusal) {
+        guard conditions.contains(.ifUnused) else {
+            return conditions.isEmpty ? delete(stream, ready: 0, answer) : deleteIfEmpty(stream, answer)
+        }
+        guard topology.isEnabled(.streamConsumerQueries) else {
+            throw .invalid("if-unused cannot be checked for a stream until all nodes have been upgraded")
+        }
+        gateway.streams.consumerSearch.findConsumer(of: stream.group, while: isAwaited) { isFound in
+            if isFound { return answer(.failure(conditionFailure(stream, ready: 0, consumers: 1))) }
+            if conditions.contains(.ifEmpty) { deleteIfEmpty(stream, answer) } else { delete(stream, ready: 0, answer) }
+        }
+    }
+
+    /// Counts before sealing, because a seal ignores a stream's messages before `QueueBehaviour.sealsOnlyEmptyStreams`.
+    private func deleteIfEmpty(_ stream: QueueRecord, _ answer: @escaping Answer<UInt64?>) {
+        gateway.queues.counts(of: stream) { countsAnswer in
+            guard isAwaited() else { return }
+            guard let ready = countsAnswer.counts?.ready else { return deleteIfEmpty(stream, answer) }
+            guard ready == 0 else { return answer(.failure(conditionFailure(stream, ready: ready, consumers: 0))) }
+            sealAndDelete(stream, .ifEmpty, answer)
         }
     }
 

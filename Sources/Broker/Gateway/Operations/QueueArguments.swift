@@ -3,16 +3,13 @@ import AMQP10
 import Topology
 
 struct QueueArguments {
-    /// Whether the queue is node-local and ends with its node, as exclusive and auto-delete queues do.
-    /// Other non-durable queues are replicated, so that restarting one node does not affect the others' clients.
-    var isTransient: Bool
     var arguments: TopologyArguments
     var groupSize: Int?
     /// `x-queue-leader-locator` asks for the node with the fewest leaders.
     var isBalanced = false
     var deadLetterExchange: String?
     let isStream: Bool
-    /// The queue is durable and replicated, and nothing names or implies a type.
+    /// The queue is durable, neither exclusive nor auto-delete, and nothing names or implies a type.
     let wantsClassicDefaults: Bool
     private var needsWorkQueues = false
 
@@ -41,7 +38,7 @@ struct QueueArguments {
                 throw invalid(TopicSubscription.selectorArgument, error.text)
             }
         }
-        isTransient = request.exclusive || request.autoDelete
+        let isTemporary = request.exclusive || request.autoDelete
         if table["x-queue-type"]?.text == "quorum" {
             if let property = QueueArguments.refusedProperty(request) {
                 throw .invalid("invalid property '\(property)' for \(resource)")
@@ -54,13 +51,13 @@ struct QueueArguments {
             }
         }
         let declaredType = table["x-queue-type"]?.text.flatMap { QueueType(rawValue: $0) }
-        isStream = declaredType.map { $0 == .stream } ?? (defaultType == .stream && request.durable && !isTransient)
-        wantsClassicDefaults = declaredType == nil && defaultType == nil && request.durable && !isTransient
+        isStream = declaredType.map { $0 == .stream } ?? (defaultType == .stream && request.durable && !isTemporary)
+        wantsClassicDefaults = declaredType == nil && defaultType == nil && request.durable && !isTemporary
         if isStream { try QueueArguments.checkStream(request, resource) }
         arguments = TopologyArguments(table)
         if let problem = arguments.problem { throw .invalid(problem) }
         // As in RabbitMQ, the type is stored in the arguments, so it survives a change of the default.
-        if let defaultType, declaredType == nil, isStream || (defaultType == .classic && !isTransient) {
+        if let defaultType, declaredType == nil, isStream || (defaultType == .classic && !isTemporary) {
             arguments = arguments.setting("x-queue-type", to: .string(defaultType.rawValue))
         }
         groupSize = table["x-quorum-initial-group-size"]?.integer.map { Int(clamping: $0) }

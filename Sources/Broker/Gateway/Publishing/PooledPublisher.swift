@@ -154,8 +154,8 @@ package final class PooledPublisher {
                     // Resend immediately. Waiting for the other queues would let later will messages overtake this one.
                     if let resend, target.hasExpired { return resend(group) }
                     guard result == .refused(.queueDeleted) else { return answer(result) }
-                    // The node-local queue of a departed subscriber does not count as a target.
-                    guard !target.isTransient else { return answer(.unroutable) }
+                    // The temporary queue of a departed subscriber does not count as a target.
+                    guard !target.isTemporary else { return answer(.unroutable) }
                     answerForDeletedQueue(routedAt: routeGeneration, answer)
                 }
                 if !target.publish(head, body, options, checksKey: true, finish) { finish(.refused(.queueDeleted)) }

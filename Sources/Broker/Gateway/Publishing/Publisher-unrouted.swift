@@ -54,7 +54,9 @@ extension Publisher {
                 }
             } catch {
                 if case .forbidden = error, channel.access.awaitDecisions(retry) { return }
-                return done(error)
+                guard channel.connection.canRedeclare(after: error) else { return done(error) }
+                let operations = Operations(on: channel) { !channel.hasEnded }
+                return operations.redeclare(missedBy: error) { if $0 == nil { retry() } else { done($0) } }
             }
             if !beginWait() { whenDistributed { done(nil) } }
         }

@@ -52,7 +52,7 @@ package final class Publisher {
     let connection: GatewayConnection
     let gateway: GatewayLoop
     package var mode = Mode.unconfirmed
-    /// Whether a message is refused if an exclusive or auto-delete target queue is deleted before confirming it.
+    /// Whether a message is refused if a node-local target queue is deleted before confirming it.
     /// Protocols in which a refusal closes the connection turn this off. Otherwise any subscriber that leaves a topic
     /// could disconnect the topic's publishers.
     package var refusesForDeletedTransientQueues = true
@@ -259,6 +259,7 @@ package final class Publisher {
                 targets = resolved
             } catch {
                 if case .forbidden = error, channel.access.isUndecided { return false }
+                if connection.canRedeclare(after: error) { return false }
                 guard case .notFound = error, !gateway.freshness.covers(age ?? gateway.currentArrival) else {
                     throw error
                 }

@@ -62,7 +62,7 @@ final class PublishTarget: QueueSessionDelegate {
 
     /// Whether the queue client has too many unanswered commands to accept more messages.
     var isBlocked: Bool { handle.client.isBlocked }
-    var isTransient: Bool { handle.isTransient }
+    var isTemporary: Bool { handle.isTemporary }
 
     var hasReachableLeader: Bool { handle.client.leader.map { handle.gateway.node.isUp($0) } ?? false }
 

@@ -75,7 +75,7 @@ package final class QueueDeclarer {
         let placerBefore = placer
         defer { if node.topology.queue(request.name, vhost: vhost) != nil { placer = placerBefore } }
         let placement =
-            arguments.isTransient
+            isNodeLocal(request)
             ? QueuePlacement.transient(owner: node.nodeID, incarnation: node.incarnation, connection: connection)
             : placeQuorumQueue(
                 size: arguments.groupSize ?? gateway.configuration.queueDefaults.groupSize,
@@ -97,6 +97,15 @@ package final class QueueDeclarer {
             isBalanced: settings["queue-leader-locator"].map { $0 != .string("client-local") } ?? false,
             ignoresLocalNode: ignoresLocalNode)
         return declaration
+    }
+
+    /// Whether a new queue ends with this node. A queue that is only non-durable is replicated, so that restarting one
+    /// node does not affect the others' clients.
+    private func isNodeLocal(_ request: QueueRequest) -> Bool {
+        guard request.autoDelete, !request.exclusive else { return request.exclusive }
+        // A cluster at the first feature level is new, and its nodes have not all connected yet.
+        let mayReplicate = node.topology.isEnabled(.replicatedAutoDelete) || node.topology.featureLevel == .first
+        return !request.durable || !mayReplicate || gateway.planted(.keepsAutoDeleteLocal)
     }
 
     /// By default, a stream has a replica on every node, up to `TopologyLimit.replicas`.

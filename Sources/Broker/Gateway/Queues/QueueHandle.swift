@@ -55,6 +55,8 @@ final class QueueHandle {
     /// Set for a node-local queue, which ends with its node.
     private(set) var ownerMonitor: QueueOwnerMonitor?
     var isTransient: Bool { ownerMonitor != nil }
+    /// Whether the queue goes with its subscriber, so that its deletion is an everyday event for publishers.
+    private(set) var isTemporary = false
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
 
@@ -66,6 +68,7 @@ final class QueueHandle {
         client = QueueClient(
             group: group, gateway: gateway.id, incarnation: gateway.node.incarnation, generation: generation)
         if case .transient(let node, _, _)? = record?.placement { ownerMonitor = QueueOwnerMonitor(self, owner: node) }
+        isTemporary = isTransient || record?.autoDelete == true
     }
 
     // MARK: Sessions

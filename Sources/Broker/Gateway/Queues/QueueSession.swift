@@ -434,7 +434,7 @@ final class QueueSession: QueueSessionDelegate {
         let unconfirmedTags = takePublishes(through: .max)
         if handle.isTransient && publisher.refusesForDeletedTransientQueues {
             for tags in unconfirmedTags { publisher.refuse(tags, .queueDeleted) }
-        } else if handle.isTransient {
+        } else if handle.isTemporary && !publisher.refusesForDeletedTransientQueues {
             for tags in unconfirmedTags { publisher.confirm(tags, isStored: false) }
         } else {
             publisher.answerForDeletedQueue(unconfirmedTags, routingMarks.count == 1 ? routingMarks.first?.mark : nil)

@@ -1,6 +1,7 @@
 import Primitives
 import QueueClient
 import StreamLog
+import StreamProtocol
 import Topology
 
 /// The requests of one event loop to the replicas of streams. A request is repeated at other replicas until it is
@@ -40,6 +41,9 @@ final class StreamRequests {
     private var nextDue = Instant.distantFuture
     private(set) lazy var readers = StreamReaders(gateway, self)
     private(set) lazy var outages = StreamOutages(gateway, self)
+    private(set) lazy var consumerSearch = StreamConsumerSearch(gateway)
+    /// The sub-batch that was unpacked last. Consumers keep none, so that their number does not matter for memory.
+    var lastSubBatch: (stream: GroupID, offset: UInt64, content: UnpackedSubBatch)?
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
@@ -141,6 +145,7 @@ final class StreamRequests {
 
     func tick(now: Instant) {
         readers.tick(now: now)
+        lastSubBatch = nil
         guard now >= nextDue else { return }
         nextDue = .distantFuture
         for id in pending.keys.sorted() {

@@ -13,7 +13,7 @@ package final class DormantQueue {
     private let deadLetterNumbers: DeadLetterNumbers
     private let gateways: [QueueMachine.GatewayRecord]
     private let nodes: [QueueMachine.NodeRecord]
-    private let attachments: UInt64
+    private let hasHadConsumer: Bool
     /// The counters as the only element; empty if all are zero, to save memory.
     private let traffic: [QueueTraffic]
 
@@ -33,7 +33,7 @@ package final class DormantQueue {
         deadLetterNumbers = machine.deadLetterNumbers
         gateways = machine.gateways
         nodes = machine.nodes
-        attachments = machine.attachments
+        hasHadConsumer = machine.hasHadConsumer
         traffic = machine.traffic == QueueTraffic() ? [] : [machine.traffic]
         // Compare snapshots, so that replicated state added to the machine later cannot be lost silently here.
         guard DormantQueue.snapshot(of: expanded()) == DormantQueue.snapshot(of: machine) else { return nil }
@@ -53,7 +53,7 @@ package final class DormantQueue {
         machine.deadLetterNumbers = deadLetterNumbers
         machine.gateways = gateways
         machine.nodes = nodes
-        machine.attachments = attachments
+        machine.hasHadConsumer = hasHadConsumer
         if let savedTraffic = traffic.first { machine.traffic = savedTraffic }
         return machine
     }

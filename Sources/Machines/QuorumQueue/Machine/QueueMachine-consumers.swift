@@ -141,7 +141,7 @@ extension QueueMachine {
             deadLetterSlot = slot
         } else {
             attachedConsumerCount += 1
-            attachments += 1
+            hasHadConsumer = true
             if consumers[slot].options.exclusive { exclusiveSlot = slot }
         }
     }

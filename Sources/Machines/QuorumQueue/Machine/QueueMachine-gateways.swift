@@ -12,6 +12,9 @@ extension QueueMachine {
         case .detachUnknown(let id): detachUnknown(id)
         case .configure(let rules, let index): configure(rules, asOf: index)
         case .upgrade(let version):
+            if !behaviour.snapshotsAbandonment && QueueBehaviour(version).snapshotsAbandonment {
+                hasHadConsumer = attachedConsumerCount > 0
+            }
             if QueueMachine.versions.contains(version) { self.version = max(self.version, version) }
             if behaviour.reappliesRulesAtUpgrade { configure(rules, asOf: rulesIndex) }
         case .sealUnused: if attachedConsumerCount == 0 { isSealed = true } else { effects.append(.stays) }

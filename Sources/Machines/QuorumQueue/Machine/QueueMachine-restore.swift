@@ -26,7 +26,7 @@ extension QueueMachine {
         try restoreRoundRobin(&reader)
         try backlog.restore(&reader, decoder, version: version)
         try publishers.restore(&reader, version: version, appliedIndex: appliedIndex)
-        if behaviour.snapshotsSealedFlag { isSealed = try reader.readFlags(below: 2) != 0 }
+        if behaviour.snapshotsSealedFlag { try restoreSealingFlags(&reader) }
         if behaviour.numbersDeadLetters { deadLetterNumbers.next = try reader.readVarint() }
         try deadLetterNumbers.restoreSection(&reader)
         try publishers.links.restore(&reader)

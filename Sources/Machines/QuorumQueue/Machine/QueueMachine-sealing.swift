@@ -1,3 +1,5 @@
+import Primitives
+
 // Conditional deletion. A log command checks if-empty and if-unused and *seals* (freezes) the queue, so they stay true.
 extension QueueMachine {
     /// Seals the queue if the conditions hold. It then accepts no new session commands, and awaits deletion.
@@ -5,7 +7,8 @@ extension QueueMachine {
         let requiresEmpty = conditions.contains(.ifEmpty)
         let unforwardedCount = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedDeadLetters : 0
         let unreadyCount = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
-        let (blockingReady, blockingOthers) = requiresEmpty ? (messagesReady, unreadyCount) : (0, unforwardedCount)
+        let readyCount = behaviour.sealsOnlyEmptyStreams ? reportedReadyCount : messagesReady
+        let (blockingReady, blockingOthers) = requiresEmpty ? (readyCount, unreadyCount) : (0, unforwardedCount)
         let blockingConsumers = conditions.contains(.ifUnused) ? attachedConsumerCount : 0
         guard blockingReady + blockingOthers + blockingConsumers == 0 else {
             return .inUse(
@@ -13,6 +16,18 @@ extension QueueMachine {
         }
         isSealed = true
         return .sealed(ready: UInt64(messagesReady))
+    }
+
+    /// Whether the queue has had consumers, and has none now.
+    public var hasLostLastConsumer: Bool { hasHadConsumer && attachedConsumerCount == 0 }
+
+    var sealingFlags: UInt8 { (isSealed ? 1 : 0) | (behaviour.snapshotsAbandonment && hasLostLastConsumer ? 2 : 0) }
+
+    /// Call it after the consumers are restored.
+    mutating func restoreSealingFlags(_ reader: inout ByteReader) throws(DecodingFailure) {
+        let flags = try reader.readFlags(below: behaviour.snapshotsAbandonment && !hasHadConsumer ? 4 : 2)
+        isSealed = flags & 1 != 0
+        if flags & 2 != 0 { hasHadConsumer = true }
     }
 
     /// The number of dead letters whose publication to the dead-letter exchange is not yet confirmed.

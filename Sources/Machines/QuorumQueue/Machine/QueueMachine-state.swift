@@ -40,7 +40,7 @@ extension QueueMachine {
         encodeRoundRobin(into: &writer)
         backlog.encode(version: version, into: &writer)
         publishers.encode(version: version, into: &writer)
-        if behaviour.snapshotsSealedFlag { writer.write((isSealed ? 1 : 0) as UInt8) }
+        if behaviour.snapshotsSealedFlag { writer.write(sealingFlags) }
         if behaviour.numbersDeadLetters { writer.writeVarint(deadLetterNumbers.next) }
         deadLetterNumbers.encodeSection(into: &writer)
         publishers.links.encode(into: &writer)

@@ -46,8 +46,8 @@ public struct QueueMachine: Sendable {
     /// The number of consumers, including detached ones that hold messages, but no `basic.get` pseudo-consumers.
     var registeredConsumerCount = 0
     var attachedConsumerCount = 0
-    /// How many consumers have attached since this instance was created. Not replicated.
-    public internal(set) var attachments: UInt64 = 0
+    /// Before `QueueBehaviour.snapshotsAbandonment`, replicas can disagree on this while there is no consumer.
+    var hasHadConsumer = false
     /// Message counters since this instance was created. Not replicated.
     public internal(set) var traffic = QueueTraffic()
     var exclusiveSlot: Int?

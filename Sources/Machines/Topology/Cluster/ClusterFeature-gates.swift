@@ -11,6 +11,7 @@ extension ClusterFeature {
     package static var routeMarksByIdentity: ClusterFeature { .deadLetterFloors }
     package static var extendedDeliveryLimit: ClusterFeature { .deadLetterFloors }
     package static var lastingShovelQueues: ClusterFeature { .mqttStore3 }
+    package static var streamConsumerQueries: ClusterFeature { .replicatedAutoDelete }
     package static var deathCounts: ClusterFeature { .returningStores }
     package static var metadataQueries: ClusterFeature { .returningStores }
     package static var absenceWitnesses: ClusterFeature { .returningStores }

@@ -11,7 +11,6 @@ package struct QueueIndex: Sendable {
         /// The position in `vhosts`.
         fileprivate let host: Int32
         package let isTransient: Bool
-        package let isTemporary: Bool
     }
 
     package enum Order: Sendable {
@@ -32,8 +31,7 @@ package struct QueueIndex: Sendable {
             return Item(
                 group: group, name: queue.name, members: queue.members,
                 change: queue.membership?.isSettled == false ? queue.membership : nil, host: host,
-                isTransient: queue.isTransient,
-                isTemporary: queue.isExclusive || queue.autoDelete)
+                isTransient: queue.isTransient)
         }
         self.vhosts = vhosts
         self.all = all

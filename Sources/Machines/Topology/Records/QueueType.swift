@@ -31,7 +31,7 @@ extension QueueRecord {
 
     /// Whether the queue behaves like a RabbitMQ classic queue. Durable queues that predate `ClusterFeature.queueTypes`
     /// keep behaving as quorum queues, whatever their type.
-    package var hasClassicRules: Bool { isTransient || followsTypeRules && type == .classic }
+    package var hasClassicRules: Bool { isTransient || autoDelete || followsTypeRules && type == .classic }
 
     /// Whether a declaration with these arguments asks a queue with classic defaults to be a quorum queue.
     package func losesClassicDefaults(to arguments: TopologyArguments) -> Bool {

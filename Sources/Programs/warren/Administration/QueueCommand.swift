@@ -86,7 +86,7 @@ struct QueueCommand: AsyncParsableCommand {
             inversion: .prefixedNo, help: "The durable flag that clients see. The queue survives restarts either way.")
         var durable = true
 
-        @Flag(help: "Delete the queue when its last consumer leaves or its node stops.")
+        @Flag(help: "Delete the queue when its last consumer leaves.")
         var autoDelete = false
 
         @Option(help: "The queue type, quorum, classic or stream. Sets the x-queue-type argument.")

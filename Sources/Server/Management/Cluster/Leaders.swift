@@ -35,7 +35,7 @@ struct Leaders {
             for queue in batch {
                 let node = broker.knownLeader(of: queue.group)
                 if let node { part.leaders[node, default: 0] += 1 }
-                if !queue.isTemporary, node == nil { part.leaderless.append(queue.name) }
+                if !queue.isTransient, node == nil { part.leaderless.append(queue.name) }
             }
             return part
         }

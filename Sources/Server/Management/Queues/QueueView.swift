@@ -160,6 +160,7 @@ extension QueueSummary {
         vhost = record.vhost
         type = record.type == .stream ? "stream" : record.hasClassicRules ? "classic" : "quorum"
         auto_delete = record.autoDelete
+        if record.autoDelete && !record.isTransient { replicated = true }
         exclusive = record.isExclusive
         let replicas = ReplicaSet(record.replicas, in: topology)
         (members, joining, leaving) = (replicas.members, replicas.joining, replicas.leaving)

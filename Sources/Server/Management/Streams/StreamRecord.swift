@@ -8,7 +8,7 @@ struct StreamRecord: Sendable {
     var offset: UInt64
     /// When the message was appended. For a queue's history, that is when it was acknowledged.
     var time: WallTime
-    /// The encoded message; nil if it is in a compressed or malformed sub-batch.
+    /// The encoded message; nil if it is in a sub-batch that cannot be unpacked.
     var envelope: Bytes?
     var isCompressed = false
 
@@ -35,14 +35,10 @@ struct StreamRecord: Sendable {
             var position = 0
             while records.count < limit, let entry = StreamEntry(in: data, at: position) {
                 if let batch = entry.subBatch {
-                    let inner = UnsafeRawBufferPointer(rebasing: data[entry.payload])
-                    var next: Int? = batch.compression == 0 ? 0 : nil
-                    for index in 0..<UInt64(entry.recordCount) {
-                        let payload = next.flatMap { StreamEntry(in: inner, at: $0) }
-                            .flatMap { $0.subBatch == nil ? $0.payload : nil }
-                        next = payload?.upperBound
-                        add(offset + index, isCompressed: batch.compression != 0) {
-                            payload.map { envelope(inner[$0]) }
+                    let content = offset + UInt64(entry.recordCount) > start ? UnpackedSubBatch(entry, in: data) : nil
+                    for index in 0..<entry.recordCount {
+                        add(offset + UInt64(index), isCompressed: batch.compression != 0) {
+                            content.map { found in found.data.withUnsafeBytes { envelope($0[found.messages[index]]) } }
                         }
                     }
                 } else {
