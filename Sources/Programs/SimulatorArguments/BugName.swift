@@ -43,6 +43,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "transit-not-saved",
         "spooled-for-each-queue", "commit-abandoned", "deliver-ahead-ignored",
         "stream-not-delayed", "queue-marked-by-name",
+        "auto-delete-kept-local", "declaration-forgotten",
         "unrelated-route-refused", "topic-waits-after-pause", "partition-hidden", "waiting-node-counted",
         "announcement-kept", "stale-repeat-answered",
     ]

@@ -12,7 +12,8 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "slow-followers", "fast-worker", "cut-off-member", "closed-channels", "replaced-worker", "strict-worker",
         "blocked-letters", "delayed-targets", "held-cycle", "held-backlog", "clocks-set-back",
         "follower-keys", "silent-subscribers", "abandoned-commit",
-        "stalled-publisher", "several-cuts", "waiting-node", "repeated-declarations",
+        "stalled-publisher", "several-cuts", "waiting-node",
+        "durable-auto-delete", "returning-subscribers", "alternate-exchanges", "repeated-declarations",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

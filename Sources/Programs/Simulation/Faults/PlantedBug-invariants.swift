@@ -109,6 +109,8 @@ extension PlantedBug {
         case .deliverAheadIgnored: "FIFO"
         case .streamNotDelayed: DeadLetterScenarios.delayInvariant
         case .queueMarkedByName: DeliveryLedger.invariant
+        case .autoDeleteKeptLocal: TopologyScenarios.autoDeleteInvariant
+        case .declarationForgotten: TopologyScenarios.declarationInvariant
         case .featureGateRemoved: Releases.invariant
         case .compactionBeforeStaging, .lateAnswerTrusted: SimulatedLogWriter.invariant
         case .delayedMessageDropped, .spoolDropped: DeliveryLedger.invariant

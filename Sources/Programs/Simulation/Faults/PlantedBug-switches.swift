@@ -155,6 +155,8 @@ extension PlantedBug {
         case .lettersRenumbered: .renumbersLetters
         case .refusedLetterSettled: .settlesRefusedLetters
         case .deletionNotSealed: .deletesUnsealed
+        case .autoDeleteKeptLocal: .keepsAutoDeleteLocal
+        case .declarationForgotten: .forgetsDeclarations
         case .answeredByOne: .answersAlone
         case .answeredForMainLoop: .reportsForMainLoop
         case .metadataLeaseIgnored: .ignoresLease

@@ -278,6 +278,10 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case streamNotDelayed = "stream-not-delayed"
     /// A queue that was declared again gets no copy of a delayed message.
     case queueMarkedByName = "queue-marked-by-name"
+    /// A durable auto-delete queue lives on one node.
+    case autoDeleteKeptLocal = "auto-delete-kept-local"
+    /// A request fails because the clean-up after a dead node has deleted what its client has just declared.
+    case declarationForgotten = "declaration-forgotten"
     /// A node that has stalled refuses messages because of a binding that they do not match.
     case unrelatedRouteRefused = "unrelated-route-refused"
     /// After a stall, confirms through `amq.topic` wait for a second although nobody uses MQTT.

@@ -49,11 +49,15 @@ package enum Scenario: String, CaseIterable, Sendable {
     case stalledPublisher = "stalled-publisher"
     case severalCuts = "several-cuts"
     case waitingNode = "waiting-node"
+    case durableAutoDelete = "durable-auto-delete"
+    case returningSubscribers = "returning-subscribers"
+    case alternateExchanges = "alternate-exchanges"
     case repeatedDeclarations = "repeated-declarations"
 
     var usesTenant: Bool {
         [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
             .contains(self) || [.mqttFullQueue, .heldCycle, .heldBacklog, .clocksSetBack].contains(self)
+            || [.durableAutoDelete, .returningSubscribers, .alternateExchanges].contains(self)
     }
 
     var needsLoops: Bool { self == .cutOffMember || self == .closedChannels }
@@ -95,6 +99,9 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .stalledPublisher: .stalledPublisher
         case .severalCuts: .blockedProbe
         case .waitingNode: .waitingNode
+        case .durableAutoDelete: .autoDeletedQueue
+        case .returningSubscribers: .retakenQueue
+        case .alternateExchanges: .publishAfterAnswer
         case .cutOffMember: .publishPastCutMember
         case .closedChannels: .requestAfterClose
         case .forgottenCandidacy: .forgottenCandidacy
@@ -128,6 +135,9 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .stalledPublisher: try StateScenarios(script: script).stallPublisherDuringBinding()
         case .severalCuts: try LastingCuts(script: script).cutSeveral()
         case .waitingNode: try StateScenarios(script: script).awaitVerification()
+        case .durableAutoDelete: try TopologyScenarios(script: script).restartUnderAutoDeleteQueue()
+        case .returningSubscribers: try TopologyScenarios(script: script).redeclareDuringCleanUp()
+        case .alternateExchanges: try TopologyScenarios(script: script).addAlternatesDuringCut()
         case .cutOffMember: try LoopScenarios(script: script).publishPastCutMember()
         case .closedChannels: try LoopScenarios(script: script).followCloses()
         case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
@@ -175,6 +185,8 @@ extension PlantedBug {
         case .unrelatedRouteRefused, .topicWaitsAfterPause: .stalledPublisher
         case .partitionHidden: .severalCuts
         case .waitingNodeCounted, .announcementKept: .waitingNode
+        case .autoDeleteKeptLocal: .durableAutoDelete
+        case .declarationForgotten: .returningSubscribers
         case .leaseKeptAtStop: .boundedWaits
         case .firstEntrySyncedAlone: .slowSyncs
         case .staleRepeatAnswered: .repeatedDeclarations
@@ -234,6 +246,7 @@ extension FaultPlan {
         case .stalledPublisher:
             prepareForTiming(sync: .milliseconds(1))
             load.limits.hasMQTTListener = true
+        case .durableAutoDelete, .returningSubscribers, .alternateExchanges: prepareForTiming(sync: .milliseconds(1))
         case .severalCuts, .waitingNode:
             prepareForTiming(sync: .milliseconds(1))
             (nodes, shard.verifiesEveryStart) = (5, scenario == .waitingNode)

@@ -8,6 +8,8 @@ final class TenantScript {
     let script: Script
     let tenant: Tenant
     private var connections: [SimulatedConnection] = []
+    /// Retained, because the connections refer to them after a crash too.
+    private var processes: [SimulatedProcess] = []
     private var messageCount: UInt64 = 0
 
     /// Declares everything through a node, which then leads the queues.
@@ -34,6 +36,7 @@ final class TenantScript {
 
     func connect(to node: NodeID) throws -> SimulatedConnection {
         let process = try script.process(node)
+        processes.append(process)
         var connection: SimulatedConnection?
         try script.wait("a client connects to \(node)") {
             connection = tenant.connect(to: process)
