@@ -1,11 +1,11 @@
-"""A fast worker is sent its next message before its acknowledgement is synced, and nothing else changes."""
+"""A worker with a prefetch count of 1 has one message at a time, whatever fails."""
 import itertools
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from channels import confirming, numbered, publish_in_transaction
 from cluster_state import leader as leader_of
-from local_cluster import NODES, connect, ensure_up, run, warren
+from local_cluster import NODES, ask, connect, ensure_up, run, wait_for, warren
 
 
 def consume_jobs(connection, queue):
@@ -61,19 +61,58 @@ def test_a_change_of_leader_repeats_nothing_for_a_connected_worker(queue, fault)
     ensure_up()
 
 
-@pytest.mark.parametrize("by", ["argument", "policy"])
-def test_without_delivering_ahead_the_loss_of_a_worker_leaves_one_job_in_doubt(queue, by):
-    name = f"{queue}-strict"
-    if by == "policy":
-        warren("policy", "set", name, f"^{name}$", '{"deliver-ahead": false}')
-    arguments = {"x-queue-leader-locator": "client-local"} | ({"x-deliver-ahead": False} if by == "argument" else {})
-    lost_connection = connect(1)
-    lost_connection.channel().queue_declare(name, durable=True, arguments=arguments)
-    publish_in_transaction(lost_connection, name, numbered(0, 400))
-    assert take(consume_jobs(lost_connection, name), 300) == first_deliveries(300)
-    run("Cluster/node", 1, "kill")
-    with connect(2) as connection:
-        assert sorted(take(consume_jobs(connection, name), 101)) == [(299, True), *first_deliveries(300, 400)]
+def interrupt_worker(queue, fault):
+    """Returns the jobs that a worker does if the fault hits its node, the queue's leader, and it moves to another."""
+    node = leader_of(queue)
+    lost_connection = connect(node)
+    publish_in_transaction(lost_connection, queue, numbered(0, 400))
+    lost_jobs = consume_jobs(lost_connection, queue)
+    done = [job for job, _ in take(lost_jobs, 300)]
+    for victim in NODES if fault == "crash" else [node]:
+        run("Cluster/node", victim, "pause" if fault == "freeze" else "kill")
+    if fault == "crash":
+        ensure_up()
+    try:
+        with connect(node % len(NODES) + 1) as connection:
+            jobs = consume_jobs(connection, queue)
+            while done[-1] != 399:
+                done.append(next(jobs)[0])
+            if fault == "freeze":
+                run("Cluster/node", node, "kill")
+            # A last job shows that nothing else is left, once the lost connection's jobs are back.
+            ensure_up()
+            wait_for(lambda: ask(f"queues/%2F/{queue}").get("consumers") == 1, what="the end of the lost consumer")
+            publish_in_transaction(connection, queue, [b"400"])
+            done += [job for job, _ in itertools.takewhile(lambda job: job[0] != 400, jobs)]
+    finally:
+        run("Cluster/node", node, "resume", check=False)
+    with connect(1) as connection:
+        connection.channel().queue_purge(queue)
+    return done
+
+
+@pytest.mark.parametrize("is_single_active", [False, True], ids=["plain", "single-active"])
+def test_a_lone_worker_repeats_at_most_one_job_after_each_fault(queue, is_single_active):
+    name = f"{queue}-jobs"
+    with connect(1) as connection:
+        connection.channel().queue_declare(name, durable=True, arguments={"x-single-active-consumer": is_single_active})
+    for fault in "freeze", "kill", "crash":
+        done = interrupt_worker(name, fault)
+        first_times = list(dict.fromkeys(done))
+        late = [job for place, job in enumerate(first_times) if job < max(first_times[:place], default=0)]
+        assert sorted(first_times) == list(range(400)), fault
+        assert len(done) <= 401 and len(late) <= (0 if is_single_active else 1), (fault, done[295:])
+    with connect(1) as connection:
         connection.channel().queue_delete(name)
-    if by == "policy":
-        warren("policy", "delete", name)
+
+
+def test_the_former_setting_for_delivering_ahead_is_accepted(queue):
+    name = f"{queue}-old"
+    warren("policy", "set", name, f"^{name}$", '{"deliver-ahead": false}')
+    with connect(1) as connection:
+        channel = connection.channel()
+        for arguments in {"x-deliver-ahead": False}, {"x-deliver-ahead": True}, {}:
+            channel.queue_declare(name, durable=True, arguments=arguments)
+        assert ask(f"queues/%2F/{name}", node=1)["arguments"]["x-deliver-ahead"] is False
+        channel.queue_delete(name)
+    warren("policy", "delete", name)

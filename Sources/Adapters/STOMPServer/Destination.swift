@@ -111,7 +111,6 @@ enum Destination {
     private static func queueArguments(_ frame: STOMPFrame) throws(STOMPFailure) -> FieldTable {
         var textArguments: [StaticString] = [
             "x-queue-type", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-overflow", "x-group-by",
-            "x-deliver-ahead",
             // In a SEND frame, `x-deduplication-header` and `x-cache-ttl` belong to the message.
             "x-message-deduplication", "x-deduplication-action", "x-cache-size",
         ]

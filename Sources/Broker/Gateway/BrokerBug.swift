@@ -54,8 +54,6 @@ package enum BrokerBug: Sendable {
     case ignoresCredit
     /// The AMQP 1.0 adapter accepts a message without waiting for its confirm.
     case acceptsEarly
-    /// A fast consumer gets speculative deliveries although its queue has disabled them.
-    case alwaysDeliversAhead
     /// A drain is completed without asking the queue for its ready messages.
     case drainsEarly
     /// An AMQP 1.0 transaction commits although one of its messages was refused.

@@ -261,7 +261,6 @@ final class HostedQueue: HostedMachine {
     /// links have capacity.
     func flush() -> Bool {
         guard let leadership else { return false }
-        sendAhead(leadership)
         if leadership.port.needsFlush {
             let service = service
             var source = QueueBodies(queue: self, leadership: leadership)
@@ -274,22 +273,10 @@ final class HostedQueue: HostedMachine {
         return leadership.port.isPostponed
     }
 
-    private func sendAhead(_ leadership: QueueLeadership) {
-        var isAhead = false
-        if isBacklogged, var forecast = readMachine({ DeliveryForecast(&$0) }), replica.isServing {
-            isAhead = replica.scanUnapplied { forecast.add($0) } && forecast.hasSpareLookahead
-            leadership.port.sendAhead(forecast)
-        }
-        // The lookahead (speculative delivery) is running out, so propose the deferred settlements now.
-        if leadership.isDeliveringSpeculatively && !isAhead { replica.setNeedsFlush() }
-        leadership.isDeliveringSpeculatively = isAhead
-    }
-
-    /// Whether a batch of only settlements may wait for a later entry. It may while the consumer is served
-    /// speculatively, or while no message needs the credit that it frees, including messages in unapplied entries.
+    /// Whether a batch of only settlements may wait for a later entry. It may while no message needs the credit that it
+    /// frees, including messages in unapplied entries.
     func mayDefer(_ proposal: Proposal) -> Bool {
         guard proposal.hasOnlySettlements else { return false }
-        if leadership?.isDeliveringSpeculatively == true { return true }
         let isIdle = !replica.hasUnappliedEntries
         return readMachine { $0.messagesReady == 0 && $0.messagesDead == 0 && (isIdle || $0.hasEligibleConsumer) }
     }

@@ -20,8 +20,6 @@ final class QueueLeadership {
     /// `QueueTraffic.stored` when this leader began to serve; nil until then.
     var storedCountAtStart: UInt64?
     var hasConfirmed = false
-    /// Whether a consumer is being served speculatively (`Lookahead`), and its limit allows more deliveries.
-    var isDeliveringSpeculatively = false
     /// For each unreachable node with consumers, the time from which other consumers may replace them.
     var takeovers: [NodeID: Instant] = [:]
     var readAheadWaste = ReadAheadWaste()

@@ -46,8 +46,6 @@ struct Attachment: Sendable {
     /// The deliveries withheld from each paused consumer, in order. They are older than that consumer's deliveries in
     /// `waiting`. The leader confirms a session's commands without waiting for withheld deliveries.
     var paused: [ConsumerID: [Delivery]] = [:]
-    /// The last delivery that was sent speculatively (`Lookahead`), before the state machine produced it.
-    var lastSpeculativeDelivery: (consumer: ConsumerID, number: UInt64)?
 
     init(_ request: ResumeRequest) {
         id = request.gateway
@@ -59,10 +57,6 @@ struct Attachment: Sendable {
     var hasOutput: Bool {
         reply != nil || !events.isEmpty || !deliveries.isEmpty || !applied.isEmpty || !replaced.isEmpty
             || !waiting.isEmpty
-    }
-
-    func lastSpeculativeNumber(to consumer: ConsumerID) -> UInt64 {
-        lastSpeculativeDelivery.flatMap { $0.consumer == consumer ? $0.number : nil } ?? 0
     }
 
     func sessionID(_ number: UInt64) -> SessionID {

@@ -70,8 +70,6 @@ struct ClientConsumer: Sendable {
     var detachSequence: UInt64 = 0
     /// All deliveries up to this number were received, or were requeued without being sent.
     var received: UInt64 = 0
-    /// How many messages the leader may deliver speculatively, before the consumer's settlements are committed.
-    var lookahead: UInt32 = 0
     /// Whether the leader has been asked to withhold this consumer's deliveries.
     var isPaused = false
     /// Whether the consumer was ever paused, so that the leader may hold deliveries that were never sent.

@@ -38,11 +38,7 @@ extension LeaderPort {
                 gateways[index].events.append(.recalled(session: id.number, numbers))
             case .deliver(let delivery):
                 guard let index = streamingClientIndex(delivery.consumer.session) else { continue }
-                guard let unsentDelivery = delivery.after(gateways[index].lastSpeculativeNumber(to: delivery.consumer))
-                else {
-                    continue
-                }
-                gateways[index].deliveries.append(unsentDelivery)
+                gateways[index].deliveries.append(delivery)
             case .activity(let id, let isActive):
                 guard let index = streamingClientIndex(id.session) else { continue }
                 gateways[index].events.append(
@@ -51,17 +47,6 @@ extension LeaderPort {
             case .stays: break
             }
         }
-    }
-
-    /// Buffers the forecast's unsent deliveries for speculative sending. `perform` skips them when they are committed.
-    package mutating func sendAhead(_ forecast: DeliveryForecast) {
-        guard isCaughtUp, let index = streamingClientIndex(forecast.consumer.session) else { return }
-        let (count, lastSentNumber) = (
-            gateways[index].deliveries.count, gateways[index].lastSpeculativeNumber(to: forecast.consumer)
-        )
-        forecast.appendDeliveries(after: lastSentNumber, to: &gateways[index].deliveries)
-        guard gateways[index].deliveries.count > count, let last = gateways[index].deliveries.last else { return }
-        gateways[index].lastSpeculativeDelivery = (last.consumer, last.lastNumber)
     }
 
     private func streamingClientIndex(_ session: SessionID) -> Int? {

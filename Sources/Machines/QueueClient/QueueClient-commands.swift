@@ -118,15 +118,6 @@ extension QueueClient {
         return sequence
     }
 
-    /// Lets the leader deliver up to `limit` messages before earlier settlements commit; see `Lookahead`.
-    public mutating func lookAhead(_ session: SessionID, consumer: UInt32, _ limit: UInt32) {
-        guard let index = open(session), let slot = sessions[index].consumer(consumer) else { return }
-        encodeSettlements(index)
-        _ = begin(index, size: 0)
-        sessions[index].consumers[slot].lookahead = limit
-        encoder.lookAhead(consumer: consumer, limit)
-    }
-
     /// Acknowledges deliveries. Acknowledgements are buffered and merged into ranges, until a flush sends them or the
     /// session issues another command. Publishes, `annotate`, `reread` and stream commands leave the buffer alone,
     /// and may therefore reach the queue first.

@@ -77,13 +77,6 @@ extension QueueClient {
             }
         }
         for session in reply.unlisted { closeUnlisted(session) }
-        // Repeat each `lookAhead`. A new leader reserves the messages that may have been delivered speculatively, and
-        // this command, which follows all retransmitted settlements, releases the reservation.
-        for session in sessions {
-            for consumer in session.consumers where consumer.lookahead > 0 {
-                lookAhead(id(session.number), consumer: consumer.number, consumer.lookahead)
-            }
-        }
     }
 
     /// The sessions with unanswered commands that are already in the leader's log, and so are not retransmitted.

@@ -23,8 +23,6 @@ package enum QueueBug: Hashable, Sendable {
     case ignoresReceipts
     /// The messages of an abandoned move are deleted instead of returning to the queue.
     case lapsedReservationIsLost
-    /// A new leader does not reserve the messages that its predecessor may have delivered speculatively.
-    case forgetsLookahead
     /// `DeadLetterFloor` ignores the dead letters that the forwarding consumer holds.
     case floorPassesBlockedLetters
     /// An edit of one blocked dead letter recalls all of them from the forwarding consumer.

@@ -103,7 +103,6 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case timedRequest = "requests whose wait was bounded"
     case forgottenCandidacy = "candidates that crashed before their vote was synced"
     case misplacedLeader = "leaderships moved away from the preferred node"
-    case deliveryAhead = "deliveries before the commit of an acknowledgement"
     case readAtDeposedLeader = "reads at a leader that has been replaced"
     case damagedLeader = "damaged entries met by a leader"
     case interruptedTransfer = "starts that found a part of a snapshot transfer"
@@ -173,8 +172,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case heldForwarding = "backups of queues that forward to each other"
     case directReply = "direct replies"
     case deletedDeadLetter = "dead letters deleted while others were blocked"
-    case overtakenReservation = "messages overtaken while they were reserved for a fast worker"
-    case workerWithoutLookahead = "fast workers that were lost in a queue that does not deliver ahead"
+    case interruptedWorker = "lone workers whose node froze or died"
     case abandonedCommit = "commits that completed after their client had left"
 }
 

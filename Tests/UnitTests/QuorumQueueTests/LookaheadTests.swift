@@ -2,9 +2,9 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// A leader that delivers to one worker speculatively, before the commit ("lookahead"). A second session sends
-/// interfering commands.
-private struct SendingLeader {
+/// A queue with a worker whose gateway, of release 0.5.0, has asked for a lookahead. A second session sends interfering
+/// commands.
+private struct MixedQueue {
     static let worker = ConsumerID(session: session(1), number: 1)
 
     var machine = QueueMachine()
@@ -13,13 +13,11 @@ private struct SendingLeader {
     /// The position of each message that the worker has got, by delivery number.
     var received: [UInt64: UInt64] = [:]
     var held: [UInt64] = []
-    /// The delivery numbers that are speculative and not yet confirmed by the log.
-    var ahead: Set<UInt64> = []
     private var index: UInt64 = 0
     private var sequences: [UInt64] = [1, 1]
 
     init(prefetch: UInt32) {
-        unapplied = [(false, [.upgrade(7)])]
+        unapplied = [(false, [.upgrade(8)])]
         send(
             isWorker: true, .open, .attach(consumer: 1, ConsumerOptions(prefetch: prefetch)), .lookAhead(consumer: 1, 6)
         )
@@ -31,15 +29,12 @@ private struct SendingLeader {
         let sender = isWorker ? 0 : 1
         unapplied.append((isWorker, [.session(session(1, node: UInt16(sender + 1)), sequences[sender])] + commands))
         sequences[sender] += UInt64(commands.reduce(0) { $0 + $1.count })
-        guard var forecast = DeliveryForecast(&machine) else { return }
-        _ = unapplied.allSatisfy { forecast.add(entry(1, $0.commands).headers) }
-        var deliveries: [Delivery] = []
-        forecast.appendDeliveries(after: 0, to: &deliveries)
-        for delivery in deliveries { receive(delivery, isAhead: true) }
     }
 
-    mutating func acknowledge(at place: Int = 0) {
-        let number = held.remove(at: place)
+    mutating func dropLastCommand() { sequences[unapplied.removeLast().isWorker ? 0 : 1] -= 1 }
+
+    mutating func acknowledge() {
+        let number = held.removeFirst()
         send(isWorker: true, .settle(consumer: 1, number...number))
     }
 
@@ -49,7 +44,7 @@ private struct SendingLeader {
         machine.apply(entry(index, unapplied.prefix(count).flatMap(\.commands)), into: &effects)
         unapplied = Array(unapplied.dropFirst(count))
         for case .deliver(let delivery) in effects where delivery.consumer == Self.worker {
-            receive(delivery, isAhead: false)
+            receive(delivery)
         }
     }
 
@@ -67,16 +62,15 @@ private struct SendingLeader {
         machine.encodeSnapshot(into: &writer)
         machine = try QueueMachine(snapshot: writer.take(), settings: QueueSettings())
         for delivery in machine.deliveries(to: Self.worker, after: received.keys.max() ?? 0) {
-            receive(delivery, isAhead: false)
+            receive(delivery)
         }
         unapplied = unapplied.filter { !$0.isWorker } + unapplied.filter(\.isWorker)
         send(isWorker: true, .lookAhead(consumer: 1, 6))
     }
 
-    private mutating func receive(_ delivery: Delivery, isAhead: Bool) {
+    private mutating func receive(_ delivery: Delivery) {
         for (number, ordinal) in zip(delivery.firstNumber..., delivery.ordinals) {
             let position = Position(index: delivery.index, ordinal: ordinal).rawValue
-            if isAhead { ahead.insert(number) } else { ahead.remove(number) }
             if let previousPosition = received.updateValue(position, forKey: number) {
                 #expect(previousPosition == position)
             } else {
@@ -87,91 +81,71 @@ private struct SendingLeader {
 }
 
 struct LookaheadTests {
-    @Test func speculativeDeliveriesStopAtLimitAndMessagesStayReady() {
-        var leader = SendingLeader(prefetch: 1)
-        while !leader.held.isEmpty { leader.acknowledge() }
-        #expect(leader.received.count == 7 && leader.machine.messagesReady == 19)
-        leader.commit()
-        #expect(leader.held == [8] && leader.machine.messagesReady == 12)
+    @Test func acknowledgementsOfAnOldLeadersDeliveriesApplyInOneEntry() {
+        var queue = MixedQueue(prefetch: 1)
+        for number in 1...7 as ClosedRange<UInt64> { queue.send(isWorker: true, .settle(consumer: 1, number...number)) }
+        queue.commit()
+        #expect(queue.held.last == 8 && queue.machine.messagesReady == 12 && queue.machine.messagesUnacknowledged == 1)
+    }
+
+    /// The new leader has sent nothing ahead, and may be the first to use a newer machine version.
+    @Test(arguments: [8, 9] as [UInt32], [false, true])
+    func workerGetsEveryReservedMessageOnceAndInOrder(version: UInt32, repeatsLookahead: Bool) throws {
+        var queue = MixedQueue(prefetch: 1)
+        try queue.changeLeader()
+        if !repeatsLookahead { queue.dropLastCommand() }
+        queue.unapplied.insert((false, [.upgrade(version)]), at: 0)
+        #expect(queue.machine.messagesReservedAhead == 6)
+        while !queue.held.isEmpty {
+            #expect(queue.held.count == 1)
+            queue.acknowledge()
+            queue.commit()
+        }
+        let first = Position(index: LogIndex(1), ordinal: 0).rawValue
+        #expect(queue.received.sorted { $0.key < $1.key }.map(\.value) == Array(first..<first + 20))
+        #expect(queue.machine.isEmpty)
     }
 
     @Test func purgeDuringFailoverKeepsSpeculativelyDeliveredMessages() throws {
-        var leader = SendingLeader(prefetch: 1)
-        leader.acknowledge()
-        leader.send(isWorker: false, .purge)
-        try leader.changeLeader()
-        leader.commit()
-        #expect(leader.held == [2] && leader.machine.messagesReady == 5 && leader.machine.messagesUnacknowledged == 1)
+        var queue = MixedQueue(prefetch: 1)
+        queue.acknowledge()
+        queue.send(isWorker: false, .purge)
+        try queue.changeLeader()
+        queue.commit()
+        #expect(queue.held == [2] && queue.machine.messagesReady == 5 && queue.machine.messagesUnacknowledged == 1)
     }
 
     @Test func reservedMessagesAreReadyAndKeepAQueueFromBeingDeletedAsEmpty() throws {
-        var leader = SendingLeader(prefetch: 15)
-        try leader.changeLeader()
-        leader.unapplied = []
-        leader.send(isWorker: false, .seal([.ifEmpty, .ignoringHeld]))
-        leader.commit()
+        var queue = MixedQueue(prefetch: 15)
+        try queue.changeLeader()
+        queue.unapplied = []
+        queue.send(isWorker: false, .seal([.ifEmpty, .ignoringHeld]))
+        queue.commit()
         #expect(
-            leader.machine.messagesReservedAhead == 5 && leader.machine.messagesReady == 5 && !leader.machine.isSealed)
-        let readyMessages = leader.machine.messages(.ready, after: MessageID(index: .zero, ordinal: 0), limit: 99)
+            queue.machine.messagesReservedAhead == 5 && queue.machine.messagesReady == 5 && !queue.machine.isSealed)
+        let readyMessages = queue.machine.messages(.ready, after: MessageID(index: .zero, ordinal: 0), limit: 99)
         #expect(readyMessages.map(\.ordinals) == [15..<20] && readyMessages[0].isReserved)
     }
 
     @Test func moveSkipsReservedMessageWithoutReportingItGone() throws {
-        var leader = SendingLeader(prefetch: 1)
-        try leader.changeLeader()
-        leader.unapplied = []
+        var queue = MixedQueue(prefetch: 1)
+        try queue.changeLeader()
+        queue.unapplied = []
         let id = MessageID(index: LogIndex(1), ordinal: 1)
-        leader.send(isWorker: false, .edit(MessageEdit(.beginMove(MoveOrder(destination: 9)), in: .ready, ids: [id])))
-        leader.commit()
-        #expect(leader.machine.outcomes(of: session(1, node: 2), after: 21).map(\.outcome) == [.edited(mask: 0)])
+        queue.send(isWorker: false, .edit(MessageEdit(.beginMove(MoveOrder(destination: 9)), in: .ready, ids: [id])))
+        queue.commit()
+        #expect(queue.machine.outcomes(of: session(1, node: 2), after: 21).map(\.outcome) == [.edited(mask: 0)])
     }
 
     @Test func reservationOfLostWorkerDoesNotCountAsDeliveryAttempt() throws {
-        var leader = SendingLeader(prefetch: 1)
-        try leader.changeLeader()
-        leader.unapplied = []
-        leader.unapplied.append((false, [.gatewayUp(NodeID(1), Incarnation(2))]))
-        leader.send(isWorker: false, .attach(consumer: 1, ConsumerOptions(prefetch: 7)))
-        leader.commit()
-        let deliveries = leader.machine.deliveries(to: ConsumerID(session: session(1, node: 2), number: 1), after: 1)
+        var queue = MixedQueue(prefetch: 1)
+        try queue.changeLeader()
+        queue.unapplied = []
+        queue.unapplied.append((false, [.upgrade(9), .gatewayUp(NodeID(1), Incarnation(2))]))
+        queue.send(isWorker: false, .attach(consumer: 1, ConsumerOptions(prefetch: 7)))
+        queue.commit()
+        let deliveries = queue.machine.deliveries(to: ConsumerID(session: session(1, node: 2), number: 1), after: 1)
         #expect(deliveries.map(\.count) == [6])
         #expect(deliveries.allSatisfy { $0.deliveryRecord == DeliveryRecord(redelivered: true) })
-    }
-
-    @Test func logMatchesSpeculativeDeliveriesAcrossLeaderChanges() throws {
-        var changesWhileAhead = 0
-        for seed in 1...400 as ClosedRange<UInt64> {
-            var random = SeededRandom(seed: seed)
-            let prefetch = 1 + UInt32(seed % 3)
-            var leader = SendingLeader(prefetch: prefetch)
-            for _ in 0..<120 {
-                switch random.next(below: 30) {
-                case 0..<18 where !leader.held.isEmpty:
-                    leader.acknowledge(at: .random(in: leader.held.indices, using: &random))
-                case 18 where !leader.held.isEmpty:
-                    let number = leader.held.removeLast()
-                    leader.send(isWorker: true, .return(consumer: 1, number...number, .unused))
-                case 19:
-                    changesWhileAhead += leader.ahead.isEmpty ? 0 : 1
-                    try leader.changeLeader()
-                case 20:
-                    let disturbances: [Command] = [
-                        .purge, .get(autoAck: false), .enqueue(1, PublishOptions(priority: 9)),
-                        .peek(skipped: 0, count: 2),
-                        .enqueue(1, PublishOptions(priority: 9, delay: 3)), .enqueue(2, PublishOptions(expiration: 4)),
-                        .attach(consumer: 1, ConsumerOptions(prefetch: 1)), .detach(consumer: 1),
-                        .return(consumer: 0, 1...99, .unused),
-                    ]
-                    leader.send(isWorker: false, disturbances[.random(in: disturbances.indices, using: &random)])
-                case 21...24:
-                    leader.send(isWorker: false, .enqueue(4, PublishOptions(priority: random.oneIn(4) ? 0 : nil)))
-                default: leader.commit(.random(in: 1...10, using: &random))
-                }
-                try #require(leader.held.count <= prefetch, "seed \(seed)")
-            }
-            leader.commit()
-            try #require(leader.ahead.isEmpty, "seed \(seed)")
-        }
-        #expect(changesWhileAhead > 100)
     }
 }

@@ -17,10 +17,6 @@ package struct ConsumerRate: Sendable {
     /// Since when the consumer has held messages without settling any; nil if it holds none.
     package private(set) var quietSince: Instant?
 
-    var lookahead = LookaheadRequest()
-
-    var needsSample: Bool { rate > 0 || lookahead.limit > 0 }
-
     package init() {}
 
     /// Takes a sample. It is called about twice a second while the consumer holds messages or its rate is not zero.

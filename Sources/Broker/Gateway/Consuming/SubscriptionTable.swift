@@ -247,11 +247,7 @@ package final class SubscriptionTable {
         if let transaction = channel.transaction {
             transaction.add(settledRuns, settlement)
         } else {
-            for run in settledRuns {
-                guard let subscription = self[slot: run.slot] else { continue }
-                subscription.apply(settlement, to: run.numbers)
-                if case .settle = settlement { subscription.noteAcknowledgements(run.numbers.count) }
-            }
+            for run in settledRuns { apply(settlement, to: run) }
         }
         settledRuns.removeAll(keepingCapacity: true)
         swap(&settledRuns, &runs)
@@ -373,12 +369,11 @@ package final class SubscriptionTable {
                 guard !channel.hasEnded else { return false }
             }
             subscription.requeueWithheld(now: now)
-            subscription.adjustLookahead()
             subscription.ackRate.sample(
                 at: now, delivered: subscription.deliveredCount, acknowledged: subscription.acknowledgedCount,
                 held: subscription.outstanding)
             if subscription.credit?.tick(now: now) == true { isActive = true }
-            if !subscription.withheld.isEmpty || subscription.ackRate.needsSample { isActive = true }
+            if !subscription.withheld.isEmpty || subscription.ackRate.rate > 0 { isActive = true }
         }
         for (_, pending) in cancellations.sorted(by: { $0.key < $1.key }) where now > pending.deadline {
             pending.done()

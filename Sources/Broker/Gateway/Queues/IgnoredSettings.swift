@@ -19,9 +19,6 @@ package struct IgnoredSettings {
                 "policy '\(ignored.name)' for quorum queues does not apply, because a queue without a type prefers "
                     + "policy '\(applied.name)' for classic queues")
         }
-        if let value = queue.arguments["x-deliver-ahead"], value.flag == nil {
-            warnings.append("x-deliver-ahead has no effect, because it is neither true nor false")
-        }
         let timeout = configuration.acknowledgementTimeout
         if timeout.isConfigured, timeout.value != .zero, queue.type != .stream,
             !topology.followsConsumerTimeout(queue), topology.effectiveArguments(of: queue)["consumer-timeout"] == nil

@@ -56,21 +56,6 @@ package final class ReplicaHandle {
     /// Queues commands for the next entry. They are dropped if this replica does not lead or loses the leadership.
     package func propose(_ proposal: Proposal) { shard.submit(proposal, to: replica) }
 
-    /// Visits the command headers that this leader will apply next, in order. Stops when `visit` returns false, or at
-    /// an entry that is not in memory or has no commands.
-    ///
-    /// - Returns: whether all unapplied commands were visited.
-    package func scanUnapplied(_ visit: (Bytes) -> Bool) -> Bool {
-        var index = replica.applied.next
-        while index <= replica.raft.lastIndex {
-            guard let entry = replica.tail[index], entry.header.kind == .commands, visit(entry.headers) else {
-                return false
-            }
-            index = index.next
-        }
-        return replica.leadership?.pending.allSatisfy { visit($0.headers) } ?? false
-    }
-
     /// Asks the shard to call `answerRead` and `flush` at the end of this tick.
     package func setNeedsFlush() { shard.enqueue(replica) }
 

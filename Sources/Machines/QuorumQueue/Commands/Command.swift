@@ -116,7 +116,7 @@ public enum Command: Hashable, Sendable {
     /// Removes the message that has this key and waits for its first delivery.
     case cancelJob(JobKey)
     case transactionPart(TransactionPart)
-    /// Sets how many messages the leader may deliver speculatively; see ``Lookahead``. Requires `queue_rules_7`.
+    /// Sets a consumer's `Lookahead`. Only gateways of releases 0.4.0 and 0.5.0 send it.
     case lookAhead(consumer: UInt32, UInt32)
     /// Asks for the queue's ``DeadLetterFloor``. Requires `queue_rules_8`.
     case readFloor

@@ -145,8 +145,8 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(UInt64(prefetch))
     }
 
-    /// Sets how many messages the leader may deliver to a consumer speculatively; see ``Lookahead``.
-    public mutating func lookAhead(consumer: UInt32, _ limit: UInt32) {
+    /// Sets a consumer's `Lookahead`, as a gateway of release 0.5.0 does. Only tests call it.
+    package mutating func lookAhead(consumer: UInt32, _ limit: UInt32) {
         precondition(consumer != 0)
         beginSessionCommand(.lookAhead)
         headers.writeVarint(UInt64(consumer))

@@ -5,7 +5,6 @@ extension ClusterFeature {
     package static var wideGroups: ClusterFeature { .numberedDeadLetters }
     package static var delayedRoutes: ClusterFeature { .numberedDeadLetters }
     package static var numberedMoves: ClusterFeature { .numberedDeadLetters }
-    package static var lookahead: ClusterFeature { .numberedDeadLetters }
     package static var wholeTransactions: ClusterFeature { .numberedDeadLetters }
     package static var exponentialRetries: ClusterFeature { .numberedDeadLetters }
     package static var routeMarksByIdentity: ClusterFeature { .deadLetterFloors }

@@ -42,11 +42,6 @@ extension Topology {
         queue.arguments[argument] != nil || policyCount(vhost: queue.vhost) > 0
     }
 
-    /// Whether the queue may deliver speculatively, before the consumer's acknowledgements are committed.
-    package func deliversAhead(_ queue: QueueRecord) -> Bool {
-        !maySet("x-deliver-ahead", of: queue) || effectiveArguments(of: queue)["deliver-ahead"]?.flag != false
-    }
-
     /// The effective arguments that a queue would have once it is declared. Its placement is not considered.
     package func effectiveArguments(ofNew declaration: QueueDeclaration) -> TopologyArguments {
         effectiveArguments(of: QueueRecord(id: 0, declaration: declaration, createdAt: .zero))

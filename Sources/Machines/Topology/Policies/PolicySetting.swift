@@ -106,6 +106,7 @@ extension PolicySetting {
             name: "delayed-retry-type", values: .words(["all", "failed", "returned", "disabled"]),
             noun: "delayed retry type. Must be one of: all, failed, returned, disabled", argumentMerging: .second,
             operatorPolicyMerging: .second),
+        // This has no effect, but policies of release 0.5.0 may have it.
         PolicySetting(name: "deliver-ahead", values: .flag, noun: "deliver-ahead value. Must be true or false"),
         PolicySetting(
             name: "delivery-limit", values: .integers(Int64.min...Int64.max), noun: "delivery limit",

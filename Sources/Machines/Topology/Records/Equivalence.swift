@@ -30,13 +30,10 @@ extension QueueRecord {
             ?? resource.difference(names, received: other.arguments, current: arguments)
     }
 
-    /// The first `WorkQueueKey` or `x-deliver-ahead` that a redeclaration asks for and the queue was not declared with.
+    /// The first `WorkQueueKey` that a redeclaration asks for and the queue was not declared with.
     /// Earlier releases did not compare these, so a redeclaration may omit them, and the state machine does not check.
     package func workQueueDifference(from requestedArguments: TopologyArguments) -> Inequivalence? {
         let differingFields = requestedArguments.fields.filter { field in
-            if field.name == "x-deliver-ahead" {
-                return field.value.flag ?? true != arguments[field.name]?.flag ?? true
-            }
             guard let key = WorkQueueKey(argument: field.name) else { return false }
             return key.normalized(field.value) != arguments[field.name].flatMap { key.normalized($0) }
         }

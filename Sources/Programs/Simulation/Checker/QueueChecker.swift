@@ -48,7 +48,7 @@ final class QueueChecker: SimulationComponent {
             ?? QueueModel(group, getsDeadLetters: QueueProfile.getsDeadLetters(topology.queue(group: group)?.name))
         let getsDeadLetters = model.getsDeadLetters
         if getsDeadLetters { deadLetters.targets.insert(group) }
-        model.machine.planted.activeBug = plant == .lookaheadForgotten ? .forgetsLookahead : plant?.workQueueBug
+        model.machine.planted.activeBug = plant?.workQueueBug
         if simulation.options.hasSingleMessages && model.applied == .zero { prepareForJobs(&model) }
         takeovers.check(entry, model, in: simulation)
         model.apply(entry) { message($0, in: group, getsDeadLetters: getsDeadLetters) }
@@ -225,15 +225,7 @@ final class QueueChecker: SimulationComponent {
             fail("no invention", "\(process.node) delivered a message that was never published")
             return nil
         }
-        let receiver = QueueModel.Receiver(node: process.node, incarnation: process.shard.incarnation)
-        let tag = consumer.tagInLog ?? consumer.tag
-        let isSpeculative =
-            !isRedelivered && models[group]?.noteFirstDelivery(of: message, to: tag, at: receiver) == true
-        if isSpeculative { simulation.coverage.add(.deliveryAhead) }
-        guard
-            isSpeculative
-                || models[group]?.wasDeliveredTo(message, to: process.node, process.shard.incarnation) ?? false
-        else {
+        guard models[group]?.wasDeliveredTo(message, to: process.node, process.shard.incarnation) ?? false else {
             fail("exclusive assignment", "\(process.node) delivered message \(message), which \(group) never gave it")
             return nil
         }
@@ -269,7 +261,7 @@ final class QueueChecker: SimulationComponent {
     }
 
     /// Checks a message that is marked as redelivered although no client has received it. It may arrive out of order
-    /// only if it was assigned before, or if a queue with speculative delivery has reserved it.
+    /// only if it was assigned before.
     private func checkOvertaken(
         _ message: UInt64, _ stamp: MessageStamp, in group: GroupID, _ consumer: SimulatedConsumer
     ) {
@@ -277,12 +269,7 @@ final class QueueChecker: SimulationComponent {
             consumer.newest[orderingKey] ?? 0 > stamp.number,
             let records = models[group]?.records, records.assignments[message, default: 0] < 2
         else { return }
-        guard records.reserved.contains(message), topology.queue(group: group).map(topology.deliversAhead) != false
-        else {
-            return fail(
-                "FIFO", "\(consumer.tag) got message \(message) after a later one, although it was not sent before")
-        }
-        simulation.coverage.add(.overtakenReservation)
+        fail("FIFO", "\(consumer.tag) got message \(message) after a later one, although it was not sent before")
     }
 
     /// Whether a message has left its queue in any way, or waits there as a dead letter.

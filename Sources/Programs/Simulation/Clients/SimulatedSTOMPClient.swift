@@ -97,7 +97,6 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
             consumer.isAutoAck
             ? (.automatic, "auto") : random.oneIn(2) ? (.cumulative, "client") : (.individual, "client-individual")
         modes[consumer.tag] = mode
-        consumer.tagInLog = "T_" + Self.idPrefix + consumer.tag
         request(
             .subscribe,
             [

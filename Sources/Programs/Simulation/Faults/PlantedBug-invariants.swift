@@ -78,7 +78,6 @@ extension PlantedBug {
         case .redeliveriesAreFree: "delivery rates"
         case .getIgnoresPause: "pauses"
         case .deliveryKeepsKey: "job keys"
-        case .lookaheadForgotten: "exclusive assignment"
         case .lettersRenumbered: "dead letters arrive once"
         case .receiptsIgnored: "moves store once"
         case .lapsedReservationLost: "no loss"
@@ -106,7 +105,6 @@ extension PlantedBug {
         case .topicWaitsAfterPause: WaitScenarios.invariant
         case .partitionHidden: LastingCuts.invariant
         case .waitingNodeCounted, .announcementKept: StatusCheck.invariant
-        case .deliverAheadIgnored: "FIFO"
         case .streamNotDelayed: DeadLetterScenarios.delayInvariant
         case .queueMarkedByName: DeliveryLedger.invariant
         case .autoDeleteKeptLocal: TopologyScenarios.autoDeleteInvariant

@@ -176,7 +176,6 @@ extension PlantedBug {
         case .keyCeilingNotSent: .keepsKeyCeilingToItself
         case .spooledForEachQueue: .spoolsEachCopy
         case .commitAbandoned: .abandonsCommits
-        case .deliverAheadIgnored: .alwaysDeliversAhead
         case .streamNotDelayed: .delaysNothingForStreams
         case .queueMarkedByName: .marksQueuesByName
         default: nil
@@ -200,7 +199,6 @@ extension PlantedBug {
         case .shovelRepeatStored: .storesRepeatsOfLinks
         case .refusedMessageOvertaken: .letsLinksOvertake
         case .oldShovelConsumerKept: .keepsOldLinkConsumers
-        case .lookaheadForgotten: .forgetsLookahead
         default: workQueueBug ?? deadLetterBug
         }
     }

@@ -208,8 +208,6 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case receiptsIgnored = "receipts-ignored"
     /// The message of an abandoned move does not return to its queue.
     case lapsedReservationLost = "lapsed-reservation-lost"
-    /// A new leader ignores the speculative deliveries (lookahead) that its predecessor may have sent.
-    case lookaheadForgotten = "lookahead-forgotten"
     /// A metadata voter is never replaced, however long it is down.
     case absentVoterKept = "absent-voter-kept"
     /// The metadata's voters are chosen without regard to their zones.
@@ -272,8 +270,6 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case spooledForEachQueue = "spooled-for-each-queue"
     /// A commit in progress is aborted when its client disconnects.
     case commitAbandoned = "commit-abandoned"
-    /// A queue delivers ahead although `x-deliver-ahead` is false.
-    case deliverAheadIgnored = "deliver-ahead-ignored"
     /// A stream gets the messages of a delayed exchange at once.
     case streamNotDelayed = "stream-not-delayed"
     /// A queue that was declared again gets no copy of a delayed message.

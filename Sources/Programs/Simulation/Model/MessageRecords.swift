@@ -6,8 +6,6 @@ struct MessageRecords {
     var refused: Set<UInt64> = []
     /// How often each message was sent to a consumer.
     var assignments: [UInt64: Int] = [:]
-    /// The messages that a new leader has reserved for a fast worker.
-    var reserved: Set<UInt64> = []
     var dropped: UInt64 = 0
 }
 

@@ -67,7 +67,7 @@ extension QueueModel {
     }
 
     mutating func checkCredit() {
-        if !work.isUsed, machine.messagesReady > machine.messagesReservedAhead,
+        if !work.isUsed, machine.messagesReady > 0,
             let id = credit.attached.values.filter(isServed).min()
         {
             fail("credit is used", "\(id) has credit while \(machine.messagesReady) messages are ready")

@@ -3,7 +3,6 @@ import QuorumQueue
 
 /// The model's state of a queue's message groups, delivery limits and pause.
 struct WorkRecords {
-    var lookahead = LookaheadRecords()
     /// Whether the queue has ever had groups, limits or a pause.
     var isUsed = false
     var pausedUntil: UInt64 = 0

@@ -191,7 +191,7 @@ extension QueueModel {
     /// Checks that a `drop-head` queue keeps its length limit, and drops no more than necessary.
     private mutating func checkLength(hasDropped: Bool) {
         guard rules.overflow == .dropHead, let limit = rules.maxLength else { return }
-        let ready = UInt64(machine.messagesReady - machine.messagesReservedAhead)
+        let ready = UInt64(machine.messagesReady)
         if ready > limit || hasDropped && !mayHaveDroppedMidEntry && rules.maxLengthBytes == nil && ready < limit {
             fail(
                 "length limits",
@@ -240,8 +240,6 @@ extension QueueModel {
             if case .held(let holder, _) = message.location {
                 return fail("exclusive assignment", "\(id) was given message \(message.stamp.message) of \(holder)")
             }
-            checkSpeculativeReceiver(of: position, to: id)
-            if !consumer.takesDeadLetters { work.lookahead.isOvertaken = true }
             check(message, delivery.deliveryRecord)
             if id.number != 0 && !consumer.takesDeadLetters { checkRetry(of: message, number: number, to: id) }
             if !consumer.takesDeadLetters { checkAssignment(of: message, at: position, toOperator: toOperator) }

@@ -94,7 +94,6 @@ extension QueueModel {
 
     private mutating func detach(_ consumer: ConsumerID) {
         consumers[consumer]?.isAttached = false
-        work.lookahead.limits[consumer] = nil
         if let tag = consumers[consumer]?.tag, credit.attached[tag] == consumer { credit.attached[tag] = nil }
         if deadLetterConsumer == consumer { deadLetterConsumer = nil }
     }
@@ -129,7 +128,6 @@ extension QueueModel {
             let consumer = id(0)
             if consumers[consumer] == nil { attach(consumer, ConsumerOptions(prefetch: .max)) }
             if let get { deliver(get, isLast: false, toOperator: command == .take) }
-        case .lookAhead(let number, let limit): work.lookahead.limits[id(number)] = limit == 0 ? nil : Int(limit)
         case .purge: purge()
         case .purgeDeadLetters, .reviveDeadLetters: unpark(revives: command == .reviveDeadLetters)
         case .pause(let end):
@@ -211,7 +209,6 @@ extension QueueModel {
         if behaviour.replacesLostConsumers, consumers[consumer]?.takesDeadLetters ?? false {
             return requeueAll(of: consumer, .unused)
         }
-        if work.lookahead.reserved?.consumer == consumer { releaseReserved(isLost: true) }
         let held = removeHeld(numbers, from: consumer)
         let candidates = Set(held.filter { live[$0].map(isPoisonCandidate) ?? false })
         let hasTriedAll = !behaviour.replacesLostConsumers || consumer.number == 0

@@ -179,7 +179,7 @@ struct QueueModel {
         counts.append((machine.messagesReady, machine.messagesUnacknowledged))
         if machine.ignoredCount > 0 { fail("well-formed commands", "the machine ignored a command") }
         waits = nil
-        guard entry.header.kind == .commands else { return reserveAhead() }
+        guard entry.header.kind == .commands else { return }
         mayHaveDroppedMidEntry = false
         order.resetDeliveredPriorities()
         var entryEffects = EntryEffects(effects, applied: sessions)
@@ -219,7 +219,6 @@ struct QueueModel {
                     }
                 default:
                     let isNew = accept(command, &cursor, &entryEffects.closed) > 0
-                    if isNew, let session = cursor.session { releaseReservedIfNeeded(before: command, of: session) }
                     // The messages before an ordered command are delivered before it runs.
                     if behaviour.servesBeforeQueries, command.isOrdered {
                         applyMidEntryDeliveries(&entryEffects)
@@ -236,12 +235,6 @@ struct QueueModel {
                     perform(
                         edit: command, mask: entryEffects.edits[commandID] ?? 0,
                         number: entryEffects.moveNumbers[commandID] ?? 0)
-                    if case .settle(let number, _) = command {
-                        deliverReserved(&entryEffects)
-                        if work.lookahead.limits[ConsumerID(session: session, number: number)] != nil {
-                            applyMidEntryDeliveries(&entryEffects)
-                        }
-                    }
                     if entryEffects.sealed.contains(commandID) { seal(command) }
                     if case .credit(let number, _, _) = command, let (through, ready) = entryEffects.drains[commandID] {
                         replaceSuspendedActive()
@@ -419,7 +412,6 @@ struct QueueModel {
 
     mutating func end(_ position: UInt64, as fate: MessageOutcome) {
         guard let message = live.removeValue(forKey: position) else { return }
-        checkSpeculativeReceiver(of: position, to: nil)
         outcomes[message.stamp.message] = fate
         if fate == .purged { work.jobs.deletedMessages.insert(message.stamp.message) }
         if fate == .purged || fate == .discarded && !message.hasEnded { records.dropped += 1 }
@@ -429,8 +421,7 @@ struct QueueModel {
     /// The oldest message that makes the queue non-empty. Auto-ack deliveries count from machine version 4 on.
     var oldestRemainingMessage: Message? {
         live.sorted { $0.key < $1.key }.map(\.value).first { message in
-            guard case .held(let consumer, let number) = message.location else { return true }
-            if work.lookahead.countsAsReady(number, of: consumer) { return true }
+            guard case .held(let consumer, _) = message.location else { return true }
             if sealConditions?.contains(.ignoringHeld) == true { return message.death != nil }
             return behaviour.countsAutoAckInFlight || !(consumers[consumer]?.isAutoAck ?? false)
         }

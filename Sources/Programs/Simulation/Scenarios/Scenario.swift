@@ -33,11 +33,9 @@ package enum Scenario: String, CaseIterable, Sendable {
     case boundedWaits = "bounded-waits"
     case slowSyncs = "slow-syncs"
     case slowFollowers = "slow-followers"
-    case fastWorker = "fast-worker"
+    case loneWorker = "lone-worker"
     case cutOffMember = "cut-off-member"
     case closedChannels = "closed-channels"
-    case replacedWorker = "replaced-worker"
-    case strictWorker = "strict-worker"
     case blockedLetters = "blocked-letters"
     case delayedTargets = "delayed-targets"
     case heldCycle = "held-cycle"
@@ -87,8 +85,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .lostZone: .suspendedHealing
         case .lostNode: .replacedVoter
         case .growth: .joinedNode
-        case .fastWorker, .replacedWorker: .deliveryAhead
-        case .strictWorker: .workerWithoutLookahead
+        case .loneWorker: .interruptedWorker
         case .blockedLetters: .deletedDeadLetter
         case .delayedTargets: .lateBinding
         case .heldCycle, .heldBacklog: .heldForwarding
@@ -121,9 +118,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .slowSyncs: try WaitScenarios(script: script).countSyncsOfFailover()
         case .repeatedDeclarations: try WaitScenarios(script: script).repeatDeclarations()
         case .slowFollowers: try WaitScenarios(script: script).timeQuietQueueBesideBusyOnes()
-        case .fastWorker: try WorkerScenarios(script: script).failLeadersOfFastWorkers()
-        case .replacedWorker: try WorkerScenarios(script: script).replacePausedWorker()
-        case .strictWorker: try WorkerScenarios(script: script).killWorkerWithoutLookahead()
+        case .loneWorker: try WorkerScenarios(script: script).interruptLoneWorkers()
         case .blockedLetters: try DeadLetterScenarios(script: script).deleteBlockedDeadLetter()
         case .delayedTargets: try DeadLetterScenarios(script: script).delayForStreamAndSuccessor()
         case .heldCycle: try BackupScenarios(script: script).backUpRetryCycle()
@@ -174,8 +169,6 @@ extension PlantedBug {
         case .leaderGuessed: .cutOffMember
         case .closeConfirmedEarly: .closedChannels
         case .termReused: .forgottenCandidacy
-        case .lookaheadForgotten: .fastWorker
-        case .deliverAheadIgnored: .strictWorker
         case .allLettersRecalled, .floorNotSent, .floorPassesBlocked: .blockedLetters
         case .streamNotDelayed, .queueMarkedByName: .delayedTargets
         case .keysCutAlike, .keyCeilingNotSent: .followerKeys
@@ -237,7 +230,7 @@ extension FaultPlan {
             layout.joiners = 6
             shard.voterReplacementDelay = .seconds(1)
         case .boundedWaits: prepareForTiming(sync: .milliseconds(1))
-        case .fastWorker, .replacedWorker, .strictWorker: prepareForTiming(sync: .milliseconds(5))
+        case .loneWorker: prepareForTiming(sync: .milliseconds(5))
         case .blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit:
             prepareForTiming(sync: .milliseconds(1))
             shard = ShardConfiguration()

@@ -211,8 +211,6 @@ final class QueueWorkload: CustomStringConvertible {
 /// A client's consumer. A consumer without a tag represents a `basic.get`.
 final class SimulatedConsumer {
     let tag: String
-    /// The tag in the queue's log, if the protocol's adapter derives another one.
-    var tagInLog: String?
     var prefetch: Int
     var isAutoAck = false
     var isExclusive = false

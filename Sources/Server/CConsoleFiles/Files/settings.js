@@ -26,7 +26,6 @@ const ofQueues = {
   "dead-letter-strategy": ["Delivery guarantee for dead-lettered messages", ["at-most-once", "at-least-once"]],
   "delivery-limit": ["Maximum failed deliveries per message; -1 for unlimited", "number"],
   "delivery-limit-action": ["Action at the delivery limit without a dead-letter exchange", ["park", "drop"]],
-  "deliver-ahead": ["Let a fast worker go on before its acknowledgements are on disk; true by default", "boolean"],
   "consumer-timeout": ["Acknowledgement timeout in milliseconds", "number"],
   "delayed-retry-type": ["Which requeued messages are delayed before redelivery",
     ["all", "failed", "returned", "disabled"]],

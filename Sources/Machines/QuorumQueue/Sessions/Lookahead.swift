@@ -1,14 +1,16 @@
 import Primitives
 
-/// A consumer's state for speculative delivery: the leader may send its next messages before its acks are committed.
+/// A consumer's state for speculative delivery, which releases 0.4.0 and 0.5.0 had: their leaders sent a consumer its
+/// next messages before its acks were committed. It remains to apply their logs, snapshots and gateways' commands.
 ///
-/// The leader sends only messages that the queue is certain to assign (``DeliveryForecast``), and they stay ready until
-/// then. A new leader cannot know how many its predecessor sent, so its first entry *reserves* all that may have been
-/// sent. Reserved messages are listed as ready, but no command can change or remove them.
-package struct Lookahead: Sendable, Equatable {
-    package static let largestLimit: UInt32 = 256
-    /// Lookahead is off above this prefetch limit, because such a consumer has enough work during a commit.
-    package static let largestPrefetch: UInt32 = 32
+/// Such a leader sent only messages that the queue was certain to assign, and they stayed ready until then. A new
+/// leader cannot know how many its predecessor sent, so its first entry *reserves* all that may have been sent.
+/// Reserved messages are listed as ready, but no command can change or remove them. The state ends with the consumer's
+/// session, and so with the upgrade of its node.
+struct Lookahead: Sendable, Equatable {
+    static let largestLimit: UInt32 = 256
+    /// Lookahead is off above this prefetch limit.
+    static let largestPrefetch: UInt32 = 32
 
     /// The maximum number of messages that the leader may send speculatively.
     var limit: UInt16 = 0
@@ -41,8 +43,8 @@ extension QueueMachine {
     var runsReservedAhead: [MessageRun] { rotation.reservingSlot.map { consumers[$0].reservedRuns } ?? [] }
 
     /// The index of the consumer that qualifies for speculative delivery: it is certain to get the oldest messages of
-    /// the highest priority, however much time passes. The commands that a forecast covers do not change this result.
-    mutating func lookaheadSlot() -> Int? {
+    /// the highest priority, however much time passes.
+    private mutating func lookaheadSlot() -> Int? {
         guard !backlog.ready.isEmpty,
             let slot = rules.singleActiveConsumer ? activeSlot : soleConsumerSlot,
             consumers[slot].mayLookAhead, rotation.reservingSlot == nil, !isSealed, !isLimited,
@@ -85,8 +87,8 @@ extension QueueMachine {
 
     /// Reserves every message that the former leader may have sent to the consumer, under the same delivery numbers.
     mutating func reserveLookaheadMessages() {
-        guard let slot = lookaheadSlot(), !planted(.forgetsLookahead) else { return }
-        var count = min(Int(consumers[slot].lookahead.limit), backlog.ready.firstLevel.fresh.count)
+        guard let slot = lookaheadSlot() else { return }
+        var count = min(Int(consumers[slot].lookahead.limit), backlog.ready.firstLevelCount)
         consumers[slot].lookahead = Lookahead(reserved: UInt16(count))
         rotation.reservingSlot = slot
         unsettledCount += count
@@ -97,10 +99,8 @@ extension QueueMachine {
         }
     }
 
-    /// Releases the reserved messages if `command` ends the forecast. Called before each command during a reservation.
-    ///
-    /// A forecast ends at any command except a publish or a settlement. If the consumer's own session sends such a
-    /// command, no former leader has sent the remaining reserved messages, or ever will.
+    /// Releases the reserved messages if the consumer's own session sends any command but a publish or a settlement. No
+    /// former leader has delivered beyond such a command. Called before each command during a reservation.
     @inline(never)
     mutating func endReservation(before command: Command, from session: SessionID) {
         guard let slot = rotation.reservingSlot, session == consumers[slot].id.session else { return }
@@ -156,14 +156,14 @@ extension Consumer {
 }
 
 extension ReadySet {
-    /// Whether the next messages are those of `firstLevel`, and stay in the queue until they are delivered.
+    /// Whether the next messages were never delivered, and stay in the queue until they are.
     fileprivate var isPredictable: Bool { returned.count == 0 && expiringCount == 0 && !hasGroups }
 
-    /// The never-delivered messages of the highest priority.
-    var firstLevel: Level {
-        if let level = otherLevels.first, defaultLevel.count == 0 || level.priority > ReadySet.defaultPriority {
-            return level
+    /// The number of never-delivered messages of the highest priority.
+    fileprivate var firstLevelCount: Int {
+        guard let level = otherLevels.first, defaultLevel.count == 0 || level.priority > ReadySet.defaultPriority else {
+            return defaultLevel.count
         }
-        return Level(priority: ReadySet.defaultPriority, fresh: defaultLevel)
+        return level.fresh.count
     }
 }
