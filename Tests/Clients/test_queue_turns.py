@@ -27,6 +27,24 @@ def test_get_sees_the_queue_after_length_limit_and_ttl_are_applied(connect, name
     channel.queue_delete(name)
 
 
+@pytest.mark.parametrize("options", [{"exclusive": True}, {"durable": True}], ids=["exclusive", "replicated"])
+@pytest.mark.parametrize("by", ["queue", "message"])
+def test_requeued_message_with_a_ttl_of_zero_expires(connect, name, options, by):
+    connection = connect(1)
+    channel = connection.channel()
+    channel.queue_declare(name, arguments={"x-message-ttl": 0} if by == "queue" else {}, **options)
+    properties = pika.BasicProperties(expiration="0" if by == "message" else None)
+    requeues = [channel.basic_nack, channel.basic_reject, lambda _: channel.basic_recover(requeue=True)]
+    deliveries = []
+    channel.basic_consume(name, lambda _, method, __, body: deliveries.append((method.delivery_tag, body)))
+    for number in range(3 * ROUNDS):
+        channel.basic_publish("", name, b"%d" % number, properties)
+        wait_for(lambda count=number: len(deliveries) > count, connection=connection)
+        assert deliveries[number][1] == b"%d" % number
+        requeues[number % 3](deliveries[number][0])
+    channel.queue_delete(name)
+
+
 def test_waiting_consumer_is_served_before_a_get(connect, name):
     channel = connect(1).channel()
     channel.queue_declare(name, durable=True)

@@ -54,4 +54,7 @@ package struct QueueBehaviour: Sendable {
     package var recallsSingleDeadLetters: Bool { version >= 8 }
     package var expiresBeforeCounting: Bool { version >= 8 }
     package var extendsDefaultDeliveryLimit: Bool { version >= 8 }
+
+    /// A message whose TTL ends in the millisecond of its requeue, such as a TTL of 0, is not delivered again.
+    package var expiresAtRequeue: Bool { version >= 9 }
 }

@@ -31,6 +31,26 @@ import Testing
         #expect(queue.machine.messagesReady == 0)
     }
 
+    /// The requeue comes within the same millisecond, while another consumer is waiting.
+    @Test(
+        arguments: [
+            .return(consumer: 1, 1...1, .refused), .return(consumer: 1, 1...1, .unused),
+            .return(consumer: 1, 1...1, .lost), .postpone(consumer: 1, 1...1, .failed, until: .zero), .close,
+        ] as [Command], [0, 5] as [UInt64])
+    func zeroTTLMessageExpiresWhenItIsRequeued(requeue: Command, link: UInt64) {
+        var options = ConsumerOptions()
+        options.link = link
+        for version in [8, 9] as [UInt32] {
+            var queue = QueueHarness(settings: QueueSettings(version: version))
+            _ = queue.apply(
+                .session(a, 1), .open, .attach(consumer: 1, options), .enqueue(1, PublishOptions(expiration: 0)),
+                .serve, .session(session(2), 1), .open, .attach(consumer: 1, ConsumerOptions()), .session(a, 5), requeue
+            )
+            #expect(queue.machine.isEmpty == (version == 9))
+            #expect(queue.machine.traffic.removals.dropped[.expired] == (version == 9 ? 1 : 0))
+        }
+    }
+
     @Test func delayedMessageIsDeliveredInPublishOrderOnceDue() {
         var queue = QueueHarness(settings: QueueSettings(version: 3))
         let delayedEnqueue = Command.enqueue(1, PublishOptions(delay: 3))

@@ -85,7 +85,15 @@ extension ReferenceModel {
                     rules.delayedRetryMin * UInt64(max(1, failures)), rules.delayedRetryMax ?? rules.delayedRetryMin)
                 messages[at].due = now + delay
             }
+            expireIfRequeuedTooLate(id)
         }
+    }
+
+    private mutating func expireIfRequeuedTooLate(_ id: MessageID) {
+        guard version >= 9, let at = messages.firstIndex(where: { $0.id == id }),
+            messages[at].deliveryRecord.death == nil, messages[at].due == nil, messages[at].expiry ?? .max <= now
+        else { return }
+        deadLetter(at, .expired)
     }
 
     mutating func requeueDeadLetters() {

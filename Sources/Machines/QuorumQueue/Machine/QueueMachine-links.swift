@@ -48,6 +48,6 @@ extension QueueMachine {
             runs[runs.count - 1].state.redelivered = true
         }
         unsettledCount -= runs.reduce(0) { $0 + Int($1.count) }
-        backlog.ready.insert(&runs)
+        for run in runs where run.state.death != nil || !expireIfDue(run) { backlog.ready.insert(run) }
     }
 }

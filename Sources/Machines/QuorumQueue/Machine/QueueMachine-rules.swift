@@ -195,6 +195,14 @@ extension QueueMachine {
         while let run = backlog.ready.popExpired(before: time) { deadLetter(run, .expired) }
     }
 
+    /// Removes messages that are being requeued if their TTL has ended, and returns whether it has. Otherwise they
+    /// would get the same chance as a new message with a TTL of 0.
+    mutating func expireIfDue(_ run: MessageRun) -> Bool {
+        guard run.state.expiry <= time.milliseconds, behaviour.expiresAtRequeue else { return false }
+        deadLetter(run, .expired)
+        return true
+    }
+
     /// When the next TTL, delay, reservation, pause or wait for a rate ends. The leader then proposes a `tick` command.
     public var nextTimeout: WallTime? {
         var next = min(backlog.nextTimeout, min(rotation.nextResume, rotation.throttle.wakeAt))
@@ -252,7 +260,7 @@ extension QueueMachine {
                 // Past the default limit, restart the back-off without the cap, and let later messages be delivered.
                 let failures = run.state.deliveryCount - QueueRules.extraFailures
                 guard let delay = requestedDelay ?? rules.retryDelay(after: failures, reason), delay > 0 else {
-                    return false
+                    return expireIfDue(run)
                 }
                 backlog.delayed.insert(run, due: timeAfter(delay))
             } else if requestedDelay != 0,
@@ -279,7 +287,7 @@ extension QueueMachine {
                     rotation.recordPause(until: consumers[getter].pausedUntil)
                 }
             } else {
-                return false
+                return expireIfDue(run)
             }
             return true
         }

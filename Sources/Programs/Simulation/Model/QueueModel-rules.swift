@@ -16,6 +16,7 @@ extension QueueModel {
         let wasFetched = if case .held(let consumer, _) = message.location { consumer.number == 0 } else { false }
         message.location = .waiting
         message.isReturned = true
+        if behaviour.expiresAtRequeue { message.requeuedAt = time }
         if reason.isFailure, !behaviour.ignoresForwardingAttempts || message.death == nil { message.failures += 1 }
         if message.death == nil {
             if getsExtraAttempts(message, reason, wasFetched: wasFetched) {
@@ -287,6 +288,9 @@ extension QueueModel {
         if message.death != nil || message.isOverLimit { fail("dead letters", "\(name) was delivered again") }
         if message.wasDelivered != record.redelivered { fail("redelivered flag", "\(name): \(record.redelivered)") }
         if message.expiry < time { fail("time to live", "\(name) was delivered \(time - message.expiry) ms late") }
+        if message.expiry <= message.requeuedAt {
+            fail("time to live", "\(name) was requeued when its TTL had ended, and delivered again")
+        }
         if message.due > time { fail("delays", "\(name) was delivered \(message.due - time) ms early") }
     }
 }

@@ -18,6 +18,8 @@ struct QueueModel {
         var expiry = UInt64.max
         /// The earliest delivery time, in milliseconds of wall time.
         var due: UInt64 = 0
+        /// The time of the last requeue, from machine version 9 on.
+        var requeuedAt: UInt64 = 0
         var failures: UInt32 = 0
         /// The number of consumers that were lost while they held the message.
         var losses: UInt32 = 0
