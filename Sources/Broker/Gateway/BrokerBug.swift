@@ -18,6 +18,8 @@ package enum BrokerBug: Sendable {
     case settlesBeforeStored
     /// A commit ends with its client's connection.
     case abandonsCommits
+    /// A queue stores each batch of a large transaction as it arrives.
+    case stagesNoTransactions
     /// A dead letter is settled before all of its target queues have stored it.
     case buriesEarly
     /// A dead letter is settled although its target queue has refused it.

@@ -10,11 +10,15 @@ extension QueueClient {
         guard let index = open(session) else { return }
         // Encode earlier acknowledgements first, because they are not among the commands to be stored atomically.
         encodeSettlements(index)
-        let size = bytes + QueueClient.overhead(ofCommands: commands)
-        let fits =
-            encoder.commandCount + commands <= EntryHeader.commandLimit
-            && encoder.byteCount + size <= EntryHeader.sizeLimit
-        if !fits { seal() }
+        if !QueueClient.fitsBatch(commands: commands, bytes: bytes, after: (encoder.commandCount, encoder.byteCount)) {
+            seal()
+        }
+    }
+
+    /// Whether commands whose bodies have this many bytes are sure to fit into the rest of a batch.
+    public static func fitsBatch(commands: Int, bytes: Int, after used: (commands: Int, bytes: Int) = (0, 0)) -> Bool {
+        used.commands + commands <= EntryHeader.commandLimit
+            && used.bytes + bytes + overhead(ofCommands: commands) <= EntryHeader.sizeLimit
     }
 
     /// Announces a transaction's messages for this queue, which the caller must publish next.
@@ -22,6 +26,24 @@ extension QueueClient {
         guard let index = open(session) else { return }
         _ = begin(index, size: 0)
         encoder.transactionPart(part)
+    }
+
+    /// Makes the queue stage the session's following settlements until `commit`.
+    public mutating func stageSettlements(_ session: SessionID) {
+        guard let index = open(session) else { return }
+        encodeSettlements(index)
+        _ = begin(index, size: 0)
+        encoder.stageSettlements()
+    }
+
+    /// Makes the queue apply the session's staged transaction, which may span any number of batches.
+    /// - Returns: the sequence number; 0 when the session is gone. An `outcome` event reports a rejection.
+    public mutating func commit(_ session: SessionID, messages: Int) -> UInt64 {
+        guard let index = open(session) else { return 0 }
+        encodeSettlements(index)
+        let sequence = begin(index, size: 0)
+        encoder.commit(messages: UInt32(messages))
+        return sequence
     }
 
     /// Ends a series of commands that are stored atomically, and adds its buffered acknowledgements to their batch.

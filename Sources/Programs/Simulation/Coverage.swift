@@ -173,6 +173,8 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case directReply = "direct replies"
     case deletedDeadLetter = "dead letters deleted while others were blocked"
     case interruptedWorker = "lone workers whose node froze or died"
+    case resumedTransaction = "staged transactions that were completed under a new leader"
+    case discardedTransaction = "staged transactions that ended with their node"
     case abandonedCommit = "commits that completed after their client had left"
 }
 

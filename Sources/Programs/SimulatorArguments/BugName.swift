@@ -41,7 +41,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "spool-dropped", "alarms-kept-on-main-loop", "leader-guessed", "close-confirmed-early",
         "all-letters-recalled", "floor-not-sent", "floor-passes-blocked", "keys-cut-alike", "key-ceiling-not-sent",
         "transit-not-saved",
-        "spooled-for-each-queue", "commit-abandoned",
+        "spooled-for-each-queue", "commit-abandoned", "transaction-torn",
         "stream-not-delayed", "queue-marked-by-name",
         "auto-delete-kept-local", "declaration-forgotten",
         "unrelated-route-refused", "topic-waits-after-pause", "partition-hidden", "waiting-node-counted",

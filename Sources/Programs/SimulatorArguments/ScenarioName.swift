@@ -9,7 +9,7 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "unreadable-segment", "trimmed-stream", "shared-log", "stalled-replica", "mqtt-cut-link", "mqtt-isolated-node",
         "mqtt-slow-commit", "mqtt-abandoned", "mqtt-full-queue",
         "lost-zone", "lost-node", "growth", "forgotten-candidacy", "bounded-waits", "slow-syncs",
-        "slow-followers", "lone-worker", "cut-off-member", "closed-channels",
+        "slow-followers", "lone-worker", "cut-off-member", "closed-channels", "large-transaction",
         "blocked-letters", "delayed-targets", "held-cycle", "held-backlog", "clocks-set-back",
         "follower-keys", "silent-subscribers", "abandoned-commit",
         "stalled-publisher", "several-cuts", "waiting-node",

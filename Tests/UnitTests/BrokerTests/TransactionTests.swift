@@ -85,6 +85,41 @@ import Topology
         #expect(sizes.contains { (900_000..<1_000_000).contains($0) })
     }
 
+    /// The queue answers each batch, but only its answer to the last one decides the commit.
+    @Test(arguments: [29, 30] as [UInt64]) func largeTransactionIsStoredOrRefusedAsAWhole(room: UInt64) {
+        let cluster = TestCluster(nodes: 2)
+        let client = start(cluster)
+        cluster.configure("q") { ($0.maxLength, $0.overflow) = (room, .rejectPublish) }
+        for _ in 0..<30 { client.publish(String(repeating: "x", count: 100_000), key: "q") }
+        client.send(.txCommit(TxCommit()))
+        let refusal = "channel.close 406 PRECONDITION_FAILED - \(Transaction.partialCommit.text)"
+        #expect(client.read() == [room == 30 ? "tx.commit-ok" : refusal])
+        #expect(cluster.queue("q")?.machine.messagesReady == (room == 30 ? 30 : 0))
+    }
+
+    /// Every second delivery is acknowledged, so that the acknowledgements need more than one batch.
+    @Test func noEntryAppliesAPartOfATransactionsAcknowledgements() throws {
+        let cluster = TestCluster()
+        let client = start(cluster)
+        let other = TestClient.open(cluster)
+        for _ in 0..<8_400 { other.publish("job", key: "q") }
+        client.send(.basicQos(BasicQos(prefetchCount: 8_400)))
+        client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c")))
+        _ = client.read()
+        for tag in stride(from: 1, through: 8_400, by: 2) { client.send(.basicAck(BasicAck(deliveryTag: UInt64(tag)))) }
+        client.publish("result", key: "q")
+        let queue = try #require(cluster.queue("q"))
+        var (machine, effects) = (queue.machine, [QueueEffect]())
+        client.send(.txCommit(TxCommit()))
+        #expect(client.read().contains("tx.commit-ok"))
+        var counts: [Int] = []
+        for entry in queue.log where entry.index > machine.appliedIndex {
+            machine.apply(entry, into: &effects)
+            counts.append(machine.messagesReady + machine.messagesUnacknowledged)
+        }
+        #expect(counts.first == 8_400 && Set(counts) == [8_400, 4_201])
+    }
+
     @Test(arguments: [false, true]) func aCommitWaitsUntilItsAcknowledgementsAreStored(publishes: Bool) throws {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)

@@ -56,6 +56,23 @@ import Testing
         return commands.enumerated().map { [.session(session(1, node: 9), UInt64($0 + 1)), $1] }
     }
 
+    /// A staged transaction that another message overtakes, one that is discarded, and a requeue with a TTL of 0.
+    private static var transactions: [[Command]] {
+        var staged = PublishOptions()
+        (staged.isInTransaction, staged.isStaged) = (true, true)
+        let entries: [[Command]] = [
+            [.open, .attach(consumer: 1, ConsumerOptions(prefetch: 1))],
+            [.enqueue(1, PublishOptions(expiration: 0)), .serve, .return(consumer: 1, 1...1, .unused)],
+            [.enqueue(2, staged)], [.enqueue(2)], [.stageSettlements, .settle(consumer: 1, 2...2)],
+            [.commit(messages: 2)], [.enqueue(1, staged)], [.close],
+        ]
+        var sequence: UInt64 = 1
+        return entries.map { commands in
+            defer { sequence += UInt64(commands.reduce(0) { $0 + $1.count }) }
+            return [.session(session(1, node: 8), sequence)] + commands
+        }
+    }
+
     /// Two dead letters with non-adjacent numbers and a deduplication floor. The queue acts as its own source.
     private static func deadLetters(_ round: UInt64, floor: DeadLetterFloor) -> CommandBatch {
         var encoder = CommandEncoder()
@@ -74,7 +91,7 @@ import Testing
         var effects: [QueueEffect] = []
         var stream = CommandStream(seed: 1, hasRules: true, version: version)
         var text = ""
-        let opening = version >= 6 ? retries : []
+        let opening = (version >= 6 ? retries : []) + (version >= 9 ? transactions : [])
         for index in 1...length {
             let entry =
                 if version >= 8, index > 150, index % 2 == 1 {

@@ -11,6 +11,8 @@ struct LimitedQueue {
     private(set) var deliveries: [Delivery] = []
     private var sequence: UInt64 = 1
     private var names: [MessageID: String] = [:]
+    /// The entries with messages that wait for a commit.
+    private var stagedIndices: Set<UInt64> = []
     private var numbers: [String: UInt64] = [:]
 
     init(_ change: (inout QueueRules) -> Void) throws {
@@ -110,6 +112,11 @@ struct LimitedQueue {
                 encoder.add(command)
             }
         }
+        for command in commands {
+            if case .enqueue(let run) = command, run.options.isStaged { stagedIndices.insert(index) }
+            if case .commit = command { stagedIndices = [] }
+            if case .close = command { stagedIndices = [] }
+        }
         let next = entry(index, encoder.take())
         sequence += UInt64(commands.filter { !$0.isLeaderOnly }.reduce(0) { $0 + $1.count })
         var effects: [QueueEffect] = []
@@ -118,7 +125,8 @@ struct LimitedQueue {
         restoredCopy.apply(next, into: &restoredEffects)
         #expect(effects == restoredEffects && machine.stateHash() == restoredCopy.stateHash())
         let liveIndexValues = machine.liveIndices.flatMap { $0.lowerBound.rawValue...$0.upperBound.rawValue }
-        #expect(Set(liveIndexValues) == Set(machine.liveMessages().map(\.index.rawValue)))
+        let visibleIndices = Set(machine.liveMessages().map(\.index.rawValue))
+        #expect(Set(liveIndexValues) == visibleIndices.union(stagedIndices))
         outcomes = effects.compactMap { if case .outcome(_, _, let outcome) = $0 { outcome } else { nil } }
         deliveries = effects.compactMap { if case .deliver(let delivery) = $0 { delivery } else { nil } }
         var delivered: [String] = []

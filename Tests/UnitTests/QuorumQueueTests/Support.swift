@@ -64,6 +64,8 @@ extension CommandEncoder {
         case .cancelJob(let key): cancelJob(key)
         case .transactionPart(let announced): transactionPart(announced)
         case .lookAhead(let consumer, let limit): lookAhead(consumer: consumer, limit)
+        case .stageSettlements: stageSettlements()
+        case .commit(let messages): commit(messages: messages)
         case .readFloor: readFloor()
         case .take: takeMessage()
         case .pause(let time): pause(until: time)

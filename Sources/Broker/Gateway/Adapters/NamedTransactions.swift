@@ -114,21 +114,22 @@ package final class NamedTransactions {
         let parts = channels.compactMap { owner in owner.openTransactions[name].map { (owner: owner, recording: $0) } }
         guard !parts.isEmpty else { return done(.success([])) }
         let transactions = parts.map { $0.owner.channel.beginTransactions() }
-        var pendingParts = parts.count
-        var firstRefusal: Refusal?
-        for (owner, recording) in parts where !owner.channel.hasEnded {
-            owner.replay(recording) { refusal in
-                pendingParts -= 1
-                firstRefusal = firstRefusal ?? refusal
-                guard pendingParts == 0 else { return }
-                if let firstRefusal { return done(.failure(firstRefusal)) }
-                Transaction.commit(transactions) { refusal in
-                    if let refusal { return done(.failure(refusal)) }
-                    for part in parts { part.owner.finish(name) }
-                    done(.success(parts.flatMap(\.recording.receipts)))
+        // One channel publishes all messages, because a queue is atomic only for the commands of one session.
+        let publishingChannel = (parts.first { $0.recording.messageCount > 0 } ?? parts[0]).owner.channel
+        func replay(from index: Int) {
+            guard !parts.contains(where: { $0.owner.channel.hasEnded }) else { return }
+            guard index == parts.count else {
+                return parts[index].owner.replay(parts[index].recording, publishingIn: publishingChannel) { refusal in
+                    if let refusal { done(.failure(refusal)) } else { replay(from: index + 1) }
                 }
             }
+            Transaction.commit(transactions) { refusal in
+                if let refusal { return done(.failure(refusal)) }
+                for part in parts { part.owner.finish(name) }
+                done(.success(parts.flatMap(\.recording.receipts)))
+            }
         }
+        replay(from: 0)
     }
 
     /// Rolls back a refused commit as far as possible, so that the channel stays usable.
@@ -144,7 +145,9 @@ package final class NamedTransactions {
     }
 
     /// Most publishes complete immediately. A loop replays them, because recursion would overflow the stack.
-    private func replay(_ recording: Recording, _ done: @escaping (Refusal?) -> Void) {
+    private func replay(
+        _ recording: Recording, publishingIn sender: GatewayChannel, _ done: @escaping (Refusal?) -> Void
+    ) {
         while let next = recording.steps.popFirst() {
             release(next.size, of: recording)
             if let receipt = next.receipt { recording.receipts.append(receipt) }
@@ -162,18 +165,18 @@ package final class NamedTransactions {
             case .publish(let exchange, let key, let properties, let body, let format):
                 var isLoopWaiting = true
                 var isRouted = false
-                channel.publisher.publish(body, to: exchange, key: key, properties: properties, format: format) {
+                sender.publisher.publish(body, to: exchange, key: key, properties: properties, format: format) {
                     [self] refusal in
                     if let refusal { return done(refusal) }
-                    if next.hadTarget && channel.publisher.held.messages.last?.targetCount == 0 {
-                        channel.transaction?.hasLostQueue = true
+                    if next.hadTarget && sender.publisher.held.messages.last?.targetCount == 0 {
+                        sender.transaction?.hasLostQueue = true
                     }
-                    if isLoopWaiting { isRouted = true } else { replay(recording, done) }
+                    if isLoopWaiting { isRouted = true } else { replay(recording, publishingIn: sender, done) }
                 }
                 isLoopWaiting = false
                 guard isRouted else { return }
-                if channel.publisher.mustWait {
-                    return channel.publisher.whenReady { [self] in replay(recording, done) }
+                if sender.publisher.mustWait {
+                    return sender.publisher.whenReady { [self] in replay(recording, publishingIn: sender, done) }
                 }
             }
         }

@@ -78,14 +78,14 @@ package final class Transaction {
 
     private static func send(_ parts: [Transaction], _ done: @escaping (Refusal?) -> Void) {
         if let refusal = blockingReason(for: parts) { return done(refusal) }
-        let sessions = parts.flatMap(\.settlingSessions)
+        let sessions = parts.flatMap(\.settlementCommands).map(\.session)
         let replacedConsumers = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.replacedConsumers } }
         let replacedBefore = replacedConsumers()
         let namedQueues: [GroupID] = parts.flatMap { Array($0.channel.publisher.held.namedQueues) }
         var pendingParts = parts.count
         var isComplete = true
         for part in parts where !part.channel.hasEnded {
-            part.store(settlingIn: parts.count == 1 ? sessions : nil) { isStored in
+            part.store(maySettle: parts.count == 1) { isStored in
                 pendingParts -= 1
                 isComplete = isComplete && isStored
                 guard pendingParts == 0 else { return }
@@ -130,19 +130,20 @@ package final class Transaction {
         return queues.contains { topology.queue(group: $0) == nil }
     }
 
-    /// The session of each command that `settle` sends.
-    private var settlingSessions: [QueueSession] {
-        (settlements.map(\.run) + annotations.map(\.run)).compactMap { channel.subscriptions[slot: $0.slot]?.session }
+    /// The session and the payload size of each command that `settle` sends.
+    private var settlementCommands: [(session: QueueSession, bytes: Int)] {
+        let commands = settlements.map { ($0.run, 0) } + annotations.map { ($0.run, $0.annotations.size) }
+        return commands.compactMap { run, bytes in channel.subscriptions[slot: run.slot]?.session.map { ($0, bytes) } }
     }
 
     /// Sends the held messages to their queues, and calls `done` when all of those have answered.
     ///
-    /// - Parameter sessions: nil if the settlements must not share a log entry with the messages.
-    private func store(settlingIn sessions: [QueueSession]?, _ done: @escaping (_ isStored: Bool) -> Void) {
+    /// - Parameter maySettle: whether the settlements may take effect together with the messages.
+    private func store(maySettle: Bool, _ done: @escaping (_ isStored: Bool) -> Void) {
         invariant(completion == nil && !isPartial, "the previous commit has completed")
         hasLostQueue = false
-        channel.publisher.commit(settlements: sessions ?? []) { [self] in
-            if sessions != nil { settle() }
+        channel.publisher.commit(settlements: maySettle ? settlementCommands : []) { [self] in
+            if maySettle { settle() }
         } done: { [self] in
             completion = done
             continueCommit()

@@ -131,19 +131,30 @@ extension Publisher {
     private func send(_ batch: Distribution.Batch, of distribution: Distribution) {
         let session = currentSession(batch.part.session)
         let settlements = batch.endsTransactionPart ? batch.part.settlements : 0
-        let isAnnounced = batch.part.isAnnounced
-        session.beginGroup(commands: batch.positions.count + settlements + (isAnnounced ? 1 : 0), bytes: batch.bytes)
+        let (isAnnounced, isStaged) = (batch.part.isAnnounced, batch.part.isStaged)
+        if isStaged {
+            session.beginStaging()
+        } else {
+            session.beginGroup(
+                commands: batch.positions.count + settlements + (isAnnounced ? 1 : 0),
+                bytes: batch.beginsTransactionPart && batch.endsTransactionPart ? batch.part.bytes : batch.bytes)
+        }
         if isAnnounced { announceTransactionPart(batch, of: distribution, in: session) }
         for position in batch.positions {
             let message = distribution.messages[position]
             restore(message)
             publish.unleasedRoute = nil
             let tag = distribution.firstTag == 0 ? 0 : distribution.firstTag + UInt64(position)
-            publish.options.isInTransaction = isAnnounced
+            publish.options.isInTransaction = isAnnounced || isStaged
+            publish.options.isStaged = isStaged
             message.body.withUnsafeBytes { session.publish(self, $0, tag: tag) }
             if let trace = publish.trace { session.handle.trackTrace(trace) }
         }
-        if distribution.isComplete { distribution.settle?() }
+        if distribution.isComplete, let settle = distribution.settle {
+            if isStaged && settlements > 0 { session.stageSettlements() }
+            settle()
+        }
+        if isStaged && batch.endsTransactionPart { session.commitStaged(messages: batch.part.messageCount) }
         session.endGroup()
         session.handle.updateUnansweredBytes()
         gateway.flushing.workBudget.charge(PublishWorkBudget.batch)

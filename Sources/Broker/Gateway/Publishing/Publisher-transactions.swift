@@ -52,20 +52,26 @@ extension Publisher {
 
     /// Sends the held messages to their queues. The results arrive as confirms.
     ///
-    /// The commands for one queue form one log entry if they fit. With several queues, one of them may refuse or not
-    /// answer, so acknowledgements wait until all messages are stored. A moved message may be duplicated, but not lost.
+    /// The commands for one queue form one log entry if they fit, and are staged otherwise. With several queues, one of
+    /// them may refuse or not answer, so acknowledgements wait until all messages are stored. A moved message may be
+    /// duplicated, but not lost.
     ///
-    /// - Parameter settlements: the session of each command that `settle` issues.
+    /// - Parameter settlements: the session and the payload size of each command that `settle` issues.
     /// - Parameter settle: settles the transaction's acknowledgements. Called only if they need not wait.
     /// - Parameter done: called when everything has been sent, unless the channel has ended.
-    func commit(settlements: [QueueSession], settle: @escaping () -> Void, done: @escaping () -> Void) {
+    func commit(
+        settlements: [(session: QueueSession, bytes: Int)], settle: @escaping () -> Void, done: @escaping () -> Void
+    ) {
         precondition(flowControl.distribution == nil, "one commit at a time")
         invariant(mode == .transactional, "only a channel in transaction mode commits")
         invariant(unconfirmed == 0, "every confirm during a commit belongs to that commit")
-        for session in settlements { held.addSettlement(at: session) }
+        for (session, bytes) in settlements { held.addSettlement(at: session, bytes: bytes) }
         let parts = held.parts
         func commit(isSingleEntry: Bool) {
             if isSingleEntry && parts.isEmpty { settle() }
+            if gateway.node.topology.isEnabled(.stagedTransactions), !gateway.planted(.stagesNoTransactions) {
+                held.stageLargeParts(withSettlements: isSingleEntry)
+            }
             if !(isSingleEntry && !settlements.isEmpty) && gateway.node.topology.isEnabled(.wholeTransactions) {
                 held.announceParts { mayRefuse($0) || gateway.node.topology.replacesJobs(in: $0) }
             }

@@ -59,6 +59,9 @@ final class QueueSession: QueueSessionDelegate {
     private var lastRequeue: UInt64 = 0
     /// Whether the queue has refused any message of the current transaction.
     private var hasRefusedTransaction = false
+    /// The sequence number of the commit that staged publishes wait for: `.max` until it is sent, and 0 if there is
+    /// none. The queue answers those publishes earlier, but has not stored them then.
+    private var awaitedCommit: UInt64 = 0
 
     init(handle: QueueHandle, channel: GatewayChannel, id: SessionID) {
         self.handle = handle
@@ -167,6 +170,15 @@ final class QueueSession: QueueSessionDelegate {
 
     func continueTransactionPart() {
         handle.client.announce(TransactionPart(hasRefusedTransaction ? .refused : .next), in: id)
+    }
+
+    func beginStaging() { awaitedCommit = .max }
+
+    func stageSettlements() { handle.client.stageSettlements(id) }
+
+    func commitStaged(messages: Int) {
+        awaitedCommit = handle.client.commit(id, messages: messages)
+        handle.markDirty()
     }
 
     func endGroup() { handle.client.endGroup(id) }
@@ -311,13 +323,14 @@ final class QueueSession: QueueSessionDelegate {
 
     func applied(through: UInt64) {
         invariant(publishes.isEmpty || !routingMarks.isEmpty, "every unconfirmed publish has a routing mark")
+        if through >= awaitedCommit { awaitedCommit = 0 }
         if publisher.mode != .transactional {
             publishes.applied(through: through) { tags in publisher.confirm(tags) }
-        } else {
+        } else if awaitedCommit == 0 {
             // Completing one commit may start the next, which appends to `publishes`.
             for tags in takePublishes(through: through) { publisher.confirm(tags) }
         }
-        while routingMarks.count > 1, routingMarks[1].first <= through { routingMarks.popFirst() }
+        while routingMarks.count > 1, routingMarks[1].first <= through, awaitedCommit == 0 { routingMarks.popFirst() }
         while let first = pendingCallbacks.first, first.sequence <= through {
             pendingCallbacks.popFirst()
             first.answer(.done)
@@ -333,6 +346,9 @@ final class QueueSession: QueueSessionDelegate {
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         if case .rejected = outcome {
             hasRefusedTransaction = true
+            if sequence == awaitedCommit {
+                for tags in takePublishes(through: sequence) { publisher.refuse(tags, .queueFull) }
+            }
             if let tag = publishes.tag(of: sequence), !channel.gateway.planted(.forgetsRefusals) {
                 publisher.ledger.refuse(tag, .queueFull)
             }
@@ -381,13 +397,13 @@ final class QueueSession: QueueSessionDelegate {
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
 
     /// Confirms publishes from the spool. A shovel or federation link keeps waiting, because its source still has the
-    /// messages. A commit that includes settlements keeps waiting too.
+    /// messages. A commit that includes settlements or is staged keeps waiting too.
     func ownerBecameUnreachable() {
         guard publisher.linkRound == nil, !publishes.isEmpty || pendingCallbacks.first?.isForCommit == true else {
             return
         }
         handle.ownerMonitor?.whenSpooled(id) { [self] last in
-            guard !channel.hasEnded else { return }
+            guard !channel.hasEnded, awaitedCommit == 0 else { return }
             for tags in takePublishes(through: last) { publisher.confirm(tags) }
             while nextConsumer == 1, !hasIssuedGet, let first = pendingCallbacks.first, first.isForCommit,
                 first.sequence <= last

@@ -128,6 +128,8 @@ struct FreshRuns: Sendable {
 
     /// The log position of the oldest message that was never delivered.
     var first: Position? { spans.items.first?.span.first ?? runs.first?.first }
+    /// The position after the newest message.
+    var end: Position? { runs.last?.end ?? spans.items.last?.span.end }
     var firstState: MessageState { spans.items.first?.state ?? states.first.state }
     /// The number of message runs in memory. `forEachRun` may visit fewer, because it merges adjacent ones.
     var storedRunCount: Int { runs.count + spans.items.count }

@@ -1,7 +1,7 @@
 import Primitives
 
 /// The messages that are ready for delivery, by priority and then in log order. Within a priority, requeued messages
-/// are older than all fresh (never delivered) ones, unless they were published with a delay. Messages that belong
+/// are older than all fresh (never delivered) ones, unless they were delayed or staged. Messages that belong
 /// to a group are in `groups` instead, and are included in the totals.
 /// A message's *place* is its log position, or that of the message with the same job key that it replaced.
 struct ReadySet: Sendable {
@@ -16,7 +16,7 @@ struct ReadySet: Sendable {
     /// The default priority, for messages that are published without one.
     static let defaultPriority: UInt8 = 4
 
-    /// Requeued messages, delayed ones that are due, and replacements of jobs, by priority and then by place.
+    /// Requeued, due and overtaken staged messages, and replacements of jobs, by priority and then by place.
     private(set) var returned = IndexedRuns()
     var places = InheritedPlaces()
     /// The never-delivered messages of the default priority.
@@ -58,6 +58,24 @@ struct ReadySet: Sendable {
         }
         otherLevelAndGroupCount += count
         otherLevels[level(of: priority)].fresh.append(first, count: count, state: state)
+    }
+
+    /// Adds the messages of a staged transaction, which are older than those that were published while it waited.
+    @inline(never)
+    mutating func add(staged run: MessageRun) {
+        let priority = run.state.priority
+        let end: Position? =
+            if run.state.group != 0 {
+                hasGroups ? groups.positions.end : nil
+            } else if priority == ReadySet.defaultPriority {
+                defaultLevel.end
+            } else {
+                otherLevels.first { $0.priority == priority }?.fresh.end
+            }
+        guard end ?? run.first <= run.first else { return insert(run) }
+        var state = run.state
+        state.priority = ReadySet.defaultPriority
+        append(run.first, count: Int(run.count), state: state, priority: priority)
     }
 
     /// Saves memory in a long backlog by replacing the lengths of a priority's newest messages with their mean.

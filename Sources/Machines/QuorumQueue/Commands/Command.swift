@@ -47,6 +47,8 @@ enum CommandTag: UInt8 {
     case lookAhead = 42
     case readFloor = 43
     case floor = 44
+    case stageSettlements = 45
+    case commit = 46
     case setClockLead = 55
 }
 
@@ -116,6 +118,11 @@ public enum Command: Hashable, Sendable {
     /// Removes the message that has this key and waits for its first delivery.
     case cancelJob(JobKey)
     case transactionPart(TransactionPart)
+    /// Makes the session's following settlements wait for its `commit`. Both commands require `queue_rules_9`.
+    case stageSettlements
+    /// Applies the session's staged messages and settlements. The outcome is `rejected`, and nothing is stored or
+    /// settled, if the messages do not fit or their number differs.
+    case commit(messages: UInt32)
     /// Sets a consumer's `Lookahead`. Only gateways of releases 0.4.0 and 0.5.0 send it.
     case lookAhead(consumer: UInt32, UInt32)
     /// Asks for the queue's ``DeadLetterFloor``. Requires `queue_rules_8`.

@@ -249,6 +249,14 @@ public struct CommandEncoder: ~Copyable, Sendable {
         countThroughTransactionPart = commandCount
     }
 
+    public mutating func stageSettlements() { beginSessionCommand(.stageSettlements) }
+
+    /// Applies the session's staged transaction, which must have this many messages.
+    public mutating func commit(messages: UInt32) {
+        beginSessionCommand(.commit)
+        headers.writeVarint(UInt64(messages))
+    }
+
     public mutating func peek(skipped: UInt32, count: UInt32) {
         beginSessionCommand(.peek)
         headers.writeVarint(UInt64(skipped))

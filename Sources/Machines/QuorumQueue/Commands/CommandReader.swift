@@ -53,6 +53,8 @@ public struct CommandReader {
         case .get: return .get(autoAck: try readFlag())
         case .take: return .take
         case .transactionPart: return .transactionPart(try TransactionPart(decoding: &reader))
+        case .stageSettlements: return .stageSettlements
+        case .commit: return .commit(messages: try reader.readVarint32("messages"))
         case .readFloor: return .readFloor
         case .floor, .job, .edit, .cancelJob: return try readSingleMessageCommand(tag)
         case .pause: return .pause(until: WallTime(milliseconds: try reader.readVarint()))

@@ -27,6 +27,9 @@ public struct PublishOptions: Hashable, Sendable {
     public var group: UInt32 = 0
     /// The message's time to live, in milliseconds.
     public var expiration: UInt64?
+    /// Whether a message that `isInTransaction` waits for its session's `commit` command instead. Requires the feature
+    /// `queue_rules_9`. The field is declared here because it fills padding.
+    public var isStaged = false
     /// The delay before the message can be delivered, in milliseconds.
     public var delay: UInt64?
     /// The size of the routing data and properties before the payload; below 2²⁸. The queue's byte limit excludes it.
@@ -96,17 +99,18 @@ public struct PublishOptions: Hashable, Sendable {
     /// Requires state machine version 6.
     public mutating func admit() { if !isLinked { headAndFlagBits |= PublishOptions.repeatOrAdmitBit } }
 
-    /// The encoded field that holds `headLength`, `isAdmitted` in bit 28, `mustFit` in 29 and `isInTransaction` in 30.
+    /// The encoded field: `headLength`, then `isAdmitted` in bit 28, `mustFit`, `isInTransaction` and `isStaged`.
     var encodedHeadLengthAndFlags: UInt32 {
         get {
             headLength | (isAdmitted ? PublishOptions.repeatOrAdmitBit : 0) | (mustFit ? 1 << 29 : 0)
-                | (isInTransaction ? 1 << 30 : 0)
+                | (isInTransaction ? 1 << 30 : 0) | (isStaged ? 1 << 31 : 0)
         }
         set {
             headLength = newValue
             if newValue & PublishOptions.repeatOrAdmitBit != 0 { admit() }
             mustFit = newValue & 1 << 29 != 0
             isInTransaction = newValue & 1 << 30 != 0
+            isStaged = newValue & 1 << 31 != 0
         }
     }
 

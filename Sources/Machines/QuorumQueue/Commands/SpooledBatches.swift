@@ -74,6 +74,11 @@ package enum SpooledBatches {
         var start = 0
         while let command = try? reader.next() {
             guard case .enqueue(let run) = command else { continue }
+            // A spool could have only a part of a staged transaction, so those are never confirmed from it.
+            guard !run.options.isStaged else {
+                start += run.bodiesLength
+                continue
+            }
             var options = run.options
             options.admit()
             options.isInTransaction = false

@@ -3,7 +3,8 @@ import Primitives
 /// Announces a transaction's messages for one queue, so that the queue accepts or rejects them as a whole. They follow
 /// in the same batch, marked with `PublishOptions.isInTransaction`. Requires state machine version 7.
 public struct TransactionPart: Hashable, Sendable {
-    /// Which batch this is, if a large transaction needs several. The raw value is part of the log format.
+    /// Which batch this is. Below feature level 15, a large transaction has several; from there on, it is staged
+    /// instead. The raw value is part of the log format.
     public enum Part: UInt8, Hashable, Sendable {
         case first = 0
         /// A later part, which the queue rejects if it rejected the previous one.
@@ -64,10 +65,16 @@ extension QueueMachine {
         else {
             return .rejected(.full)
         }
-        if demand(of: announcedPart, in: entry).fits(in: self, delivering: 0) { return TransactionPart.admitted }
+        return decideAdmission(into: &effects) { $0.demand(of: announcedPart, in: entry) }
+    }
+
+    /// - Parameter demand: is called again after the queue has made room, because deliveries free job keys.
+    mutating func decideAdmission(
+        into effects: inout [QueueEffect], of demand: (inout QueueMachine) -> TransactionDemand
+    ) -> Outcome {
+        if demand(&self).fits(in: self, delivering: 0) { return TransactionPart.admitted }
         makeRoom(into: &effects)
-        let fits = demand(of: announcedPart, in: entry).fits(in: self, delivering: spareCredit)
-        return fits ? TransactionPart.admitted : .rejected(.full)
+        return demand(&self).fits(in: self, delivering: spareCredit) ? TransactionPart.admitted : .rejected(.full)
     }
 
     private mutating func demand(of announcedPart: TransactionPart, in entry: Entry) -> TransactionDemand {
@@ -94,7 +101,7 @@ extension QueueMachine {
             consumers.reduce(0) { $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0 })
     }
 
-    /// Stores or rejects a transaction's messages, following the decision made for their `TransactionPart`.
+    /// Stores or rejects a transaction's messages, following the decision for their `TransactionPart` or `commit`.
     @inline(never)
     mutating func enqueue(
         transactional: EnqueueRun, _ first: Position, count: Int, of entry: Entry, in context: CommandContext,

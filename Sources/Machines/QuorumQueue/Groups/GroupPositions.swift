@@ -35,6 +35,9 @@ struct GroupPositions: Sendable {
         }
     }
 
+    /// The position after the newest message.
+    var end: Position? { runs.last?.end }
+
     /// Appends messages, which must follow all others in log order.
     mutating func append(_ run: MessageRun) {
         invariant(runs.last.map { $0.end <= run.first } ?? true, "grouped messages are added in log order")

@@ -21,13 +21,15 @@ struct InheritedPlaces: Sendable {
         return all[all.search { $0.position >= run.first }].flatMap { $0.position < run.end ? $0 : nil }
     }
 
-    /// Gives the newest message, at `position`, the place of the message `old` that it replaces.
+    /// Gives a new message, at `position`, the place of the message `old` that it replaces. A staged message that is
+    /// older than that one keeps its own place.
     mutating func inheritPlace(from old: MessageRun, to position: Position) {
-        append(Replacement(position: position, place: first(in: old)?.place ?? old.first))
+        let place = first(in: old)?.place ?? old.first
+        if place < position { insert(Replacement(position: position, place: place)) }
     }
 
-    private mutating func append(_ replacement: Replacement) {
-        all.append(replacement)
+    private mutating func insert(_ replacement: Replacement) {
+        all.insert(replacement, at: all.search { $0.position > replacement.position })
         byPlace.insert(replacement, at: placeIndex(of: replacement))
     }
 
@@ -76,7 +78,7 @@ struct InheritedPlaces: Sendable {
             position = try decoder.position(after: position, &reader)
             let distance = try reader.readVarint()
             guard distance >= 1 && distance <= position.rawValue else { throw .invalid("message's place") }
-            append(Replacement(position: position, place: Position(rawValue: position.rawValue - distance)))
+            insert(Replacement(position: position, place: Position(rawValue: position.rawValue - distance)))
         }
         guard !isEmpty else { throw .invalid("number of places") }
     }

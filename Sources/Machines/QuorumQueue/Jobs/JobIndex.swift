@@ -44,15 +44,16 @@ struct JobIndex: Sendable {
         records.search { $0.position >= position }
     }
 
-    /// Gives a key to the newest message. If the key is new and there are `limit` others, the oldest is forgotten.
+    /// Gives a key to a new message. If the key is new and there are `limit` others, the oldest is forgotten.
     mutating func insert(_ record: Record, limit: Int = .max) {
-        invariant(records.last.map { $0.position < record.position } ?? true, "job keys are added in log order")
         if let existingRecord = self[record.key] { remove(existingRecord) }
         // Evict up to two keys for each new one, so that the index shrinks to a limit that was lowered.
         for _ in 0..<2 where count >= limit {
             if let oldest = records.first { remove(oldest) }
         }
-        records.append(record)
+        // Only the messages of a staged transaction can be older than the last one.
+        let isNewest = records.last.map { $0.position < record.position } ?? true
+        records.insert(record, at: isNewest ? records.end : index(of: record.position))
         if record.isWaiting { waitingCount += 1 }
         keyIndex.insert(
             KeyEntry(key: record.key, position: record.position), at: keyIndex.search { $0.key >= record.key })

@@ -32,7 +32,7 @@ extension QueueMachine {
         return mergedRanges
     }
 
-    /// The log positions of all requeued, unsettled, delayed, reserved and dead-lettered messages, in ascending order.
+    /// The log positions of all staged, requeued, unsettled, delayed, reserved and dead-lettered messages, ascending.
     /// Each range lies within one entry.
     var nonFreshRanges: [Range<UInt64>] {
         var ranges: [Range<UInt64>] = []
@@ -44,6 +44,7 @@ extension QueueMachine {
         backlog.delayed.forEach(add)
         backlog.reserved.forEach(add)
         backlog.deadLetters.forEach(add)
+        for transaction in stagedTransactions { for part in transaction.parts { add(part.messages) } }
         for session in sessions {
             for consumer in session.consumers { consumers[Int(consumer.slot)].unsettled.forEach { add($0.messages) } }
         }

@@ -30,7 +30,9 @@ extension QueueMachine {
     public var messagesUnacknowledged: Int { unsettledCount - messagesReservedAhead + backlog.reserved.count }
     /// The number of messages that wait for a publish delay or retry delay to end.
     public var messagesDelayed: Int { backlog.delayed.count }
-    public var isEmpty: Bool { backlog.ready.isEmpty && unsettledCount == 0 && backlog.unreadyCount == 0 }
+    public var isEmpty: Bool {
+        backlog.ready.isEmpty && unsettledCount == 0 && backlog.unreadyCount == 0 && stagedTransactions.isEmpty
+    }
     /// The number of attached consumers, excluding the internal one that forwards dead letters.
     public var consumerCount: Int { attachedConsumerCount }
     /// The number of open client sessions, including those of unreachable nodes.

@@ -44,6 +44,7 @@ extension QueueMachine {
         else {
             throw .invalid("messages and consumers in wait")
         }
+        try restoreStagedTransactions(&reader, decoder)
         try restoreStream(&reader)
         try checkPositions()
         backlog.ready.restorePlaces()

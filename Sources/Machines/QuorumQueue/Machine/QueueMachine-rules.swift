@@ -61,7 +61,12 @@ extension QueueMachine {
         }
         guard rules.overflow != .dropHead || state.group != 0 && rules.limits.groupMaxLength != 0, !options.isAdmitted
         else {
-            backlog.ready.append(first, count: count, state: state, priority: priority)
+            if options.isStaged {
+                state.priority = priority
+                backlog.ready.add(staged: MessageRun(first: first, count: UInt16(count), state: state))
+            } else {
+                backlog.ready.append(first, count: count, state: state, priority: priority)
+            }
             return true
         }
         var rest = MessageRun(first: first, count: UInt16(count), state: state)
@@ -162,7 +167,8 @@ extension QueueMachine {
         let reason: RejectReason =
             isDeadLettered && rules.hasDeadLetterExchange && behaviour.reportsDeadLetteredRefusals
             ? .deadLettered : .full
-        for sequence in last - UInt64(run.count) + 1...last {
+        // A staged transaction has one outcome, that of its commit.
+        for sequence in last - UInt64(run.count) + 1...last where !options.isStaged {
             record(.rejected(reason), at: index, sequence: sequence, into: &effects)
         }
         if isDeadLettered { deadLetter(run, .maxlen) }

@@ -4,9 +4,9 @@ import Primitives
 extension QueueMachine.CommandContext {
     /// Applies or refuses a session command. For a duplicate, it repeats the recorded outcome.
     ///
-    /// - Parameter messages: where an enqueue's messages lie in the log entry: first message number, end of bodies.
+    /// - Parameter messages: where the command lies in the log entry: first message number, end of bodies, header.
     mutating func apply(
-        _ command: Command, at messages: (ordinal: Int, bodiesEnd: Int), of entry: Entry,
+        _ command: Command, at messages: (ordinal: Int, bodiesEnd: Int, header: Range<Int>), of entry: Entry,
         to machine: inout QueueMachine, into effects: inout [QueueEffect]
     ) {
         if isRefused { return }
@@ -35,6 +35,9 @@ extension QueueMachine.CommandContext {
         if machine.rotation.reservingSlot != nil { machine.endReservation(before: command, from: id) }
         machine.prepare(for: command, into: &effects)
         switch command {
+        case .enqueue(let run) where run.options.isStaged:
+            let first = Position(index: machine.appliedIndex, ordinal: messages.ordinal)
+            machine.stage(run, first, newCount: newCommandCount, header: messages.header, of: entry, from: id)
         case .enqueue(var run) where run.options.isLinked:
             let options = run.options
             run.options.publishingID = nil
@@ -54,27 +57,11 @@ extension QueueMachine.CommandContext {
             machine.record(.consumerRefused(.limit), at: sessionIndex, sequence: sequence - 1, into: &effects)
         case .enqueue(let run):
             let first = Position(index: machine.appliedIndex, ordinal: messages.ordinal + run.count - newCommandCount)
-            guard let id = run.options.publishingID else {
-                machine.enqueue(
-                    run, first, count: newCommandCount, of: entry, in: self, at: sessionIndex, into: &effects)
-                break
-            }
-            let floor = run.floor(in: entry, version: machine.version)
-            guard !machine.publishers.isDuplicate(id, floor: floor) else { break }
-            let isDeadLetter = run.options.isDeadLetter
-            // Record a dead letter as accepted if this full queue dead-lettered it again: its source resends it only
-            // after a failover, and that copy is a duplicate.
-            if machine.enqueue(
-                run, first, count: newCommandCount, of: entry, in: self, at: sessionIndex, into: &effects)
-                || isDeadLetter && machine.behaviour.numbersDeadLetters
-                    && machine.sessions[sessionIndex].outcomes.last?.outcome == .rejected(.deadLettered)
-            {
-                if isDeadLetter && machine.publishers.mayHaveEvicted(id) { machine.traffic.recordPossibleDuplicates(1) }
-                machine.publishers.recordAccepted(
-                    id, at: machine.appliedIndex, version: machine.version, isDeadLetter: isDeadLetter, floor: floor)
-            } else {
-                machine.publishers.recordRefused(id, at: machine.appliedIndex, version: machine.version, floor: floor)
-            }
+            machine.enqueue(
+                unlessDuplicate: run, first, count: newCommandCount, of: entry, in: self, at: sessionIndex,
+                into: &effects)
+        case .stageSettlements: machine.stageSettlements(of: id)
+        case .commit(let count): machine.commit(messages: Int(count), in: self, at: sessionIndex, into: &effects)
         case .transactionPart(let part):
             let outcome = machine.decideAdmission(part, from: sessionIndex, entry, into: &effects)
             machine.record(outcome, at: sessionIndex, sequence: sequence - 1, into: &effects)
@@ -82,6 +69,10 @@ extension QueueMachine.CommandContext {
             machine.close(at: sessionIndex)
             self.sessionIndex = nil
         default:
+            guard
+                machine.stagedTransactions.isEmpty
+                    || !machine.stage(command, header: messages.header, of: entry, from: id)
+            else { break }
             machine.apply(session: command, at: sessionIndex, sequence: sequence - 1, into: &effects)
         }
     }
@@ -127,6 +118,32 @@ extension QueueMachine.CommandContext {
 }
 
 extension QueueMachine {
+    /// Stores the last `count` messages of an enqueue command, unless its publishing ID shows that the queue has them.
+    @inline(__always)
+    mutating func enqueue(
+        unlessDuplicate run: EnqueueRun, _ first: Position, count: Int, of entry: Entry, in context: CommandContext,
+        at index: Int, into effects: inout [QueueEffect]
+    ) {
+        guard let id = run.options.publishingID else {
+            enqueue(run, first, count: count, of: entry, in: context, at: index, into: &effects)
+            return
+        }
+        let floor = run.floor(in: entry, version: version)
+        guard !publishers.isDuplicate(id, floor: floor) else { return }
+        let isDeadLetter = run.options.isDeadLetter
+        // Record a dead letter as accepted if this full queue dead-lettered it again: its source resends it only after
+        // a failover, and that copy is a duplicate.
+        if enqueue(run, first, count: count, of: entry, in: context, at: index, into: &effects)
+            || isDeadLetter && behaviour.numbersDeadLetters
+                && sessions[index].outcomes.last?.outcome == .rejected(.deadLettered)
+        {
+            if isDeadLetter && publishers.mayHaveEvicted(id) { traffic.recordPossibleDuplicates(1) }
+            publishers.recordAccepted(id, at: appliedIndex, version: version, isDeadLetter: isDeadLetter, floor: floor)
+        } else {
+            publishers.recordRefused(id, at: appliedIndex, version: version, floor: floor)
+        }
+    }
+
     /// Schedules a report of the session's last applied sequence number for the end of the current log entry.
     mutating func scheduleConfirmation(_ sessionIndex: Int) {
         if sessions[sessionIndex].lastCommandEntry == appliedIndex {
@@ -196,6 +213,7 @@ extension QueueMachine {
             free(Int(consumer.slot))
         }
         sessions[sessionIndex].consumers = []
+        takeStagedTransaction(of: sessions[sessionIndex].id)
         endStreamSession(sessions[sessionIndex].id)
     }
 

@@ -51,6 +51,7 @@ extension QueueMachine {
         backlog.encodeSections(into: &writer)
         publishers.receipts.encodeSection(.receipts, into: &writer)
         if backlog.ready.hasGroups { backlog.ready.groups.encodeSection(into: &writer) }
+        for transaction in stagedTransactions { transaction.encode(into: &writer) }
         encodeStream(into: &writer)
     }
 
@@ -126,6 +127,7 @@ extension QueueMachine {
         var size = 48 + nodes.count * 6 + gateways.count * 11 + publishers.approximateSnapshotSize
         size += (stream?.approximateSnapshotSize ?? 0) + publishers.links.approximateSnapshotSize
         size += backlog.approximateSnapshotSize + publishers.receipts.approximateSnapshotSize
+        for transaction in stagedTransactions { size += transaction.approximateSnapshotSize }
         for session in sessions {
             size += 18 + session.outcomes.count * 4
             for sessionConsumer in session.consumers {

@@ -14,15 +14,28 @@ extension QueueMachine {
 
     /// Appends the last `count` messages of an enqueue command to the stream. Their bodies end at the offset `end`.
     mutating func appendToStream(_ run: EnqueueRun, last count: Int, endingAt end: Int, of entry: Entry) {
-        if let id = run.options.publishingID {
-            let floor = run.floor(in: entry, version: version)
-            guard !publishers.isDuplicate(id, floor: floor) else { return }
-            if run.options.isDeadLetter && publishers.mayHaveEvicted(id) { traffic.recordPossibleDuplicates(1) }
-            publishers.recordAccepted(
-                id, at: appliedIndex, version: version, isDeadLetter: run.options.isDeadLetter, floor: floor)
-        }
+        guard recordIfNew(run, of: entry) else { return }
         let addedCount = stream?.publish(count: count, length: run.length, at: end - count * run.length, of: entry) ?? 0
         if isStream { traffic.published += addedCount }
+    }
+
+    /// Appends the messages of a committed transaction, which may lie in an earlier entry.
+    mutating func appendToStream(staged run: EnqueueRun, _ first: Position, of entry: Entry) {
+        guard recordIfNew(run, of: entry) else { return }
+        stream?.publish(Int(first.ordinal)..<Int(first.ordinal) + run.count, of: first.index)
+        traffic.published += UInt64(run.count)
+    }
+
+    /// Records the command's publishing ID, if it has one. Returns false for a duplicate.
+    @inline(__always)
+    private mutating func recordIfNew(_ run: EnqueueRun, of entry: Entry) -> Bool {
+        guard let id = run.options.publishingID else { return true }
+        let floor = run.floor(in: entry, version: version)
+        guard !publishers.isDuplicate(id, floor: floor) else { return false }
+        if run.options.isDeadLetter && publishers.mayHaveEvicted(id) { traffic.recordPossibleDuplicates(1) }
+        publishers.recordAccepted(
+            id, at: appliedIndex, version: version, isDeadLetter: run.options.isDeadLetter, floor: floor)
+        return true
     }
 
     mutating func settleIntoArchive(_ slot: Int, _ numbers: ClosedRange<UInt64>) {

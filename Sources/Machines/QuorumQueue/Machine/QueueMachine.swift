@@ -6,7 +6,7 @@ package import StreamLog
 /// The same entries produce the same state and effects on every replica: nothing depends on a clock, randomness, hash
 /// order or the host. `apply` never traps on a malformed entry; it ignores and counts the malformed parts.
 ///
-/// Invariants: A message is ready, delayed, a waiting dead letter, being moved, or held by exactly one consumer.
+/// Invariants: A message is staged, ready, delayed, a waiting dead letter, being moved, or held by one consumer.
 /// A consumer gets no messages beyond its prefetch limit, not counting dead letters that cannot be forwarded. A
 /// session's commands are applied exactly once and in order.
 public struct QueueMachine: Sendable {
@@ -39,6 +39,8 @@ public struct QueueMachine: Sendable {
     /// All consumers. A consumer's index here, its *slot*, is stable until it is freed, but differs between replicas.
     var consumers: [Consumer] = []
     var freeSlots: [UInt32] = []
+    /// The transactions that wait for their commits, by ascending session ID.
+    var stagedTransactions: [StagedTransaction] = []
     /// The highest session ID opened by each sender, sorted. With `nodes`, it keeps a late `open` from being applied.
     var gateways: [GatewayRecord] = []
     var nodes: [NodeRecord] = []
@@ -171,6 +173,7 @@ public struct QueueMachine: Sendable {
         var meanLength: UInt32?
         while true {
             let command: Command
+            let start = reader.offset
             do {
                 guard let next = try reader.next() else { return }
                 command = next
@@ -199,7 +202,7 @@ public struct QueueMachine: Sendable {
                         return
                     }
                 }
-                let location = (ordinal: firstOrdinal, bodiesEnd: bodies)
+                let location = (ordinal: firstOrdinal, bodiesEnd: bodies, header: start..<reader.offset)
                 if context?.apply(command, at: location, of: entry, to: &self, into: &effects) == nil {
                     ignoredCount += 1
                 }

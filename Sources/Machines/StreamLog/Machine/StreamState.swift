@@ -225,6 +225,19 @@ package struct StreamState: Sendable {
         restoredOffset = nextOffset
     }
 
+    /// Appends envelopes of this or an earlier entry. Consecutive ones share a chunk.
+    package mutating func publish(_ ordinals: Range<Int>, of index: LogIndex) {
+        let last = appended.count - 1
+        guard last >= 0, appended[last].index == index, case .messages(let lastOrdinals) = appended[last].source,
+            lastOrdinals.upperBound == ordinals.lowerBound,
+            UInt64(ordinals.count) <= StreamChunk.offsetLimit - nextOffset
+        else { return archive(ordinals, of: index) }
+        appended[last].source = .messages(lastOrdinals.lowerBound..<ordinals.upperBound)
+        appended[last].chunk.entryCount += ordinals.count
+        appended[last].chunk.recordCount += ordinals.count
+        nextOffset += UInt64(ordinals.count)
+    }
+
     /// Appends a queue's acknowledged messages to its archive.
     package mutating func archive(_ ordinals: Range<Int>, of index: LogIndex) {
         var chunk = StreamChunk(envelopes: Bytes(), lengths: [])

@@ -6,6 +6,7 @@ extension ClusterFeature {
     package static var delayedRoutes: ClusterFeature { .numberedDeadLetters }
     package static var numberedMoves: ClusterFeature { .numberedDeadLetters }
     package static var wholeTransactions: ClusterFeature { .numberedDeadLetters }
+    package static var stagedTransactions: ClusterFeature { .largeTransactions }
     package static var exponentialRetries: ClusterFeature { .numberedDeadLetters }
     package static var routeMarksByIdentity: ClusterFeature { .deadLetterFloors }
     package static var extendedDeliveryLimit: ClusterFeature { .deadLetterFloors }

@@ -101,6 +101,7 @@ extension PlantedBug {
         case .transitNotSaved: BackupScenarios.invariant
         case .spooledForEachQueue: ClientScenarios.spoolInvariant
         case .commitAbandoned: ClientScenarios.commitInvariant
+        case .transactionTorn: TransactionScenarios.invariant
         case .unrelatedRouteRefused: RefusalCheck.invariant
         case .topicWaitsAfterPause: WaitScenarios.invariant
         case .partitionHidden: LastingCuts.invariant

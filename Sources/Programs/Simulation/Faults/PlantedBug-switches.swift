@@ -176,6 +176,7 @@ extension PlantedBug {
         case .keyCeilingNotSent: .keepsKeyCeilingToItself
         case .spooledForEachQueue: .spoolsEachCopy
         case .commitAbandoned: .abandonsCommits
+        case .transactionTorn: .stagesNoTransactions
         case .streamNotDelayed: .delaysNothingForStreams
         case .queueMarkedByName: .marksQueuesByName
         default: nil

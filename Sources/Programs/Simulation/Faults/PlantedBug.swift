@@ -270,6 +270,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case spooledForEachQueue = "spooled-for-each-queue"
     /// A commit in progress is aborted when its client disconnects.
     case commitAbandoned = "commit-abandoned"
+    /// A queue stores each batch of a large transaction as it arrives.
+    case transactionTorn = "transaction-torn"
     /// A stream gets the messages of a delayed exchange at once.
     case streamNotDelayed = "stream-not-delayed"
     /// A queue that was declared again gets no copy of a delayed message.

@@ -89,6 +89,7 @@ extension QueueModel {
             detach(consumer)
         }
         sessions[session] = nil
+        staged[session] = nil
         suspended.remove(session)
     }
 

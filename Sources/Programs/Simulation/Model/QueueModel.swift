@@ -95,6 +95,7 @@ struct QueueModel {
     var receivers: [UInt64: [Receiver]] = [:]
     var sessions: [SessionID: UInt64] = [:]
     var suspended: Set<SessionID> = []
+    var staged: [SessionID: StagedRecords] = [:]
     var consumers: [ConsumerID: Consumer] = [:]
     /// Consumers of a session, in order of their first use.
     var consumersOf: [SessionID: [UInt32]] = [:]
@@ -205,6 +206,14 @@ struct QueueModel {
                     let accepted = accept(command, &cursor, &entryEffects.closed)
                     for index in run.count - accepted..<run.count {
                         guard let location = table[ordinal + index], let session = cursor.session else { continue }
+                        if location.options.isStaged {
+                            staged[session, default: StagedRecords()].messages.append(
+                                (
+                                    QueueModel.position(entry.index, ordinal + index), bodies[location.range],
+                                    location.options
+                                ))
+                            continue
+                        }
                         let sequence = cursor.sequence - UInt64(run.count - index)
                         let commandID = CommandID(session: session, sequence: sequence)
                         let job = run.job(in: headers).map { step($0, of: run, endingAt: reader.offset, replay) }
@@ -227,13 +236,14 @@ struct QueueModel {
                         mayHaveDroppedMidEntry = true
                     }
                     if case .transactionPart = command { applyMidEntryDeliveries(&entryEffects) }
+                    if case .commit = command { applyMidEntryDeliveries(&entryEffects) }
                     if command.isLeaderOnly { perform(leaders: command, &entryEffects.closed) }
                     guard isNew, let session = cursor.session else { continue }
                     let commandID = CommandID(session: session, sequence: cursor.sequence - 1)
                     if entryEffects.gets[commandID] != nil { entryEffects.answersDone += 1 }
-                    perform(
-                        command, session, get: entryEffects.gets[commandID],
-                        isRefused: entryEffects.refused.contains(commandID))
+                    let isRefused = entryEffects.refused.contains(commandID)
+                    if performStaging(command, commandID, isRefused: isRefused, identify: identify) { continue }
+                    perform(command, session, get: entryEffects.gets[commandID], isRefused: isRefused)
                     perform(
                         edit: command, mask: entryEffects.edits[commandID] ?? 0,
                         number: entryEffects.moveNumbers[commandID] ?? 0)
@@ -339,7 +349,7 @@ struct QueueModel {
 
     // MARK: Messages
 
-    private mutating func enqueue(
+    mutating func enqueue(
         _ position: UInt64, _ body: Bytes, _ options: PublishOptions, _ job: JobStep?, _ commandID: CommandID,
         isRefused: Bool, identify: (MessageStamp) -> UInt64?
     ) {

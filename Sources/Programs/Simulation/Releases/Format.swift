@@ -94,6 +94,7 @@ struct Format: CustomStringConvertible {
 
     private static func level(of command: Command, _ headers: UnsafeRawBufferPointer) -> UInt8 {
         switch command {
+        case .stageSettlements, .commit: return 15
         case .readFloor: return 14
         case .setClockLead: return 15
         case .transactionPart, .forgetKeys, .lookAhead: return 13
@@ -104,6 +105,7 @@ struct Format: CustomStringConvertible {
             }
         case .enqueue(let run):
             let options = run.options
+            if options.isStaged { return 15 }
             if run.floor(in: headers) != nil { return 14 }
             if options.mustFit || options.isInTransaction { return 13 }
             if options.isAdmitted || run.isGrouped || run.job(in: headers) != nil { return 12 }

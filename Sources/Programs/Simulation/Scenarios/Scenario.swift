@@ -36,6 +36,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     case loneWorker = "lone-worker"
     case cutOffMember = "cut-off-member"
     case closedChannels = "closed-channels"
+    case largeTransaction = "large-transaction"
     case blockedLetters = "blocked-letters"
     case delayedTargets = "delayed-targets"
     case heldCycle = "held-cycle"
@@ -86,6 +87,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .lostNode: .replacedVoter
         case .growth: .joinedNode
         case .loneWorker: .interruptedWorker
+        case .largeTransaction: .discardedTransaction
         case .blockedLetters: .deletedDeadLetter
         case .delayedTargets: .lateBinding
         case .heldCycle, .heldBacklog: .heldForwarding
@@ -119,6 +121,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .repeatedDeclarations: try WaitScenarios(script: script).repeatDeclarations()
         case .slowFollowers: try WaitScenarios(script: script).timeQuietQueueBesideBusyOnes()
         case .loneWorker: try WorkerScenarios(script: script).interruptLoneWorkers()
+        case .largeTransaction: try TransactionScenarios(script: script).interruptLargeCommits()
         case .blockedLetters: try DeadLetterScenarios(script: script).deleteBlockedDeadLetter()
         case .delayedTargets: try DeadLetterScenarios(script: script).delayForStreamAndSuccessor()
         case .heldCycle: try BackupScenarios(script: script).backUpRetryCycle()
@@ -175,6 +178,7 @@ extension PlantedBug {
         case .transitNotSaved: .heldBacklog
         case .spooledForEachQueue: .silentSubscribers
         case .commitAbandoned: .abandonedCommit
+        case .transactionTorn: .largeTransaction
         case .unrelatedRouteRefused, .topicWaitsAfterPause: .stalledPublisher
         case .partitionHidden: .severalCuts
         case .waitingNodeCounted, .announcementKept: .waitingNode
@@ -230,7 +234,7 @@ extension FaultPlan {
             layout.joiners = 6
             shard.voterReplacementDelay = .seconds(1)
         case .boundedWaits: prepareForTiming(sync: .milliseconds(1))
-        case .loneWorker: prepareForTiming(sync: .milliseconds(5))
+        case .loneWorker, .largeTransaction: prepareForTiming(sync: .milliseconds(5))
         case .blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit:
             prepareForTiming(sync: .milliseconds(1))
             shard = ShardConfiguration()
