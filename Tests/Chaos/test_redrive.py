@@ -90,3 +90,32 @@ def test_each_dead_letter_returns_once(queue, origin_queues, total, kills):
         assert drain(origin) == expected[origin]
     status, left = json_request("GET", f"http://127.0.0.1:{http_port(1)}/api/queues/%2F/{queue}/messages")
     assert (status, left["messages"]) == (200, [])
+
+
+def test_a_moved_dead_letter_does_not_also_reach_its_silent_target(queue):
+    source, target = f"{queue}-source", f"{queue}-target"
+    url = f"http://127.0.0.1:{http_port(1)}/api/queues/%2F/{source}"
+    with connect(3) as connection:
+        connection.channel().queue_declare(target, durable=True, arguments={"x-quorum-initial-group-size": 1})
+    with connect(1) as connection:
+        channel = connection.channel()
+        channel.queue_declare(source, durable=True, arguments={
+            "x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": target})
+        process = int(run("Cluster/node", 3, "pid").stdout)
+        os.kill(process, signal.SIGSTOP)
+        try:
+            for number in range(20):
+                channel.basic_publish("", source, b"%d" % number)
+            wait_for(lambda: "20 dead-lettered" in str(json_request("GET", f"{url}/why", timeout=30)[1]), 30,
+                     "blocked dead letters")
+            status, answer = json_request(
+                "POST", f"{url}/messages/move", {"destination": queue, "state": "parked", "all": True}, timeout=30)
+        finally:
+            os.kill(process, signal.SIGCONT)
+        assert status == 200 and answer["skipped"] == 20 - answer["messages"] > 0, answer
+        wait_for(lambda: json_request("GET", f"{url}/messages?state=parked")[1].get("messages") == [], 30,
+                 "the target's answer")
+        assert (message_count(channel, queue), message_count(channel, target)) == (
+            answer["messages"], answer["skipped"])
+        for name in (source, target):
+            channel.queue_delete(name)

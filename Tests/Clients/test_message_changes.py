@@ -139,6 +139,49 @@ def test_parked_messages_are_deleted_requeued_and_moved(channel, declare):
     assert (drain_bodies(channel, source), drain_bodies(channel, target)) == ([b"2"], [b"3"])
 
 
+def why(queue):
+    return GUEST.ask("GET", f"queues/%2F/{queue}/why")[1]["sentence"]
+
+
+def fail_jobs(channel, queue):
+    """Rejects the first job, and requeues the second, which exceeds a delivery limit of 0."""
+    for requeue in (False, True):
+        channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=requeue)
+
+
+def test_failed_jobs_wait_until_they_have_a_target(channel, declare, name):
+    kept, dropped = (declare(2, delivery_limit=0, dead_letter_exchange=name, **strategy)
+                     for strategy in ({}, {"dead_letter_strategy": "at-most-once"}))
+    for queue in (dropped, kept):
+        fail_jobs(channel, queue)
+    wait_for(lambda: why(kept).startswith("2 dead-lettered") and "exchange does not exist" in why(kept))
+    wait_for(lambda: list_messages(dropped, "parked") == [])
+    channel.exchange_declare(name, "fanout", auto_delete=True)
+    publish(channel, kept, b"rejected", b"2")
+    fail_jobs(channel, kept)
+    wait_for(lambda: why(kept).startswith("3 dead-lettered") and "no queue matches" in why(kept))
+    target = declare()
+    channel.queue_bind(target, name)
+    wait_for(lambda: message_count(channel, target) == 3)
+    assert drain_bodies(channel, target) == [*numbered(0, 2), b"2"]
+
+
+def test_failed_jobs_without_a_target_do_not_keep_their_queue_from_expiring(channel, declare, name):
+    queue = declare(2, delivery_limit=0, dead_letter_exchange=name, expires=1500)
+    fail_jobs(channel, queue)
+    wait_for(lambda: GUEST.ask("GET", f"queues/%2F/{queue}")[0] == 404)
+
+
+@pytest.mark.parametrize("method, route", [("DELETE", "dead-letters"), ("POST", "dead-letters/requeue")])
+def test_all_dead_letters_of_a_full_target_are_purged_or_requeued(channel, declare, method, route):
+    full = declare(max_length=0, overflow="reject-publish")
+    queue = declare(2, delivery_limit=0, **dead_letter_to(full))
+    fail_jobs(channel, queue)
+    wait_for(lambda: why(queue).startswith("2 dead-lettered"))
+    assert GUEST.ask(method, f"queues/%2F/{queue}/{route}")[0] == 204
+    assert (list_messages(queue, "parked"), message_count(channel, queue)) == ([], 2 if method == "POST" else 0)
+
+
 @pytest.mark.parametrize("route, body", [
     ("messages/requeue", {"all": True, "state": "parked"}), ("dead-letters/requeue", None)])
 def test_a_requeue_stops_at_the_length_limit(channel, declare, route, body):

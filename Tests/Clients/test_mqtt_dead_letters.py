@@ -71,3 +71,23 @@ def test_dead_letter_backlog_is_loaded_no_faster_than_the_mqtt_store_answers(nod
     mqtt_store_node.start()
     wait_for(lambda: node.depth("rescue") == 250, 60)
     assert peak_mebibytes(node) < before + 128
+
+
+@pytest.mark.parametrize("subscription", ["jobs", "$share/workers/jobs"])
+def test_dead_letters_wait_for_a_full_session_and_reach_others_once(start_mqtt_cluster, subscription):
+    mqtt_vhost = start_mqtt_cluster("mqtt.max_queued_messages=5")
+    node = mqtt_vhost.cluster[0]
+    mqtt_vhost.resume(0, "full").subscribe(subscription).disconnect()
+    others = [mqtt_vhost.resume(0, "stored").subscribe("jobs"), mqtt_vhost.connect().subscribe("jobs")]
+    node.declare("jobs", {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.topic"})
+    node.declare("audit")
+    bind(node, "audit")
+    bodies = [b"%d" % number for number in range(12)]
+    for body in bodies:
+        node.publish("jobs", [body], delivery_mode=2)
+        assert [other.take().payload for other in others] == [body, body]
+    wait_for(lambda: blocking_reason(node).startswith("7 ") and "MQTT session" in blocking_reason(node),
+             describe=lambda: blocking_reason(node))
+    session = mqtt_vhost.resume(0, "full")
+    assert session.payloads(12) == bodies
+    assert all(client.is_silent() for client in [session, *others]) and node.depth("audit") == 12

@@ -145,7 +145,7 @@ def test_a_rejected_message_loses_its_expiration_too(channel, queue, letters, pu
         None, [death(name, "rejected", **{"original-expiration": "60000"})])
 
 
-def test_a_missing_dead_letter_exchange_drops(channel, queue, publish, fresh):
+def test_a_missing_dead_letter_exchange_does_not_stop_the_queue(channel, queue, publish, fresh):
     name = queue(dead_letter_exchange=fresh("exchange"))
     publish(name, b"1", b"2")
     channel.basic_reject(get(channel, name).tag, requeue=False)

@@ -28,6 +28,10 @@ package enum BrokerBug: Sendable {
     case renumbersLetters
     /// Dead letters carry no `DeadLetterFloor`, so their targets remember only a fixed range of recent numbers.
     case sendsNoFloor
+    /// Targets are not told which numbers above the floor are settled, so one blocked dead letter makes them grow.
+    case closesNoGaps
+    /// A failed job that has nowhere to go is dropped, although its queue does not say `at-most-once`.
+    case dropsUnroutableJobs
     /// A durable auto-delete queue is not replicated.
     case keepsAutoDeleteLocal
     /// A client is refused if the clean-up after another client has deleted what it has just declared.

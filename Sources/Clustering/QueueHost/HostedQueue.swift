@@ -59,6 +59,7 @@ final class HostedQueue: HostedMachine {
 
     /// The number of remembered deduplication keys. A dormant machine has none.
     var rememberedKeyCount: Int { storage.awake?.pointee.rememberedKeyCount ?? 0 }
+    var deadLetterGapCount: Int { storage.deadLetterGapCount }
 
     /// Reads the machine without waking it. The parameter is `inout` only to avoid a copy; see `inPlace`.
     @inline(__always)

@@ -13,6 +13,7 @@ struct MachineStorage: ~Copyable {
     private var cache: UnsafeMutablePointer<QueueMachine>?
 
     var isDormant: Bool { awake == nil }
+    var deadLetterGapCount: Int { awake?.pointee.deadLetterGapCount ?? dormant?.deadLetterGapCount ?? 0 }
 
     deinit {
         awake?.deinitialize(count: 1).deallocate()

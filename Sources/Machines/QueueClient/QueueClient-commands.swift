@@ -202,6 +202,27 @@ extension QueueClient {
         return sequence
     }
 
+    /// See `Command.markIdle`.
+    public mutating func markIdle(_ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
+        guard let index = open(session) else { return }
+        _ = begin(index, size: 0)
+        encoder.markIdle(consumer: consumer, numbers)
+    }
+
+    /// Asks for the number that the queue's next dead letter will get. The result is `nextNumber`.
+    public mutating func readNextNumber(_ session: SessionID) {
+        guard let index = open(session) else { return }
+        _ = begin(index, size: 0)
+        encoder.readNextNumber()
+    }
+
+    /// Tells a target queue which dead letters of a source will not come any more.
+    public mutating func closeGaps(_ session: SessionID, _ settled: SettledDeadLetters) {
+        guard let index = open(session) else { return }
+        _ = begin(index, size: 20 * SettledDeadLetters.rangeLimit)
+        encoder.closeGaps(settled)
+    }
+
     /// Asks for the queue's `DeadLetterFloor`. The result is `floor`.
     @discardableResult
     public mutating func readFloor(_ session: SessionID) -> UInt64 {

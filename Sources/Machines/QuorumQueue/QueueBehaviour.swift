@@ -52,6 +52,9 @@ package struct QueueBehaviour: Sendable {
 
     package var usesDeadLetterFloors: Bool { version >= 8 }
     package var recallsSingleDeadLetters: Bool { version >= 8 }
+    /// An edit skips a dead letter of which a copy may be in transit, and a target refuses a replaced forwarder's copy.
+    package var guardsCopiesInTransit: Bool { version >= 9 }
+    package var closesSettledGaps: Bool { version >= 9 }
     package var expiresBeforeCounting: Bool { version >= 8 }
     package var extendsDefaultDeliveryLimit: Bool { version >= 8 }
 

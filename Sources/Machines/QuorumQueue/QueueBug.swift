@@ -27,4 +27,8 @@ package enum QueueBug: Hashable, Sendable {
     case floorPassesBlockedLetters
     /// An edit of one blocked dead letter recalls all of them from the forwarding consumer.
     case recallsAllLetters
+    /// An edit recalls a dead letter although a copy of it is on its way to a target.
+    case recallsLettersInTransit
+    /// A target stores the late copies of a forwarder that has been replaced.
+    case acceptsReplacedForwarders
 }

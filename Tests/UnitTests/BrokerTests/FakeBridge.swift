@@ -17,7 +17,8 @@ final class FakeBridge: TopicBridge {
     ) -> BridgeSubscribers { .present }
 
     func publish(
-        _ message: MessageView, in vhost: String, from connection: GatewayConnection?, done: ((PublishOutcome) -> Void)?
+        _ message: MessageView, in vhost: String, from connection: GatewayConnection?, offer: BridgeOffer?,
+        done: ((PublishOutcome) -> Void)?
     ) { done?(.stored) }
 
     func handle(_ event: GatewayEvent) {}

@@ -132,7 +132,9 @@ import Testing
     @Test mutating func reportsAMissingDeadLetterExchange() {
         (input.deadLetterExchange, input.lacksDeadLetterExchange) = ("dlx", true)
         recordHistory([.rejected: 10])
-        let sentence = "The queue has been dropping 2 messages/s that consumers rejected"
-        #expect(lines == [sentence + " (its dead-letter exchange 'dlx' does not exist) since 9940"])
+        let rest = "2 messages/s that consumers rejected (its dead-letter exchange 'dlx' does not exist) since 9940"
+        #expect(lines == ["The queue has been dead-lettering " + rest])
+        input.deadLetterStrategy = "at-most-once"
+        #expect(lines == ["The queue has been dropping " + rest])
     }
 }

@@ -137,11 +137,71 @@ import Testing
         #expect(target.machine.messagesReady == 600_000 && (2_000_000..<2_700_000).contains(size))
     }
 
+    /// Returns a target with every other of a source's 400 dead letters, and its numbers. The first one is blocked.
+    private func targetWithGaps(of queue: inout LimitedQueue) throws -> (LimitedQueue, [UInt64]) {
+        var target = try LimitedQueue { _ in }
+        try queue.send(forward)
+        _ = try queue.apply([.enqueue(400)])
+        let all = numbers(queue)
+        _ = try target.apply(stride(from: 1, to: 400, by: 2).map { deadLetter(all[$0]) }, floor: try floor(of: &queue))
+        #expect(target.machine.deadLetterGapCount == 200)
+        return (target, all)
+    }
+
+    @Test func targetClosesOnlyTheGapsOfSettledNumbers() throws {
+        var queue = try source()
+        var (target, all) = try targetWithGaps(of: &queue)
+        let floor = try floor(of: &queue)
+        let settled = RangeSet([all[1]..<all[100], all[101]..<all[399]])
+        try target.send(.closeGaps(try #require(SettledDeadLetters(settled, above: floor, of: 1))))
+        #expect(target.machine.deadLetterGapCount == 2)
+        _ = try target.apply([0, 100, 399, 0, 100].map { deadLetter(all[$0]) }, floor: floor)
+        #expect(target.machine.messagesReady == 202)
+        queue.begin(term: 1_000_000_001)
+        _ = try target.apply([deadLetter(all[50])], floor: try self.floor(of: &queue))
+        #expect(target.machine.messagesReady == 203, "a forced recovery may have lost the settlement")
+    }
+
+    @Test func forgottenGapsLoseNoDeadLetter() throws {
+        var queue = try source()
+        var (target, all) = try targetWithGaps(of: &queue)
+        try target.send(.forgetGaps(keeping: 10))
+        #expect(target.machine.deadLetterGapCount == 10)
+        _ = try target.apply([deadLetter(all[0]), deadLetter(all[399])], floor: try floor(of: &queue))
+        #expect(target.machine.messagesReady == 201)
+    }
+
+    @Test func targetRefusesTheCopiesOfAReplacedForwarder() throws {
+        var (queue, target) = (try source(), try LimitedQueue { _ in })
+        try queue.send(forward)
+        try queue.publish("a", "b")
+        let all = numbers(queue)
+        let (old, new) = (try floor(of: &queue), try floor(of: &queue))
+        _ = try target.apply([deadLetter(all[0])], floor: new)
+        _ = try target.apply([deadLetter(all[0]), deadLetter(all[1])], floor: old)
+        #expect(target.outcomes == [.rejected(.superseded)] && target.machine.messagesReady == 1)
+    }
+
+    @Test func editSkipsDeadLettersThatMayBeInTransit() throws {
+        var queue = try source()
+        try queue.send(forward)
+        try queue.publish("a", "b", "c")
+        try queue.send(.blocked(consumer: 2, BlockedDeadLetters(count: 3, bytes: 9, queue: "q", routingKey: nil)))
+        try queue.send(.markIdle(consumer: 2, 2...3))
+        try queue.send(.reread(consumer: 2, 2...2, numberedFrom: 1))
+        #expect(try queue.edit(.delete, .parked, "a", "b", "c") == 0b100)
+        _ = try queue.apply([.detach(consumer: 2), .return(consumer: 2, 1...3, .unused)])
+        #expect(try queue.edit(.beginMove(MoveOrder(destination: 9)), .parked, "a") == 0)
+        try queue.configure { $0.hasDeadLetterExchange = false }
+        #expect(try queue.edit(.delete, .parked, "a", "b") == 0b11)
+    }
+
     @Test func editRecallsOnlySelectedDeadLetter() throws {
         var queue = try source()
         try queue.send(forward)
         try queue.publish("a", "b", "c")
         try queue.send(.blocked(consumer: 2, BlockedDeadLetters(count: 3, bytes: 9, queue: "q", routingKey: nil)))
+        try queue.send(.markIdle(consumer: 2, 1...3))
         #expect(try queue.edit(.delete, .parked, "b") == 1)
         #expect(queue.list(.parked) == ["a", "c"] && queue.deliveries.isEmpty)
         let forwarder = ConsumerID(session: session(1), number: 2)

@@ -74,15 +74,21 @@ import Testing
     }
 
     /// Two dead letters with non-adjacent numbers and a deduplication floor. The queue acts as its own source.
-    private static func deadLetters(_ round: UInt64, floor: DeadLetterFloor) -> CommandBatch {
+    private static func deadLetters(_ round: UInt64, floor: DeadLetterFloor, version: UInt32) -> CommandBatch {
         var encoder = CommandEncoder()
-        encoder.session(session(2, node: 9), firstSequence: 3 * round + 1, lowWater: 0)
+        encoder.session(session(2, node: 9), firstSequence: (version >= 9 ? 5 : 3) * round + 1, lowWater: 0)
         if round == 0 { encoder.open() } else { encoder.readFloor() }
         for number in [round, (1 << 60) + 2 * round] {
             var options = PublishOptions(publishingID: PublishingID(publisher: 77, number: number))
             options.isDeadLetter = true
             encoder.enqueue(options, job: nil, floor: floor, length: 0) { _ in }
         }
+        guard version >= 9 else { return encoder.take() }
+        encoder.readNextNumber()
+        let first: UInt64 = 1 << 60
+        let settled = SettledDeadLetters(RangeSet(first..<first + round + 1), above: floor, of: 77)
+        if let settled { encoder.closeGaps(settled) } else { encoder.markIdle(consumer: 2, 1...1) }
+        if round % 8 == 7 { encoder.forgetGaps(keeping: 2) }
         return encoder.take()
     }
 
@@ -95,7 +101,9 @@ import Testing
         for index in 1...length {
             let entry =
                 if version >= 8, index > 150, index % 2 == 1 {
-                    entry(UInt64(index), deadLetters(UInt64(index - 151) / 2, floor: DeadLetterFloor(of: &machine)))
+                    entry(
+                        UInt64(index),
+                        deadLetters(UInt64(index - 151) / 2, floor: DeadLetterFloor(of: &machine), version: version))
                 } else {
                     entry(UInt64(index), index <= opening.count ? opening[index - 1] : stream.next())
                 }

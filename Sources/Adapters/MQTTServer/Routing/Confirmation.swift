@@ -27,7 +27,7 @@ extension PublishOutcome {
     init(_ outcome: MQTTStoreOutcome) {
         switch outcome {
         case .notFound: self = .unroutable
-        case .quotaExceeded: self = .refused(.queueFull)
+        case .quotaExceeded, .refused: self = .refused(.queueFull)
         case .gone: self = .refused(.queueDeleted)
         default: self = .stored
         }

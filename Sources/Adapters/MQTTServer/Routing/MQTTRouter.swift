@@ -186,13 +186,14 @@ package final class MQTTRouter: TopicBridge {
     }
 
     package func publish(
-        _ view: MessageView, in vhost: String, from connection: GatewayConnection?, done: ((PublishOutcome) -> Void)?
+        _ view: MessageView, in vhost: String, from connection: GatewayConnection?, offer: BridgeOffer?,
+        done: ((PublishOutcome) -> Void)?
     ) {
         guard let host = existingHost(vhost), let message = MQTTConversion.message(from: view) else {
             return done?(.unroutable) ?? ()
         }
         // Refuse the broker's own messages during congestion, because they have no connection to slow down.
-        guard connection != nil || !host.isCongested || view.deaths > 0 else {
+        guard connection != nil || !host.isCongested || view.deaths > 0 || offer != nil else {
             return done?(.refused(.queueFull)) ?? ()
         }
         let confirmation = done.map(Confirmation.init)
@@ -208,6 +209,7 @@ package final class MQTTRouter: TopicBridge {
                 }
             }
         }
+        if let offer { return host.publish(message, to: targets, offer, confirmation) }
         host.publish(message, to: targets, nil, from: nil, confirmation)
         guard let connection, timeSlices.isSpent || host.isCongested, heldConnections.insert(connection.id).inserted
         else {

@@ -23,6 +23,8 @@ final class BacklogFetcher {
     private static let timeout = Interval.seconds(1)
     /// A placeholder for the `BacklogScan` in a source's round-robin of targets.
     private static let scanKey = GroupID.topology
+    /// A placeholder for the `SessionBacklog`.
+    private static let sessionsKey = GroupID(.max)
 
     /// The sources with blocked dead letters, least recently fetched first.
     private(set) var sources: [DeadLetterSource] = []
@@ -83,10 +85,18 @@ final class BacklogFetcher {
         if !source.backlog.scan.remaining.isEmpty {
             dueByTarget[BacklogFetcher.scanKey] = source.backlog.scan.remaining
         }
+        // An older MQTT store cannot address one session, so a retry would give all others another copy.
+        if source.backlog.sessions.isDue(now: publisher.gateway.now), topology.isEnabled(.mqttOffers) {
+            dueByTarget[BacklogFetcher.sessionsKey] = RangeSet()
+        }
         guard let target = dueByTarget.keys.filter({ $0 > source.lastFetchTarget }).min() ?? dueByTarget.keys.min(),
             let numbers = dueByTarget[target]
         else { return nil }
         source.lastFetchTarget = target
+        let retry =
+            target == BacklogFetcher.sessionsKey ? source.backlog.sessions.takeTurn(now: publisher.gateway.now) : nil
+        source.retriedSession = retry?.session
+        if let retry { return (target, source.backlog.batch(of: retry.numbers, limit: retry.window)) }
         guard target != BacklogFetcher.scanKey else { return (nil, source.backlog.batch(of: numbers)) }
         return (target, source.backlog.batch(of: numbers, limit: publisher.outbox(for: target).demand(from: source)))
     }

@@ -19,11 +19,13 @@ struct DeadLetterBacklog {
     private var storedByTarget: [GroupID: RangeSet<UInt64>] = [:]
     private var largeSizes: [UInt64: Int] = [:]
     var scan = BacklogScan()
+    var sessions = SessionBacklog()
 
     /// For diagnostics: the queue that last blocked a dead letter and has stored none since.
     var lastBlockingQueue: GroupID?
-    /// For diagnostics: one dead letter that has no route.
-    private(set) var unroutable: (number: UInt64, key: String)?
+    /// For diagnostics: the dead letters that have no route, and a routing key that is nil only if there are none.
+    private var unroutable = RangeSet<UInt64>()
+    private(set) var unroutableKey: String?
     /// The routing keys of the unroutable dead letters; nil if there are more than `keyLimit`.
     private(set) var unroutableKeys: Set<Bytes>? = []
     /// Whether a dead letter was larger than its target's `max-length-bytes`.
@@ -56,6 +58,7 @@ struct DeadLetterBacklog {
         }
         numbers.remove(number)
         largeSizes[number] = nil
+        sessions.remove(number)
         scan.pass(number)
         for queue in storingQueues(of: number) { storedByTarget.remove(number, at: queue) }
     }
@@ -67,7 +70,8 @@ struct DeadLetterBacklog {
     }
 
     mutating func noteUnroutable(_ number: UInt64, keys: [Bytes]) {
-        if unroutable == nil { unroutable = (number, String(decoding: keys[0])) }
+        if number <= unroutable.lowest { unroutableKey = String(decoding: keys[0]) }
+        unroutable.insert(number)
         unroutableKeys?.formUnion(keys)
         if unroutableKeys?.count ?? 0 > DeadLetterBacklog.keyLimit { unroutableKeys = nil }
     }
@@ -75,12 +79,16 @@ struct DeadLetterBacklog {
     /// Forgets the route of a dead letter that is being routed again.
     mutating func clearRoute(of number: UInt64) {
         for target in targets(of: number) { waiting.remove(number, at: target) }
-        if unroutable?.number == number { unroutable = nil }
+        unroutable.remove(number)
+        if unroutable.isEmpty { unroutableKey = nil }
         scan.pass(number)
     }
 
     /// The queues that the dead letter waits for, unordered.
     func targets(of number: UInt64) -> [GroupID] { numbers.contains(number) ? waiting.keys(with: number) : [] }
+
+    /// Whether the dead letter waits for a queue or an MQTT session.
+    func isWaiting(_ number: UInt64) -> Bool { !targets(of: number).isEmpty || sessions.contains(number) }
 
     /// The queues that have stored the dead letter, unordered.
     func storingQueues(of number: UInt64) -> [GroupID] { storedByTarget.keys(with: number) }

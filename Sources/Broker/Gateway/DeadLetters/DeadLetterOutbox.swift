@@ -130,7 +130,13 @@ final class DeadLetterOutbox {
         } else if var number = deadLetter.identity {
             if gateway.planted(.renumbersLetters) { number &+= item.deadLetter.source.session.number << 20 }
             options.publishingID = PublishingID(publisher: item.deadLetter.source.publisherID, number: number)
-            floor = item.deadLetter.source.floor.latest
+            let source = item.deadLetter.source
+            floor = source.floor.latest
+            if gateway.node.topology.isEnabled(.settledDeadLetters), !gateway.planted(.closesNoGaps),
+                let settled = source.floor.takeReport(for: group, of: source.publisherID)
+            {
+                target.closeGaps(settled)
+            }
         }
         // A message from the delay queue must not replace a newer job with the same key.
         let checksKey = !routed.isDeadLetter && !gateway.node.topology.replacesJobs(in: group)
@@ -138,7 +144,7 @@ final class DeadLetterOutbox {
         let isSent = routed.withParts(of: deadLetter.message) { head, body in
             target.publish(head, body, options, checksKey: checksKey, floor: floor, trace: item.trace) {
                 [self] outcome in
-                handleAnswer(item, size: size, isStored: outcome == .stored)
+                handleAnswer(item, size: size, outcome)
             }
         }
         guard isSent else {
@@ -149,7 +155,7 @@ final class DeadLetterOutbox {
         inFlight.append(item)
     }
 
-    private func handleAnswer(_ item: Item, size: Int, isStored: Bool) {
+    private func handleAnswer(_ item: Item, size: Int, _ outcome: PublishOutcome) {
         precondition(!inFlight.isEmpty, "each letter in flight is answered once")
         invariant(
             inFlight.first?.deadLetter.number == item.deadLetter.number, "dead letters are answered in the order sent")
@@ -157,6 +163,13 @@ final class DeadLetterOutbox {
         inFlight.popFirst()
         fetchedBytes -= item.fetchedSize
         lastUse = gateway.now
+        let (source, isStored) = (item.deadLetter.source, outcome == .stored)
+        if outcome == .refused(.unavailable) {
+            source.idle.doubt(item.deadLetter.number, at: group)
+            source.floor.invalidate()
+        } else if !isStored && canEverFit(size) {
+            source.idle.noteRefusal(by: group, waiting: source.backlog.waiting)
+        }
         if isStored || gateway.planted(.settlesRefusedLetters) {
             window = min(window + 1, DeadLetterOutbox.windowLimit)
             backoff = DeadLetterOutbox.backoff.lowerBound

@@ -57,6 +57,7 @@ final class DeadLetterPublisher {
         let source = handle.open { DeadLetterSource(handle: handle, session: $0, now: gateway.now) }
         // Read the floor first, so that it arrives before the first dead letter.
         source.floor.readIfDue(from: handle, in: source.session)
+        if gateway.node.topology.isEnabled(.idleDeadLetters) { handle.client.readNextNumber(source.session) }
         let options = ConsumerOptions(
             prefetch: DeadLetterSource.minPrefetch, tag: "dead letters", takesDeadLetters: true)
         handle.client.attach(source.session, consumer: DeadLetterSource.consumer, options: options)
@@ -135,7 +136,7 @@ final class DeadLetterPublisher {
             deadLetter = try OutgoingDeadLetter(existing, of: record, on: gateway)
         } catch {
             switch error {
-            case .noExchange: return end(source)
+            case .noExchange: return endAfterAnswers(id)
             case .unreadable: return keepUnreadable(id, in: record)
             case .nameTooLong: return noteIncomplete(id)
             }
@@ -148,6 +149,8 @@ final class DeadLetterPublisher {
         {
             return noteUnknownRoute(id)
         }
+        let needsTarget = deadLetter.needsTarget(mayHaveLackedExchange: source.mayHaveLackedExchange(existing))
+        if isFetched && routing.queues.last != DeadLetterPublisher.bridge { source.backlog.sessions.remove(id.number) }
         if isUnsent {
             let foundAllNamedQueues =
                 !deadLetter.usesDefaultExchange || keys.count == 1 || routing.queues.count >= Set(keys).count
@@ -156,13 +159,14 @@ final class DeadLetterPublisher {
             guard isSynced || areRoutesCurrent && routing.hasKnownTarget && source.awaitingSync.isEmpty else {
                 return publishAfterSync(id)
             }
-            if routing.queues.isEmpty && deadLetter.needsTarget {
+            if routing.queues.isEmpty && needsTarget {
                 noteIncomplete(id)
+                if deadLetter.lacksExchange { source.noteLackOfExchange(for: existing) }
                 source.backlog.noteUnroutable(id.number, keys: keys)
                 return
             }
         }
-        let isFirstRoute = isUnsent && source.backlog.targets(of: id.number).isEmpty
+        let isFirstRoute = isUnsent && !source.backlog.isWaiting(id.number)
         source.noteRouted(id.number, awaitsTopologyChange: false)
         if routing.countsAsRouted { source.deadLetters[id.number]?.countsAsRouted = true }
         if let cycleQueue = routing.cycleQueue, isFirstRoute {
@@ -175,13 +179,12 @@ final class DeadLetterPublisher {
             if routing.queues.isEmpty { recordTrace(.unrouted, of: trace, at: record) }
         }
         source.deadLetters[id.number]?.routed = deadLetter.routed
-        for queue in routing.queues where !existing.storedIn.contains(queue) && !existing.pending.contains(queue) {
+        for queue in routing.queues where !existing.pending.contains(queue) {
             if queue == DeadLetterPublisher.bridge {
-                let message = deadLetter.routed.withParts(of: existing.message) { $0.message(body: $1) }
-                publishToBridge(
-                    id, message, in: record.vhost, isFetched: isFetched, keys: deadLetter.needsTarget ? keys : nil)
+                publishToBridge(id, deadLetter, in: record.vhost, isFetched: isFetched, needsTarget: needsTarget)
                 continue
             }
+            guard !existing.storedIn.contains(queue) else { continue }
             if gateway.planted(.buriesEarly) {
                 deadLetter.routed.withParts(of: existing.message) { _ = targets.target(queue, gateway).publish($0, $1) }
                 continue
@@ -195,28 +198,47 @@ final class DeadLetterPublisher {
         }
     }
 
-    /// - Parameter keys: the routing keys if an unroutable dead letter must stay in its queue; otherwise nil.
+    /// Publishes a dead letter to its MQTT subscribers once, and after that only to a session that has refused it.
     private func publishToBridge(
-        _ id: DeadLetterID, _ message: Bytes, in vhost: String, isFetched: Bool, keys: [Bytes]?
+        _ id: DeadLetterID, _ outgoing: OutgoingDeadLetter, in vhost: String, isFetched: Bool, needsTarget: Bool
     ) {
         let source = id.source
+        guard let existing = id.unsettled else { return }
+        let offer: BridgeOffer
+        if let session = source.retriedSession, source.backlog.sessions.contains(id.number, for: session) {
+            offer = BridgeOffer(retrying: session, lagging: [])
+        } else if existing.storedIn.contains(DeadLetterPublisher.bridge) || source.backlog.sessions.contains(id.number)
+        {
+            return
+        } else {
+            offer = BridgeOffer(retrying: nil, lagging: source.backlog.sessions.lagging)
+        }
+        let (keys, isAtMostOnce) = (outgoing.keys, outgoing.isAtMostOnce)
+        let message = outgoing.routed.withParts(of: existing.message) { $0.message(body: $1) }
         let generation = gateway.node.topology.generation
         let size = isFetched ? message.count : 0
         source.deadLetters[id.number]?.expectAnswer(of: DeadLetterPublisher.bridge)
         source.bridgedBytes += size
         bridgedBytes += size
-        gateway.publishToBridge(message, in: vhost, from: nil) { [self] outcome in
+        gateway.publishToBridge(message, in: vhost, from: nil, offer: offer) { [self] outcome in
             source.bridgedBytes -= size
             bridgedBytes -= size
+            guard let deadLetter = id.unsettled else { return }
+            if isAtMostOnce { offer.refusers = [] }
+            if outcome != .refused(.unavailable) || !offer.refusers.isEmpty {
+                source.backlog.sessions.note(offer, of: id.number, now: gateway.now)
+            }
             switch outcome {
-            case .refused(.unavailable): if id.unsettled != nil { publishAfterSync(id) }
-            // Retrying after a full MQTT session's refusal would duplicate the message for all other subscribers.
+            case _ where !offer.refusers.isEmpty:
+                source.backlog.insert(id.number, deadLetter)
+                fetcher.add(source)
+                if offer.isTaken { return stored(id, by: DeadLetterPublisher.bridge) }
+            case .refused(.unavailable): publishAfterSync(id)
             case .stored, .refused: return stored(id, by: DeadLetterPublisher.bridge)
             case .unroutable:
                 // The dead letter's target queues may have been deleted since it was routed.
-                guard let keys, let deadLetter = id.unsettled, deadLetter.storedIn.isEmpty,
-                    deadLetter.pending.count == 1,
-                    !deadLetter.awaitsTopologyChange, source.backlog.targets(of: id.number).isEmpty
+                guard needsTarget, deadLetter.storedIn.isEmpty, deadLetter.pending.count == 1,
+                    !deadLetter.awaitsTopologyChange, !source.backlog.isWaiting(id.number)
                 else { break }
                 if generation == gateway.node.topology.generation {
                     source.deadLetters[id.number]?.awaitsTopologyChange = true
@@ -318,7 +340,7 @@ final class DeadLetterPublisher {
         existing.pending.removeAll { $0 == queue }
         source.deadLetters[deadLetter.number] = existing
         guard existing.open == 0 else { return }
-        guard !existing.awaitsTopologyChange, source.backlog.targets(of: deadLetter.number).isEmpty else {
+        guard !existing.awaitsTopologyChange, !source.backlog.isWaiting(deadLetter.number) else {
             return source.block(deadLetter.number)
         }
         if !existing.storedIn.isEmpty {
@@ -364,6 +386,7 @@ final class DeadLetterPublisher {
     /// The dead letter may match any queue, so later dead letters wait until the next scan has routed it.
     private func noteUnknownRoute(_ deadLetter: DeadLetterID) {
         noteIncomplete(deadLetter)
+        deadLetter.source.deadLetters[deadLetter.number]?.hasUnknownRoute = true
         deadLetter.source.backlog.scan.note(.anyQueue)
     }
 
@@ -388,6 +411,15 @@ final class DeadLetterPublisher {
             if isEmpty && now - source.lastUse >= PublishTargets.idleLimit { end(source) }
         }
         targets.endIdle(now: now)
+    }
+
+    /// Handles a dead letter whose queue no longer has a dead-letter exchange. The queue parks what the forwarder
+    /// returns, and lets an operator edit it, so the forwarder first waits for the answers to its copies.
+    private func endAfterAnswers(_ deadLetter: DeadLetterID) {
+        let source = deadLetter.source
+        guard source.deadLetters.values.contains(where: { !$0.pending.isEmpty }) else { return end(source) }
+        guard deadLetter.unsettled?.pending.isEmpty == false else { return noteUnknownRoute(deadLetter) }
+        source.noteRouted(deadLetter.number, awaitsTopologyChange: source.backlog.isWaiting(deadLetter.number))
     }
 
     /// Stops consuming the dead letters of a queue. Unsettled dead letters stay in that queue.

@@ -35,6 +35,13 @@ final class DeadLetterSource {
     private var isPaused = false
 
     var backlog = DeadLetterBacklog()
+    var idle = IdleDeadLetters()
+    /// The MQTT session for which the last fetch began; nil if it had another purpose.
+    var retriedSession: UInt64?
+    /// Dead letters with a lower identity were given to an earlier forwarder. Nil if the queue cannot tell.
+    private var firstOwnIdentity: UInt64?
+    /// The highest identity of a dead letter that was kept because the dead-letter exchange did not exist.
+    private var lastWithoutExchange: UInt64?
     /// Kept up to date only while the `BacklogFetcher` lists this source.
     var routes: DeadLetterRouteTracker?
     private var reportedBacklog = BlockedDeadLetters()
@@ -75,8 +82,22 @@ final class DeadLetterSource {
             message, deliveryRecord, identity: identityOffsets[DeadLetterSource.consumer].map { number &+ $0 })
         let previous = deadLetters.updateValue(deadLetter, forKey: number)
         precondition(previous == nil, "the queue client lets each delivery through once")
+        if isInherited(deadLetter) { idle.doubt(number) }
         bytes += message.count
         unrouted.append(number)
+    }
+
+    func noteLackOfExchange(for deadLetter: UnsettledDeadLetter) {
+        lastWithoutExchange = max(lastWithoutExchange ?? 0, deadLetter.identity ?? 0)
+    }
+
+    func mayHaveLackedExchange(_ deadLetter: UnsettledDeadLetter) -> Bool {
+        isInherited(deadLetter) || lastWithoutExchange.map { deadLetter.identity ?? 0 <= $0 } ?? false
+    }
+
+    /// Whether an earlier forwarder may have had the dead letter.
+    private func isInherited(_ deadLetter: UnsettledDeadLetter) -> Bool {
+        deadLetter.deliveryRecord.redelivered && deadLetter.identity ?? 0 < firstOwnIdentity ?? .max
     }
 
     /// Sets the prefetch count to the number of largest-size dead letters that fit into `targetBytesInFlight`.
@@ -106,7 +127,7 @@ final class DeadLetterSource {
     func settled(_ number: UInt64) {
         guard let deadLetter = deadLetters[number] else { return }
         backlog.remove(number, bodyLength: deadLetter.bodyLength)
-        floor.noteSettled()
+        floor.noteSettled(deadLetter.identity)
         releaseWindow(of: number)
         forget(number)
     }
@@ -129,6 +150,7 @@ final class DeadLetterSource {
         deadLetters = [:]
         bytes = 0
         backlog = DeadLetterBacklog()
+        idle = IdleDeadLetters()
         reportedBacklog = BlockedDeadLetters()
         fetch = nil
         unrouted.removeAll()
@@ -147,21 +169,31 @@ final class DeadLetterSource {
         publisher.fetcher.add(self)
         guard canReread else { return }
         releaseWindow(of: number)
-        if deadLetter.open == 0 { forget(number) }
+        if deadLetter.open == 0 {
+            idle.insert(number, waitingFor: deadLetter.hasUnknownRoute ? nil : backlog.targets(of: number))
+            forget(number)
+        }
         publisher.updatePause(self)
     }
 
     /// Reports a changed backlog to the queue, so that blocked dead letters do not use up the prefetch.
     func reportBacklog() {
         guard backlog.count + reportedBacklog.count > 0, canReread else { return }
-        let report = BlockedDeadLetters(
+        let topology = handle.gateway.node.topology
+        var report = BlockedDeadLetters(
             count: backlog.count, bytes: backlog.bodyBytes,
-            queue: backlog.blockingQueue.flatMap { handle.gateway.node.topology.queue(group: $0)?.name },
-            routingKey: backlog.unroutable?.key)
-        guard report != reportedBacklog else { return }
-        reportedBacklog = report
-        handle.client.report(report, of: session, consumer: DeadLetterSource.consumer)
-        handle.markDirty()
+            queue: backlog.blockingQueue.flatMap { topology.queue(group: $0)?.name }, routingKey: backlog.unroutableKey)
+        report.hasFullSession = !backlog.sessions.isEmpty && topology.isEnabled(.mqttOffers)
+        if report != reportedBacklog {
+            reportedBacklog = report
+            handle.client.report(report, of: session, consumer: DeadLetterSource.consumer)
+            handle.markDirty()
+        }
+        guard topology.isEnabled(.idleDeadLetters) else { return }
+        for range in idle.takeUnreported().ranges {
+            handle.client.markIdle(session, consumer: DeadLetterSource.consumer, ClosedRange(range))
+            handle.markDirty()
+        }
     }
 
     /// Routes blocked dead letters again. Those that are not in memory are first fetched from the queue.
@@ -171,6 +203,7 @@ final class DeadLetterSource {
         var notInMemory = RangeSet<UInt64>()
         for number in numbers where deadLetters[number] == nil { notInMemory.insert(number) }
         for range in notInMemory.ranges {
+            idle.remove(range)
             fetch.sequence = handle.client.reread(
                 session, consumer: DeadLetterSource.consumer, ClosedRange(range), numberedFrom: nextCopyNumber)
             for number in range {
@@ -201,6 +234,7 @@ final class DeadLetterSource {
             guard var deadLetter = deadLetters[number] ?? fetched.copies[number] else {
                 // The copy was lost in a leader change. The dead letter keeps its position and is fetched again.
                 nextFetch = handle.gateway.now + .milliseconds(1)
+                idle.insert(number, waitingFor: fetched.target == nil ? nil : backlog.targets(of: number))
                 continue
             }
             deadLetter.open += 1
@@ -215,6 +249,7 @@ final class DeadLetterSource {
     /// Replaces the result of a dead letter's last routing.
     func noteRouted(_ number: UInt64, awaitsTopologyChange: Bool) {
         deadLetters[number]?.awaitsTopologyChange = awaitsTopologyChange
+        deadLetters[number]?.hasUnknownRoute = false
         deadLetters[number]?.routedGeneration = handle.gateway.node.topology.generation
         backlog.clearRoute(of: number)
         guard fetch?.sequence == nil else { return }
@@ -251,6 +286,7 @@ extension DeadLetterSource: QueueSessionDelegate {
         if numbers.lowerBound > lastReceived { recalledEarly.insert(numbers.lowerBound) }
         let inMemory = numbers.count <= deadLetters.count ? Array(numbers) : deadLetters.keys.filter(numbers.contains)
         let blocked = backlog.numbers.intersection(RangeSet(Range(numbers))).ranges.joined()
+        idle.remove(Range(numbers))
         for number in inMemory + blocked {
             backlog.clearRoute(of: number)
             backlog.remove(number, bodyLength: nil)
@@ -263,6 +299,7 @@ extension DeadLetterSource: QueueSessionDelegate {
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         if case .floor(let read) = outcome { floor.receive(read) }
+        if case .nextNumber(let number) = outcome { firstOwnIdentity = number }
         if case .consumerRefused = outcome { publisher.end(self) }
     }
 

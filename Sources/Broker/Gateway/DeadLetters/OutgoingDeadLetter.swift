@@ -17,8 +17,11 @@ struct OutgoingDeadLetter {
     private(set) var route = DeadLetterTargets()
     let routed: RoutedDeadLetter
     private(set) var usesDefaultExchange = false
-    /// Whether the dead letter stays in its queue while it has no target.
-    private(set) var needsTarget = false
+    private(set) var lacksExchange = false
+    /// Whether the queue's owner has asked to drop dead letters that nobody takes.
+    private(set) var isAtMostOnce = false
+    private var isAtLeastOnce = false
+    private var reason: DeathReason?
     private(set) var trace: String?
 
     init(_ deadLetter: UnsettledDeadLetter, of queue: QueueRecord, on gateway: GatewayLoop) throws(Failure) {
@@ -26,6 +29,18 @@ struct OutgoingDeadLetter {
             guard let envelope = try? MessageView(buffer) else { throw .unreadable }
             if queue.isDelayQueue { return try OutgoingDeadLetter(due: envelope, in: queue.vhost, gateway) }
             return try OutgoingDeadLetter(dead: envelope, deadLetter.deliveryRecord, in: queue, gateway)
+        }
+    }
+
+    /// Whether the dead letter stays in its queue while it has no target. By default only failed jobs stay, because
+    /// keeping other messages would defeat TTLs and length limits.
+    ///
+    /// - Parameter mayHaveLackedExchange: it may have been kept before. It then stays while a new exchange is unbound.
+    func needsTarget(mayHaveLackedExchange: Bool) -> Bool {
+        switch reason {
+        case .deliveryLimit?: !isAtMostOnce
+        case .rejected? where lacksExchange || mayHaveLackedExchange: !isAtMostOnce
+        default: isAtLeastOnce
         }
     }
 
@@ -69,7 +84,11 @@ struct OutgoingDeadLetter {
             historyQueues: routing?.historyQueues ?? [])
         if let routing { route = DeadLetterTargets(routing, of: deadLetter, in: topology) }
         usesDefaultExchange = exchange.isEmpty
-        needsTarget = arguments["dead-letter-strategy"] == .string("at-least-once")
+        lacksExchange = routing == nil && topology.exchange(exchange, vhost: queue.vhost) == nil
+        isAtLeastOnce = arguments["dead-letter-strategy"] == .string("at-least-once")
+        isAtMostOnce =
+            arguments["dead-letter-strategy"] == .string("at-most-once") || gateway.planted(.dropsUnroutableJobs)
+        self.reason = reason
         trace = envelope.trace
     }
 

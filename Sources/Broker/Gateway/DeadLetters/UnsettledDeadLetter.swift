@@ -19,6 +19,8 @@ struct UnsettledDeadLetter {
     var pending: [GroupID] = []
     /// Whether the dead letter has no route, or a target cannot take it until the topology changes.
     var awaitsTopologyChange = false
+    /// Whether its last routing failed, so that it may match any queue.
+    var hasUnknownRoute = false
     var countsTowardsByteLimit = true
     /// The result of its last routing, and the generation of the topology at that time.
     var routed: RoutedDeadLetter?

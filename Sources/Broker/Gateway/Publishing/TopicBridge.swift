@@ -28,7 +28,8 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
     ///   - connection: is not read while the subscribers' nodes are too far behind.
     ///   - done: may be called at once. Nil if nobody waits for the outcome.
     func publish(
-        _ message: MessageView, in vhost: String, from connection: GatewayConnection?, done: ((PublishOutcome) -> Void)?
+        _ message: MessageView, in vhost: String, from connection: GatewayConnection?, offer: BridgeOffer?,
+        done: ((PublishOutcome) -> Void)?
     )
 
     /// Handles ticks, leader and peer link changes, and the payloads that `GatewayPayload` addresses to the bridge.
@@ -42,11 +43,12 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
 
 extension GatewayLoop {
     func publishToBridge(
-        _ envelope: Bytes, in vhost: String, from connection: GatewayConnection?, done: ((PublishOutcome) -> Void)?
+        _ envelope: Bytes, in vhost: String, from connection: GatewayConnection?, offer: BridgeOffer? = nil,
+        done: ((PublishOutcome) -> Void)?
     ) {
         envelope.withUnsafeBytes { bytes in
             guard let bridge, let message = try? MessageView(bytes) else { return done?(.unroutable) ?? () }
-            message.withAMQP091 { bridge.publish($0, in: vhost, from: connection, done: done) }
+            message.withAMQP091 { bridge.publish($0, in: vhost, from: connection, offer: offer, done: done) }
         }
     }
 }

@@ -38,7 +38,7 @@ final class PublishTargets {
 final class PublishTarget: QueueSessionDelegate {
     fileprivate struct Publish {
         var sequence: UInt64
-        var isRefused = false
+        var outcome = PublishOutcome.stored
         var answer: (PublishOutcome) -> Void
     }
 
@@ -94,6 +94,8 @@ final class PublishTarget: QueueSessionDelegate {
         return true
     }
 
+    func closeGaps(_ settled: SettledDeadLetters) { handle.client.closeGaps(session, settled) }
+
     func ownerBecameUnreachable() {
         guard pool.spoolsForUnreachableNodes, !unconfirmed.isEmpty else { return }
         handle.ownerMonitor?.whenSpooled(session) { [self] in applied(through: $0) }
@@ -108,15 +110,16 @@ final class PublishTarget: QueueSessionDelegate {
     func applied(through: UInt64) {
         while let first = unconfirmed.first, first.sequence <= through {
             unconfirmed.popFirst()
-            first.answer(first.isRefused ? .refused(.queueFull) : .stored)
+            first.answer(first.outcome)
         }
     }
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
-        guard case .rejected(.full) = outcome else { return }
+        guard case .rejected(let reason) = outcome, reason != .deadLettered else { return }
         lastRefusal = sequence
         let index = (0..<unconfirmed.count).partitioningIndex { unconfirmed[$0].sequence >= sequence }
-        if index < unconfirmed.count && unconfirmed[index].sequence == sequence { unconfirmed[index].isRefused = true }
+        guard index < unconfirmed.count && unconfirmed[index].sequence == sequence else { return }
+        unconfirmed[index].outcome = .refused(reason == .full ? .queueFull : .unavailable)
     }
 
     func ended(_ end: SessionEnd) {

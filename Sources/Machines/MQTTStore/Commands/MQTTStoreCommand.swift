@@ -64,6 +64,8 @@ package enum MQTTStoreCommand: Hashable, Sendable {
     ///     only the identifier has to be stored.
     ///   - checksum: distinguishes a retransmission from a new message with the same identifier.
     case publish(connection: UInt64, packetID: UInt16, checksum: UInt32 = 0, MQTTMessage?)
+    /// Publishes a message, and names the recipients that have no room for it. Needs the feature `mqttOffers`.
+    indirect case offer(MQTTOffer, MQTTMessage)
     /// The client has sent PUBREL.
     case release(connection: UInt64, packetID: UInt16)
     /// The client has sent PUBREC for a delivery.
@@ -119,6 +121,10 @@ extension MQTTStoreCommand {
             writer.put(packetID)
             writer.put(checksum)
             if let message { writer.put(message.bytes) }
+        case .offer(let offer, let message):
+            begin(20, offer.recipient)
+            writer.put(offer.lagging) { $0.put($1) }
+            writer.put(message.bytes)
         case .release(let connection, let packetID):
             begin(8, connection)
             writer.put(packetID)
@@ -172,6 +178,9 @@ extension MQTTStoreCommand {
             self = .publish(
                 connection: try reader.number(), packetID: try reader.number(), checksum: try reader.number(),
                 tag == 6 ? try reader.message(in: source) : nil)
+        case 20:
+            let offer = MQTTOffer(to: try reader.number(), lagging: try reader.numbers())
+            self = .offer(offer, try reader.message(in: source))
         case 8: self = .release(connection: try reader.number(), packetID: try reader.number())
         case 9: self = .received(connection: try reader.number(), number: try reader.number())
         case 10: self = .acknowledge(connection: try reader.number(), number: try reader.number())

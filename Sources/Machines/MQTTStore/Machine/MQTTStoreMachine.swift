@@ -154,6 +154,14 @@ package struct MQTTStoreMachine: Sendable {
                 return session.map { publishOnce(message, packetID, checksum, $0, position) } ?? .gone
             }
             if let message { return publish(message, from: session, at: position, isAtomic: false) }
+        case .offer(let offer, let message):
+            // A store that drops its overflow refuses nothing, so no earlier message can be overtaken.
+            guard !limits.dropsOverflow || offer.recipient != MQTTOffer.everyone else {
+                return publish(message, from: nil, at: position, isAtomic: false)
+            }
+            queues.offer = OfferRouting(offer)
+            let outcome = publish(message, from: nil, at: position, isAtomic: false)
+            return queues.offer.take()?.refusal ?? outcome
         case .release(let connection, let packetID):
             guard let session = session(of: connection, on: gateway) else { return .gone }
             queues.sessions.update(session) { $0.incoming[packetID] = nil }

@@ -27,7 +27,7 @@ extension MQTTStoreMachine {
     /// Estimates the work of applying a command now. An estimate above `MQTTStoreWork.limit` may be too low.
     package func work(of command: MQTTStoreCommand, from gateway: GatewayID) -> Int {
         switch command {
-        case .publish(_, _, _, let message?):
+        case .publish(_, _, _, let message?), .offer(_, let message):
             return MQTTStoreWork.delivery * message.withTopic(queues.index.subscriberCount)
                 + (message.retain ? MQTTStoreWork.topic : 0)
         case .subscribe(let connection, let subscriptions):

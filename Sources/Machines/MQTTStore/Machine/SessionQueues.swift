@@ -50,6 +50,7 @@ package struct SessionQueues: Sendable {
     /// The sessions of lost nodes that may still hold messages of shared subscriptions.
     var returning = Ring<UInt64>()
     var retired = RetiredSubscriptions()
+    var offer: OfferRouting?
 
     var rows: Int { sessions.rows + sharedBacklog }
     var needsCleanUp: Bool { !abandoned.isEmpty || !returning.isEmpty || !retired.isEmpty }
@@ -137,6 +138,7 @@ package struct SessionQueues: Sendable {
         var (recipients, filters) = index.recipients(of: topic, isKept: message.isKeptForSessions, from: publisher)
         if !message.isKeptForSessions { filters.removeAll { !hasConnectedMember($0) } }
         if !retired.isEmpty { recipients.removeAll { retired.contains($0.session) } }
+        offer?.address(&recipients, &filters)
         let count = recipients.count + filters.count
         work += count
         charge((MQTTStoreWork.delivery - 1) * count)
@@ -157,6 +159,7 @@ package struct SessionQueues: Sendable {
             if isFull { fullFilters.append(filter) }
             return isFull
         }
+        offer?.admit(&recipients, &filters)
         return MessageRecipients(
             sessions: recipients, filters: filters, fullSessions: fullSessions, fullFilters: fullFilters,
             isStoreFull: isStoreFull)

@@ -11,7 +11,13 @@ struct DeadLetters: Sendable {
     /// How many of the dead letters have a number, because they were delivered to the forwarding consumer before.
     private(set) var numberedCount = 0
     /// The dead letters that the forwarding consumer last reported as unpublishable. They are not in `count`.
-    var blocked = BlockedDeadLetters()
+    var blocked = BlockedDeadLetters() {
+        didSet { if blocked.count == 0 { idleStorage = [] } }
+    }
+    /// The delivery numbers of the blocked dead letters that an operator may recall; see `Command.markIdle`.
+    var idle: RangeSet<UInt64> { idleStorage.first ?? RangeSet() }
+    /// Holds at most one set. A `RangeSet` has no fixed layout, which would slow down every access to the machine.
+    private var idleStorage: [RangeSet<UInt64>] = []
 
     var count: Int { runs.count }
 
@@ -41,10 +47,38 @@ struct DeadLetters: Sendable {
         runs.remove(message)
     }
 
+    mutating func setIdle(_ isIdle: Bool, _ numbers: ClosedRange<UInt64>) {
+        guard blocked.count > 0 else { return }
+        if idleStorage.isEmpty { idleStorage = [RangeSet()] }
+        if isIdle {
+            idleStorage[0].insert(contentsOf: Range(numbers))
+        } else {
+            idleStorage[0].remove(contentsOf: Range(numbers))
+        }
+    }
+
     private mutating func adjustTotals(_ run: MessageRun, by sign: Int) {
         bytes += sign * run.bytes
         if run.state.deadLetterOffset != 0 { numberedCount += sign * Int(run.count) }
     }
 
     func forEach(_ visit: (MessageRun) -> Void) { runs.forEach(visit) }
+}
+
+extension DeadLetters {
+    private static let idleMarker: UInt8 = 0x46
+
+    /// Writes the optional snapshot sections about the dead letters that the forwarding consumer holds.
+    func encodeSections(into writer: inout ByteWriter) {
+        blocked.encodeSection(into: &writer)
+        guard !idle.isEmpty else { return }
+        writer.write(DeadLetters.idleMarker)
+        writer.write(ranges: idle.ranges)
+    }
+
+    mutating func restoreSections(_ reader: inout ByteReader) throws(DecodingFailure) {
+        try blocked.restoreSection(&reader)
+        guard blocked.count > 0, reader.skipMarker(DeadLetters.idleMarker) else { return }
+        idleStorage = [RangeSet(try reader.readRanges())]
+    }
 }

@@ -10,6 +10,8 @@ public struct BlockedDeadLetters: Hashable, Sendable {
     public var queue: String?
     /// The routing key of a dead letter that matches no queue.
     public var routingKey: String?
+    /// Whether a full MQTT session has refused a dead letter. Requires `queue_rules_9`.
+    public var hasFullSession = false
 
     public init(count: Int = 0, bytes: Int = 0, queue: String? = nil, routingKey: String? = nil) {
         self.count = count
@@ -30,7 +32,7 @@ extension BlockedDeadLetters {
     func encode(into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(count))
         writer.writeVarint(UInt64(bytes))
-        writer.write(UInt8(queue == nil ? 0 : 1) | UInt8(routingKey == nil ? 0 : 2))
+        writer.write(UInt8(queue == nil ? 0 : 1) | UInt8(routingKey == nil ? 0 : 2) | UInt8(hasFullSession ? 4 : 0))
         if let queue { writer.writeLengthPrefixed(queue) }
         if let routingKey { writer.writeLengthPrefixed(routingKey) }
     }
@@ -38,7 +40,8 @@ extension BlockedDeadLetters {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         self.init(count: try reader.readTotal(), bytes: try reader.readTotal())
         let flags = try reader.read(UInt8.self)
-        guard flags < 4 else { throw .invalid("flags") }
+        guard flags < 8 else { throw .invalid("flags") }
+        hasFullSession = flags & 4 != 0
         if flags & 1 != 0 { queue = try BlockedDeadLetters.readName(&reader) }
         if flags & 2 != 0 { routingKey = try BlockedDeadLetters.readName(&reader) }
     }

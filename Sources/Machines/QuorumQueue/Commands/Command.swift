@@ -27,6 +27,10 @@ enum CommandTag: UInt8 {
     case postpone = 22
     case blocked = 23
     case reread = 24
+    case markIdle = 50
+    case readNextNumber = 51
+    case closeGaps = 52
+    case forgetGaps = 53
     case enqueueGrouped = 25
     case pause = 26
     case take = 27
@@ -109,6 +113,12 @@ public enum Command: Hashable, Sendable {
     /// Resends unsettled dead letters to the internal consumer that publishes them to the dead-letter exchange. The
     /// copies arrive like `basic.get` deliveries, and need no acknowledgement.
     case reread(consumer: UInt32, ClosedRange<UInt64>, numberedFrom: UInt64)
+    /// The forwarder has no copy of these blocked dead letters in transit, and sends none before it rereads them.
+    /// `markIdle`, `readNextNumber` and `closeGaps` require `queue_rules_9`.
+    case markIdle(consumer: UInt32, ClosedRange<UInt64>)
+    /// Asks for the number that the next dead letter will get.
+    case readNextNumber
+    indirect case closeGaps(SettledDeadLetters)
     /// Delivers nothing until the given time; a past time resumes the queue. `pause` and `take` require `work_queues`.
     case pause(until: WallTime)
     /// An operator's `get`, which ignores the queue's pause, its delivery limits and the concurrency limit of groups.
@@ -144,6 +154,8 @@ public enum Command: Hashable, Sendable {
     case setClockLead(UInt64)
     /// Evicts remembered job keys early, to free memory. Requires state machine version 7.
     case forgetKeys(keeping: UInt32)
+    /// Forgets the lowest gaps in the numbers of incoming dead letters, to free memory. Requires `queue_rules_9`.
+    case forgetGaps(keeping: UInt32)
 
     /// The number of commands that this header encodes: one per enqueued message, 0 for a session header, otherwise 1.
     public var count: Int {
@@ -158,7 +170,7 @@ public enum Command: Hashable, Sendable {
     public var isLeaderOnly: Bool {
         switch self {
         case .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick, .configure, .upgrade, .sealUnused,
-            .leaderStream, .setClockLead, .forgetKeys:
+            .leaderStream, .setClockLead, .forgetKeys, .forgetGaps:
             true
         default: false
         }

@@ -214,7 +214,25 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(first)
     }
 
+    public mutating func markIdle(consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
+        precondition(consumer != 0)
+        beginSessionCommand(.markIdle)
+        write(consumer, numbers)
+    }
+
     public mutating func readFloor() { beginSessionCommand(.readFloor) }
+
+    public mutating func readNextNumber() { beginSessionCommand(.readNextNumber) }
+
+    public mutating func closeGaps(_ settled: SettledDeadLetters) {
+        beginSessionCommand(.closeGaps)
+        settled.encode(into: &headers)
+    }
+
+    public mutating func forgetGaps(keeping count: UInt32) {
+        beginLeaderCommand(.forgetGaps)
+        headers.writeVarint(UInt64(count))
+    }
 
     /// Fetches one message, as for `basic.get`. It is delivered under the reserved consumer number 0.
     public mutating func get(autoAck: Bool) {

@@ -49,7 +49,8 @@ public struct CommandReader {
         case .discard:
             let consumer = try reader.readVarint32("consumer number")
             return .discard(consumer: consumer, try readDeliveryNumbers())
-        case .blocked, .reread: return try readDeadLetterCommand(tag)
+        case .blocked, .reread, .markIdle, .closeGaps, .forgetGaps: return try readDeadLetterCommand(tag)
+        case .readNextNumber: return .readNextNumber
         case .get: return .get(autoAck: try readFlag())
         case .take: return .take
         case .transactionPart: return .transactionPart(try TransactionPart(decoding: &reader))
@@ -108,9 +109,12 @@ public struct CommandReader {
 
     @inline(never)
     private mutating func readDeadLetterCommand(_ tag: CommandTag) throws(DecodingFailure) -> Command {
+        if tag == .closeGaps { return .closeGaps(try SettledDeadLetters(decoding: &reader)) }
+        if tag == .forgetGaps { return .forgetGaps(keeping: try reader.readVarint32("number of gaps")) }
         let consumer = try readConsumer()
-        guard tag == .reread else { return .blocked(consumer: consumer, try BlockedDeadLetters(decoding: &reader)) }
+        if tag == .blocked { return .blocked(consumer: consumer, try BlockedDeadLetters(decoding: &reader)) }
         let numbers = try readDeliveryNumbers()
+        if tag == .markIdle { return .markIdle(consumer: consumer, numbers) }
         let first = try reader.readVarint()
         guard first >= 1 && first <= CommandLimits.number else { throw .invalid("delivery numbers") }
         return .reread(consumer: consumer, numbers, numberedFrom: first)

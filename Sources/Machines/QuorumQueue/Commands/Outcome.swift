@@ -23,12 +23,16 @@ public enum Outcome: Hashable, Sendable {
     /// A message was reserved for a move with this number. If it is 0, the destination deduplicates by receipt.
     case moving(number: UInt64)
     case floor(DeadLetterFloor)
+    /// The number that the next dead letter will get; 0 if the queue assigns none.
+    case nextNumber(UInt64)
 }
 
 public enum RejectReason: UInt8, Hashable, Sendable {
     case full = 1
     /// The queue is at its length limit and dead-lettered the message. Publishing it again creates a duplicate.
     case deadLettered = 2
+    /// The dead letter is a late copy from a forwarder that its source queue has replaced.
+    case superseded = 3
 }
 
 public enum ConsumerRefusal: UInt8, Hashable, Sendable {
@@ -51,7 +55,7 @@ extension Outcome {
     /// Writes a tag (u8) and the fields, with reasons as u8 and numbers as varints: 1 rejected(reason), 2
     /// purged(count), 3 getEmpty, 4 got(number, remaining), 5 consumerRefused(reason), 6 sealed(ready), 7 inUse(ready,
     /// others, consumers), 8 shown(count, remaining), 9 drained(through, ready), 10 edited(mask),
-    /// 11 moving(number), 12 floor(epoch, time, number).
+    /// 11 moving(number), 12 floor(epoch, time, number), 20 nextNumber(number).
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .rejected(let reason):
@@ -89,6 +93,9 @@ extension Outcome {
         case .floor(let floor):
             writer.write(UInt8(12))
             floor.encode(into: &writer)
+        case .nextNumber(let number):
+            writer.write(UInt8(20))
+            writer.writeVarint(number)
         case .inUse(let ready, let others, let consumers):
             writer.write(UInt8(7))
             writer.writeVarint(ready)
@@ -122,6 +129,7 @@ extension Outcome {
         case 10: self = .edited(mask: try reader.readVarint())
         case 11: self = .moving(number: try reader.readVarint())
         case 12: self = .floor(try DeadLetterFloor(decoding: &reader))
+        case 20: self = .nextNumber(try reader.readVarint())
         default: throw .invalid("outcome")
         }
     }

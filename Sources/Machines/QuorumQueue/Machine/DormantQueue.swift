@@ -39,6 +39,8 @@ package final class DormantQueue {
         guard DormantQueue.snapshot(of: expanded()) == DormantQueue.snapshot(of: machine) else { return nil }
     }
 
+    package var deadLetterGapCount: Int { publishers.deadLetterGapCount }
+
     /// Returns a machine that behaves like the original, and has the same counters.
     package func expanded() -> QueueMachine {
         var machine = QueueMachine()

@@ -57,7 +57,13 @@ extension QueueMachine {
             backlog.deadLetters.blocked = blockedDeadLetters.count > 0 ? blockedDeadLetters : BlockedDeadLetters()
         case .reread(let number, let numbers, let first):
             guard let slot = sessions[index].slot(of: number), slot == deadLetterSlot else { break }
+            backlog.deadLetters.setIdle(false, numbers)
             effects += consumers[slot].copies(of: numbers, numberedFrom: first).map { .deliver($0) }
+        case .markIdle(let number, let numbers):
+            guard let slot = sessions[index].slot(of: number), slot == deadLetterSlot else { break }
+            backlog.deadLetters.setIdle(true, numbers)
+        case .readNextNumber: record(.nextNumber(deadLetterNumbers.next), at: index, sequence: sequence, into: &effects)
+        case .closeGaps(let settled): if behaviour.closesSettledGaps { publishers.closeGaps(settled) }
         case .readFloor: record(.floor(DeadLetterFloor(of: &self)), at: index, sequence: sequence, into: &effects)
         case .get(let autoAck):
             get(autoAck: autoAck, at: index, sequence: sequence, into: &effects)

@@ -34,10 +34,22 @@ extension QueueMachine {
         consumers.reduce(0) { $1.options.takesDeadLetters ? $0 + $1.unsettled.count : $0 }
     }
 
+    /// Whether the queue has dead letters, and the forwarder has found no route for any of them.
+    public var hasOnlyUnroutableDeadLetters: Bool {
+        let blocked = backlog.deadLetters.blocked
+        return blocked.routingKey != nil && blocked.queue == nil && !blocked.hasFullSession
+            && blocked.count >= unconfirmedDeadLetters
+    }
+
+    /// The number of gaps that this queue remembers in the numbers of other queues' dead letters and moved messages.
+    public var deadLetterGapCount: Int { publishers.deadLetterGapCount }
+
     /// Whether dead letters are waiting while the consumer that forwards them is missing or on an unreachable node.
+    /// Those that such a consumer holds count too, because nobody can forward or edit them until it is replaced.
     public var lacksDeadLetterConsumer: Bool {
-        guard rules.hasDeadLetterExchange, backlog.deadLetters.count > 0 else { return false }
-        return deadLetterSlot.map { consumers[$0].isSuspended } ?? true
+        guard rules.hasDeadLetterExchange else { return false }
+        guard let slot = deadLetterSlot else { return backlog.deadLetters.count > 0 }
+        return consumers[slot].isSuspended && backlog.deadLetters.count + consumers[slot].unsettled.count > 0
     }
 
     /// Detaches the consumer that forwards dead letters if its node is unreachable. Returns whether another may attach.

@@ -5,12 +5,14 @@ extension QueueMachine {
     @inline(never)
     mutating func apply(_ edit: MessageEdit, into effects: inout [QueueEffect]) -> Outcome {
         var mask: UInt64 = 0
+        var isInTransit = false
         for (bit, id) in edit.ids.enumerated() {
             let position = Position(id)
             if edit.status == .parked, backlog.reserved[position] == nil,
-                backlog.deadLetters.runs.message(at: position) == nil
+                !recallDeadLetter(at: position, into: &effects)
             {
-                recallDeadLetter(at: position, into: &effects)
+                isInTransit = true
+                continue
             }
             if edit.mustFit, let message = backlog.find(position), message.status == edit.status,
                 !makeRoom(for: Insertion(count: 1, length: Int(message.run.state.length)), into: &effects)
@@ -23,7 +25,7 @@ extension QueueMachine {
         guard let reservation = backlog.reserved[Position(edit.ids[0])] else {
             // A message reserved for speculative delivery is not in the backlog, but may return to it.
             let isWaiting =
-                backlog.find(Position(edit.ids[0])) != nil
+                isInTransit || backlog.find(Position(edit.ids[0])) != nil
                 || messagesReservedAhead > 0 && !messages(.ready, among: [edit.ids[0]]).isEmpty
             return isWaiting ? .edited(mask: 0) : .getEmpty
         }

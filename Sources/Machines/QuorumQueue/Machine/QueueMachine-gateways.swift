@@ -20,6 +20,7 @@ extension QueueMachine {
         case .sealUnused: if attachedConsumerCount == 0 { isSealed = true } else { effects.append(.stays) }
         case .setClockLead(let milliseconds): setClockLead(milliseconds)
         case .forgetKeys(let count): backlog.jobs.evictRememberedKeys(keeping: Int(count))
+        case .forgetGaps(let count): publishers.forgetGaps(keeping: Int(count))
         case .leaderStream(let streamCommand): _ = apply(streamCommand, from: nil, of: entry)
         default:
             // A `tick` command only advances the clock, which the log entry's timestamp has already done.

@@ -3,17 +3,35 @@ import Primitives
 // Recalls dead letters from the forwarding consumer while it has blocked ones, so that an operator can act on them.
 extension QueueMachine {
     /// Recalls one dead letter. The forwarder keeps the others, because only it knows which targets have stored them.
-    mutating func recallDeadLetter(at position: Position, into effects: inout [QueueEffect]) {
-        guard behaviour.recallsSingleDeadLetters, !planted(.recallsAllLetters) else {
-            return recallAllDeadLetters(into: &effects)
+    /// - Returns: false if a copy may be in transit. It cannot be withdrawn, so the dead letter must not be changed.
+    mutating func recallDeadLetter(at position: Position, into effects: inout [QueueEffect]) -> Bool {
+        let guardsCopies = behaviour.guardsCopiesInTransit && !planted(.recallsLettersInTransit)
+        if let waiting = backlog.deadLetters.runs.message(at: position) {
+            // A number shows that an earlier forwarder had the dead letter. The next one finds out what became of it.
+            return !guardsCopies || !rules.hasDeadLetterExchange || waiting.run.state.deadLetterOffset == 0
         }
-        guard let slot = deadLetterSlot, backlog.deadLetters.blocked.count > 0,
+        guard behaviour.recallsSingleDeadLetters, !planted(.recallsAllLetters) else {
+            recallAllDeadLetters(into: &effects)
+            return true
+        }
+        guard let slot = deadLetterSlot, guardsCopies || backlog.deadLetters.blocked.count > 0,
             let number = consumers[slot].unsettled.number(of: position, near: scratch.lastRecalled)
-        else { return }
+        else { return true }
         scratch.lastRecalled = number
+        guard !guardsCopies || backlog.deadLetters.idle.contains(number) else { return false }
+        backlog.deadLetters.setIdle(false, number...number)
         take(number...number, from: slot, .unused)
         requeueCollectedMessages(.unused)
         effects.append(.recalled(consumers[slot].id.session, number...number))
+        return true
+    }
+
+    /// Whether a copy comes from a replaced forwarder, whose floors are older than those of its successor. An operator
+    /// may have recalled the dead letter since this queue refused the successor's copy.
+    @inline(never)
+    func isSuperseded(_ floor: DeadLetterFloor, of publisher: UInt64) -> Bool {
+        behaviour.guardsCopiesInTransit && !planted(.acceptsReplacedForwarders)
+            && publishers.floor(of: publisher)?.isNewer(than: floor) ?? false
     }
 
     mutating func recallAllDeadLetters(into effects: inout [QueueEffect]) {

@@ -31,7 +31,7 @@ extension QueueMachine {
         try deadLetterNumbers.restoreSection(&reader)
         try publishers.links.restore(&reader)
         try backlog.annotations.restore(&reader)
-        try backlog.deadLetters.blocked.restoreSection(&reader)
+        try backlog.deadLetters.restoreSections(&reader)
         guard backlog.deadLetters.blocked.count == 0 || deadLetterSlot != nil else { throw .invalid("blocked letters") }
         try rotation.throttle.restoreSection(&reader)
         try restoreClockLead(&reader)

@@ -130,6 +130,9 @@ extension QueueMachine {
         }
         let floor = run.floor(in: entry, version: version)
         guard !publishers.isDuplicate(id, floor: floor) else { return }
+        if let floor, !run.options.isKept, isSuperseded(floor, of: id.publisher) {
+            return record(.rejected(.superseded), at: index, sequence: context.sequence - 1, into: &effects)
+        }
         let isDeadLetter = run.options.isDeadLetter
         // Record a dead letter as accepted if this full queue dead-lettered it again: its source resends it only after
         // a failover, and that copy is a duplicate.

@@ -45,7 +45,7 @@ extension QueueMachine {
         deadLetterNumbers.encodeSection(into: &writer)
         publishers.links.encode(into: &writer)
         backlog.annotations.encode(into: &writer)
-        backlog.deadLetters.blocked.encodeSection(into: &writer)
+        backlog.deadLetters.encodeSections(into: &writer)
         rotation.throttle.encodeSection(into: &writer)
         encodeClockLead(into: &writer)
         backlog.encodeSections(into: &writer)

@@ -18,6 +18,8 @@ struct Publishers: Sendable {
         /// The newest `DeadLetterFloor`, if the publisher is a queue that sends one. `first` then stays above all gaps
         /// that were discarded.
         var floor: DeadLetterFloor?
+        /// Whether settled numbers that the queue never received count as stored; see `SettledDeadLetters`.
+        var hasClosedGaps = false
 
         func isMissing(_ number: UInt64) -> Bool {
             let at = missingIndex(of: number)
@@ -80,6 +82,8 @@ struct Publishers: Sendable {
         /// Adopts a floor if it is newer: tracks the numbers from the floor on, and discards the gaps below it.
         mutating func follow(_ new: DeadLetterFloor) {
             guard floor.map(new.isNewer) ?? true else { return }
+            // A forced recovery may have lost the settlements that closed gaps, and a duplicate is better than a loss.
+            if hasClosedGaps && floor?.epoch != new.epoch { (missing, hasClosedGaps) = ([first...last], false) }
             if new.number < min(floor?.number ?? .max, first) {
                 lowerFirst(to: new.number)
                 refuse(new.number)
@@ -93,6 +97,25 @@ struct Publishers: Sendable {
             guard count > 0 else { return }
             first = missing[count - 1].upperBound + 1
             missing.removeFirst(count)
+            releaseCapacity()
+        }
+
+        /// Discards the gaps that lie within one of the ascending `ranges`.
+        mutating func closeGaps(within ranges: [Range<UInt64>]) {
+            let start = missingIndex(of: ranges[0].lowerBound)
+            let openGaps = missing[start...].filter { gap in
+                let at = ranges.partitioningIndex { $0.upperBound > gap.upperBound }
+                return at == ranges.count || ranges[at].lowerBound > gap.lowerBound
+            }
+            guard start + openGaps.count < missing.count else { return }
+            missing.replaceSubrange(start..., with: openGaps)
+            hasClosedGaps = true
+            releaseCapacity()
+        }
+
+        private mutating func releaseCapacity() {
+            // `map` allocates exactly, whereas a copy would share the buffer.
+            if missing.capacity > 4 * missing.count + 64 { missing = missing.map(\.self) }
         }
 
         /// Stops tracking dead letter numbers far behind the newest, for a source queue that sends no floor. A source
@@ -129,8 +152,8 @@ struct Publishers: Sendable {
     /// The maximum number of gaps tracked in a publisher's sequence numbers. Beyond it, the lowest are discarded. A
     /// publisher that spreads its messages over several queues leaves gaps in each.
     static let missingLimit = 4_096
-    /// The limit on all publishers' gaps, above which publishers with a floor lose their oldest gaps. Gaps accumulate
-    /// while a blocked dead letter keeps the floor from rising.
+    /// The limit on all publishers' gaps, above which publishers with a floor lose their oldest gaps. A gap stays
+    /// while it contains a blocked dead letter.
     static let gapLimit = 262_144
     /// The total is checked against `gapLimit` each time one record has grown by this many gaps.
     private static let gapCheckInterval = 1_024
@@ -228,14 +251,39 @@ struct Publishers: Sendable {
             records[position].missing.count / Publishers.gapCheckInterval > previousGapCount
                 / Publishers.gapCheckInterval
         else { return }
-        while gapCount > Publishers.gapLimit,
-            let largest = records.indices.filter({ records[$0].floor != nil })
-                .max(by: { records[$0].missing.count < records[$1].missing.count }),
+        while gapCount > Publishers.gapLimit, let largest = largestRecordWithFloor,
             records[largest].missing.count >= Publishers.gapCheckInterval
         {
             records[largest].forget(gaps: records[largest].missing.count / 8)
         }
     }
+
+    private var largestRecordWithFloor: Int? {
+        records.indices.filter { records[$0].floor != nil }.max {
+            records[$0].missing.count < records[$1].missing.count
+        }
+    }
+
+    func floor(of publisher: UInt64) -> DeadLetterFloor? { find(publisher).flatMap { records[$0].floor } }
+
+    mutating func closeGaps(_ settled: SettledDeadLetters) {
+        guard let position = find(settled.publisher), records[position].floor?.epoch == settled.floor.epoch else {
+            return
+        }
+        records[position].closeGaps(within: settled.ranges)
+    }
+
+    /// Forgets the lowest gaps of the source queues that have the most. Each keeps its highest gap.
+    mutating func forgetGaps(keeping keptCount: Int) {
+        var excess = deadLetterGapCount - keptCount
+        while excess > 0, let largest = largestRecordWithFloor, records[largest].missing.count > 1 {
+            let count = min(excess, records[largest].missing.count / 2)
+            records[largest].forget(gaps: count)
+            excess -= count
+        }
+    }
+
+    var deadLetterGapCount: Int { records.reduce(0) { $1.floor == nil ? $0 : $0 + $1.missing.count } }
 
     private var gapCount: Int { records.reduce(0) { $0 + $1.missing.count } }
 
@@ -267,7 +315,9 @@ extension Publishers {
             writer.writeVarint(record.first)
             writer.writeVarint(record.last - record.first)
             writer.writeVarint(record.lastUsedIndex.rawValue)
-            if QueueBehaviour(version).usesDeadLetterFloors { writer.write((record.floor == nil ? 0 : 1) as UInt8) }
+            if QueueBehaviour(version).usesDeadLetterFloors {
+                writer.write((record.floor == nil ? 0 : record.hasClosedGaps ? 2 : 1) as UInt8)
+            }
             record.floor?.encode(into: &writer)
             guard QueueBehaviour(version).storesGapsAsRanges else {
                 writer.writeVarint(record.missing.reduce(0) { $0 + UInt64($1.count) })
@@ -298,8 +348,10 @@ extension Publishers {
                 throw .invalid("order of publishers")
             }
             guard record.lastUsedIndex <= appliedIndex else { throw .invalid("publisher's last use") }
-            if QueueBehaviour(version).usesDeadLetterFloors, try reader.readFlags(below: 2) != 0 {
-                record.floor = try DeadLetterFloor(decoding: &reader)
+            if QueueBehaviour(version).usesDeadLetterFloors {
+                let kind = try reader.readFlags(below: QueueBehaviour(version).closesSettledGaps ? 3 : 2)
+                if kind != 0 { record.floor = try DeadLetterFloor(decoding: &reader) }
+                record.hasClosedGaps = kind == 2
             }
             let gapCountInRecord = try reader.readCount(ofSize: QueueBehaviour(version).storesGapsAsRanges ? 2 : 1)
             guard gapCountInRecord <= Publishers.missingLimit || record.floor != nil else {

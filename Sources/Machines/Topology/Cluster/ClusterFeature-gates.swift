@@ -11,6 +11,9 @@ extension ClusterFeature {
     package static var routeMarksByIdentity: ClusterFeature { .deadLetterFloors }
     package static var extendedDeliveryLimit: ClusterFeature { .deadLetterFloors }
     package static var lastingShovelQueues: ClusterFeature { .mqttStore3 }
+    package static var idleDeadLetters: ClusterFeature { .largeTransactions }
+    package static var settledDeadLetters: ClusterFeature { .largeTransactions }
+    package static var mqttOffers: ClusterFeature { .largeTransactions }
     package static var streamConsumerQueries: ClusterFeature { .replicatedAutoDelete }
     package static var deathCounts: ClusterFeature { .returningStores }
     package static var metadataQueries: ClusterFeature { .returningStores }

@@ -315,6 +315,7 @@ extension QueueDiagnosisInput {
         }
         if case .string(let exchange)? = arguments["dead-letter-exchange"] {
             deadLetterExchange = exchange
+            if case .string(let strategy)? = arguments["dead-letter-strategy"] { deadLetterStrategy = strategy }
             lacksDeadLetterExchange = topology.exchange(exchange, vhost: queue.vhost) == nil
         }
     }

@@ -38,7 +38,9 @@ extension QueueDiagnosisInput {
         func report(_ cause: Finding.Cause, _ recentRemovals: RecentRemovals?, _ sentence: (_ action: String) -> String)
         {
             guard let recentRemovals else { return }
-            let isDropped = deadLetterExchange == nil || lacksDeadLetterExchange
+            let isFailedJob = cause == .rejected || cause == .poisonMessage
+            let isKept = deadLetterStrategy.map { $0 == "at-least-once" } ?? isFailedJob
+            let isDropped = deadLetterExchange == nil || lacksDeadLetterExchange && !isKept
             let missingExchange = lacksDeadLetterExchange ? deadLetterExchange : nil
             let reason = missingExchange.map { " (its dead-letter exchange '\($0)' does not exist)" } ?? ""
             let verbs =
@@ -136,7 +138,9 @@ extension QueueDiagnosisInput {
         guard let blocked = blockedLetters else { return nil }
         let causes = [
             blocked.queue.map { "queue '\($0)' is full or unavailable" },
-            blocked.key.map { "no queue matches the routing key '\($0)'" },
+            lacksDeadLetterExchange
+                ? "the exchange does not exist" : blocked.key.map { "no queue matches the routing key '\($0)'" },
+            blocked.mqtt == true ? "an MQTT session or shared subscription is full" : nil,
         ].compactMap(\.self)
         let sentence = waitingDeadLetters(blocked.count)
         return Finding(

@@ -46,6 +46,8 @@ package struct QueueDiagnosisInput: Sendable {
         var queue: String?
         /// A routing key that matches no queue.
         var key: String?
+        /// True if a full MQTT session has refused a dead letter.
+        var mqtt: Bool?
     }
 
     package struct Rates: Sendable {
@@ -111,8 +113,9 @@ package struct QueueDiagnosisInput: Sendable {
     /// Whether a full queue rejects publishes instead of dropping its oldest messages.
     package var refusesWhenFull = false
     package var deadLetterExchange: String?
-    /// Whether the configured dead-letter exchange is missing, so that dead letters are dropped.
+    /// Whether the configured dead-letter exchange is missing.
     package var lacksDeadLetterExchange = false
+    package var deadLetterStrategy: String?
 
     /// The queue's metrics history and its end time, if available.
     package var history: (points: [Point], end: Int)?

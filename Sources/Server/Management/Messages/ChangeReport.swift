@@ -8,6 +8,8 @@ struct ChangeReport: ResponseEncodable, Sendable {
     private static let idLimit = 100
     private static let noteLimit = 20
 
+    static let inTransitNote = "Some dead letters may be on their way to a target queue that has not answered."
+
     /// The number of messages that were changed, or that would be in a dry run.
     var messages = 0
     var skipped: Int? = 0

@@ -62,21 +62,24 @@ struct MessageEdits {
         let (ids, group, status) = (messages.map(\.id), change.queue.group, change.selection.state)
         guard !change.isDryRun else { return report.count(messages.filter { !$0.isReserved }.map(\.id), of: ids) }
         let drops = try await view.read { MoveTarget(change.queue, in: $0.topology).drops }
+        let (mayBeFull, mayBeInTransit) = (action == .makeReady && drops, try await change.mayMeetCopiesInTransit())
         var remainingIDs = ids
         var lastProgressAt = Instant.now
         while true {
             let changed = try await send(action, in: status, ids: remainingIDs, to: group)
             let deferred =
-                action == .makeReady && drops
+                mayBeFull || mayBeInTransit
                 ? try await stillPresent(among: remainingIDs, except: changed, of: change) : []
             report.count(changed, of: remainingIDs.filter { !deferred.contains($0) })
             guard !deferred.isEmpty else { return }
             if !changed.isEmpty { lastProgressAt = .now }
-            // Wait up to a second without progress for consumers to make room, and never beyond the request's deadline.
+            // Wait up to a second without progress for room or for answers, and never beyond the request's deadline.
             guard Instant.now < min(lastProgressAt + .seconds(1), change.roomDeadline) else {
+                guard mayBeFull else { return report.skip(deferred.sorted(), ChangeReport.inTransitNote) }
                 throw HTTPError(
                     .badRequest,
                     message: "queue '\(change.queue.name)' is full, and would drop other messages for the rest "
+                        + (mayBeInTransit ? "or they are on their way to a target queue " : "")
                         + "(\(report.messages) made ready by this request)")
             }
             remainingIDs = deferred.sorted()
@@ -110,24 +113,34 @@ struct MessageEdits {
         return Set(page.messages.filter { !$0.isReserved }.map(\.id))
     }
 
-    /// Requeues all parked messages without exceeding the length limit, if the queue would otherwise drop messages.
-    /// Returns false if the caller must do a bulk requeue instead.
-    func requeueParkedWithinLimit(_ context: ManagementContext) async throws -> Bool {
+    /// Deletes or requeues all parked messages page by page, if a bulk command could make the queue drop messages, or
+    /// take dead letters that are in transit. Returns false if the caller must send that command instead.
+    func editAllParked(_ action: MessageEdit.Action, _ context: ManagementContext) async throws -> Bool {
         let (vhost, name) = (try context.part("vhost"), try context.part("name"))
-        let isLimited = try await view.read { broker in
-            broker.topology.isEnabled(.fittingInsertions)
-                && broker.topology.queue(name, vhost: vhost).map { MoveTarget($0, in: broker.topology).drops } ?? false
+        let needsPages = try await view.read { broker in
+            let topology = broker.topology
+            guard let queue = topology.queue(name, vhost: vhost) else { return false }
+            let drops = topology.isEnabled(.fittingInsertions) && MoveTarget(queue, in: topology).drops
+            return topology.guardsCopiesInTransit(of: queue) || action == .makeReady && (drops || queue.isDelayQueue)
         }
-        guard isLimited || name == QueueRecord.delayQueueName else { return false }
+        guard needsPages else { return false }
         let queue = try await view.editableQueue(.read, context)
         var selection = MessageSelection(state: .parked)
+        var isIncomplete = false
         repeat {
             let change = SelectedChange(
                 view: view, queue: queue, selection: selection, isDryRun: false, context: context)
-            let report = try await change.run("made ready", withBodies: false) { messages, report in
-                try await apply(.makeReady, to: messages, of: change, &report)
+            let verb = action == .delete ? "deleted" : "made ready"
+            let report = try await change.run(verb, withBodies: false) { messages, report in
+                try await apply(action, to: messages, of: change, &report)
             }
-            guard let next = report.next.flatMap({ UInt64($0).map(MessageID.init(rawValue:)) }) else { return true }
+            if report.notes?.contains(ChangeReport.inTransitNote) == true { isIncomplete = true }
+            guard let next = report.next.flatMap({ UInt64($0).map(MessageID.init(rawValue:)) }) else {
+                guard isIncomplete else { return true }
+                throw HTTPError(
+                    .serviceUnavailable,
+                    message: "some dead letters were not \(verb), because a target queue has not answered")
+            }
             (selection.after, selection.end) = (next, report.end.flatMap { UInt64($0).map(MessageID.init(rawValue:)) })
         } while true
     }

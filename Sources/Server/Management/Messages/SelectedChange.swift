@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import Hummingbird
 import Logging
 import Primitives
@@ -21,6 +22,12 @@ struct SelectedChange {
     var pageLimit = MessageEditor.batchLimit
     /// The deadline for waiting for consumers to make room in a full queue.
     let roomDeadline = Instant.now + Interval.seconds(10)
+
+    /// Whether the selection can include dead letters in transit, which the queue skips until their targets answer.
+    func mayMeetCopiesInTransit() async throws -> Bool {
+        guard selection.state == .parked else { return false }
+        return try await view.read { [queue] in $0.topology.guardsCopiesInTransit(of: queue) }
+    }
 
     /// - Parameter change: counts or skips each message of a page in the report.
     func run(_ verb: String, _ details: Logger.Metadata = [:], withBodies: Bool, _ change: Change) async throws
@@ -77,5 +84,11 @@ struct SelectedChange {
         report.skip(
             ids.filter { $0 > after && $0 <= (last ?? $0) && !found.contains($0) },
             "Some of the IDs name no \(selection.state.name) message that matches the selection.")
+    }
+}
+
+extension Topology {
+    func guardsCopiesInTransit(of queue: QueueRecord) -> Bool {
+        isEnabled(.idleDeadLetters) && effectiveArguments(of: queue)["dead-letter-exchange"] != nil
     }
 }

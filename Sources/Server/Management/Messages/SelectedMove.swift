@@ -171,7 +171,21 @@ struct SelectedMove {
         }
     }
 
+    /// Moves a batch. Dead letters in transit get a second, because a full target is offered one again and again.
     private func send(batch: [Candidate], to target: MoveTarget, _ report: inout ChangeReport) async throws {
+        let (mayBeInTransit, deadline) = (try await change.mayMeetCopiesInTransit(), Instant.now + .seconds(1))
+        var rest = try await attempt(batch, to: target, defersWaiting: mayBeInTransit, &report)
+        while !rest.isEmpty && Instant.now < deadline {
+            try await view.pause(for: .milliseconds(50))
+            rest = try await attempt(rest, to: target, defersWaiting: true, &report)
+        }
+        report.skip(rest.map(\.message.id), ChangeReport.inTransitNote)
+    }
+
+    /// - Returns: with `defersWaiting`, the unreserved messages that are still in the source. They are not reported.
+    private func attempt(_ batch: [Candidate], to target: MoveTarget, defersWaiting: Bool, _ report: inout ChangeReport)
+        async throws -> [Candidate]
+    {
         let (source, status, deadline) = (source, change.selection.state, Instant.now + NodeView.changeTimeout)
         let order = MoveOrder(destination: target.queue.id, address: target.address, mustFit: !mayDrop)
         let outcome: MoveOutcome
@@ -187,7 +201,10 @@ struct SelectedMove {
         guard let obstacle = outcome.obstacle else {
             // Do not report a message as skipped if an earlier request has moved it since it was listed.
             let attempted = batch.map(\.message).filter { !$0.isReserved || !outcome.gone.contains($0.id) }
-            return report.count(outcome.moved, of: attempted.map(\.id))
+            let unreserved = defersWaiting ? attempted.filter { !$0.isReserved } : []
+            let deferred = Set(unreserved.map(\.id)).subtracting(outcome.gone).subtracting(outcome.moved)
+            report.count(outcome.moved, of: attempted.map(\.id).filter { !deferred.contains($0) })
+            return batch.filter { deferred.contains($0.message.id) }
         }
         report.messages += outcome.moved.count
         // Fail without a cursor, or later messages would overtake the ones that were not moved.

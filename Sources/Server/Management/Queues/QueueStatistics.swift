@@ -64,7 +64,9 @@ struct QueueStatistics: Codable, Sendable {
         messages_dlx = status.messagesDead
         let blocked = details.contents.blockedLetters
         if blocked.count > 0 {
-            blocked_letters = .init(count: blocked.count, queue: blocked.queue, key: blocked.routingKey)
+            blocked_letters = .init(
+                count: blocked.count, queue: blocked.queue, key: blocked.routingKey,
+                mqtt: blocked.hasFullSession ? true : nil)
         }
         message_bytes = details.messageBytes
         message_bytes_ready = details.contents.readyBytes

@@ -47,10 +47,13 @@ struct Queues {
             try await perform(.purge, on: try QueuePath(context), context.principal)
         }
         group.delete("queues/:vhost/:name/dead-letters") { _, context in
-            try await perform(.purgeDeadLetters, on: try QueuePath(context), context.principal)
+            if try await MessageEdits(view: view).editAllParked(.delete, context) {
+                return Response(status: .noContent)
+            }
+            return try await perform(.purgeDeadLetters, on: try QueuePath(context), context.principal)
         }
         group.post("queues/:vhost/:name/dead-letters/requeue") { _, context in
-            if try await MessageEdits(view: view).requeueParkedWithinLimit(context) {
+            if try await MessageEdits(view: view).editAllParked(.makeReady, context) {
                 return Response(status: .noContent)
             }
             return try await perform(.reviveDeadLetters, on: try QueuePath(context), context.principal)
