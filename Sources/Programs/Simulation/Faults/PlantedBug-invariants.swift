@@ -95,7 +95,9 @@ extension PlantedBug {
         case .closeConfirmedEarly: LoopScenarios.closeInvariant
         case .allLettersRecalled: DeadLetterScenarios.recallInvariant
         case .floorNotSent: "dead letters arrive once"
-        case .floorPassesBlocked: "no loss"
+        case .floorPassesBlocked, .unroutableJobDropped: "no loss"
+        case .gapsNotClosed: BlockedLetterScenarios.stateInvariant
+        case .letterInTransitMoved, .lateCopyStored: BlockedLetterScenarios.placeInvariant
         case .keysCutAlike: ClientScenarios.keyInvariant
         case .keyCeilingNotSent: "memory"
         case .transitNotSaved: BackupScenarios.invariant

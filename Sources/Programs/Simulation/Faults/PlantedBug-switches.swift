@@ -173,6 +173,8 @@ extension PlantedBug {
         case .featureGateRemoved: .ignoresFeatureLevel
         case .delayedMessageDropped: .dropsDueMessages
         case .floorNotSent: .sendsNoFloor
+        case .gapsNotClosed: .closesNoGaps
+        case .unroutableJobDropped: .dropsUnroutableJobs
         case .keyCeilingNotSent: .keepsKeyCeilingToItself
         case .spooledForEachQueue: .spoolsEachCopy
         case .commitAbandoned: .abandonsCommits
@@ -208,6 +210,8 @@ extension PlantedBug {
         switch self {
         case .allLettersRecalled: .recallsAllLetters
         case .floorPassesBlocked: .floorPassesBlockedLetters
+        case .letterInTransitMoved: .recallsLettersInTransit
+        case .lateCopyStored: .acceptsReplacedForwarders
         default: nil
         }
     }

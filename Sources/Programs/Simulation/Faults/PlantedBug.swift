@@ -260,6 +260,14 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case floorNotSent = "floor-not-sent"
     /// A source's floor rises above its blocked dead letters.
     case floorPassesBlocked = "floor-passes-blocked"
+    /// Targets keep a gap for every dead letter behind a blocked one.
+    case gapsNotClosed = "gaps-not-closed"
+    /// A failed job is dropped because its dead-letter exchange is missing or unbound.
+    case unroutableJobDropped = "unroutable-job-dropped"
+    /// An operator can move a dead letter of which a copy is on its way to the original target.
+    case letterInTransitMoved = "letter-in-transit-moved"
+    /// A target stores the late copy of a replaced forwarder.
+    case lateCopyStored = "late-copy-stored"
     /// A memory alarm evicts the deduplication keys of a small queue as readily as those of a large one.
     case keysCutAlike = "keys-cut-alike"
     /// A follower's memory alarm does not make the leaders evict deduplication keys.

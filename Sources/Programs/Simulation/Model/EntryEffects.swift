@@ -22,6 +22,8 @@ struct EntryEffects {
     var earlyDone = 0
     var earlyLimit = Int.max
     /// The messages that each edit has changed, as a mask.
+    /// The late copies of dead letters that the queue has refused because their forwarder was replaced.
+    var superseded: Set<CommandID> = []
     var edits: [CommandID: UInt64] = [:]
     var moveNumbers: [CommandID: UInt64] = [:]
     var deliveries: [Delivery] = []
@@ -40,6 +42,8 @@ struct EntryEffects {
                     gets[CommandID(session: session, sequence: sequence)] = delivery
                     index += 1
                 }
+            case .outcome(let session, let sequence, .rejected(.superseded)):
+                superseded.insert(CommandID(session: session, sequence: sequence))
             case .outcome(let session, let sequence, .rejected), .outcome(let session, let sequence, .consumerRefused):
                 refused.insert(CommandID(session: session, sequence: sequence))
             case .outcome(let session, let sequence, .edited(let mask)):

@@ -216,6 +216,8 @@ struct QueueModel {
                         }
                         let sequence = cursor.sequence - UInt64(run.count - index)
                         let commandID = CommandID(session: session, sequence: sequence)
+                        // Its source keeps a refused copy, and `DeadLetterCheck` notices if that is settled.
+                        if run.options.isDeadLetter && entryEffects.superseded.contains(commandID) { continue }
                         let job = run.job(in: headers).map { step($0, of: run, endingAt: reader.offset, replay) }
                         // The queue makes room before a replacement takes its place ahead of other messages.
                         if job?.header.action == .replace { applyMidEntryDeliveries(&entryEffects) }

@@ -94,6 +94,8 @@ struct Format: CustomStringConvertible {
 
     private static func level(of command: Command, _ headers: UnsafeRawBufferPointer) -> UInt8 {
         switch command {
+        case .markIdle, .readNextNumber, .closeGaps, .forgetGaps: return 15
+        case .blocked(_, let deadLetters) where deadLetters.hasFullSession: return 15
         case .stageSettlements, .commit: return 15
         case .readFloor: return 14
         case .setClockLead: return 15

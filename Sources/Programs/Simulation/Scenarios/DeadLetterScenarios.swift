@@ -23,16 +23,16 @@ struct DeadLetterScenarios {
         }
         let sourceBindings = ["order", "mail"].map { TenantScript.binding(of: "source", to: "amq.direct", key: $0) }
         let run = try TenantScript(script, declaring: [source] + targets + sourceBindings)
-        try setMaxLength("full", to: 1, run)
+        try run.setMaxLength("full", to: 1)
         try run.publish(2 * Self.orders, through: NodeID(2)) { number, channel in
             run.send(to: "amq.direct", key: number.isMultiple(of: 2) ? "order" : "mail", on: channel)
         }
         try script.wait("the letters reach the targets that have room") {
             try run.count("audit") == Self.orders && run.count("mails") == Self.orders
         }
-        try awaitBlocked(Self.orders - 1, run)
+        try run.awaitBlocked(Self.orders - 1, in: "source")
         try deleteDeadLetter(run)
-        try awaitBlocked(Self.orders - 2, run)
+        try run.awaitBlocked(Self.orders - 2, in: "source")
         try script.require(
             run.tenant.loggedCount(of: "audit") == Self.orders, invariant: Self.recallInvariant,
             "audit was sent \(run.tenant.loggedCount(of: "audit")) letters for \(Self.orders) orders")
@@ -41,26 +41,12 @@ struct DeadLetterScenarios {
             run.tenant.loggedCount(of: "audit") >= 2 * Self.orders - 2
         }
         simulation.start(NodeID(1))
-        try setMaxLength("full", to: Self.orders, run)
+        try run.setMaxLength("full", to: Self.orders)
         try script.wait("the source is empty", invariant: "liveness") { try run.machine("source").isEmpty }
         let (audit, full) = (try run.count("audit"), try run.count("full"))
         try script.require(audit == Self.orders, invariant: "dead letters arrive once", "audit has \(audit) orders")
         try script.require(full == Self.orders - 1, invariant: "no loss", "full has \(full) orders")
         try run.end()
-    }
-
-    private func setMaxLength(_ queue: String, to length: Int, _ run: TenantScript) throws {
-        let policy = PolicyRecord(
-            kind: .user, vhost: Tenant.vhost, name: queue, pattern: "^\(queue)$",
-            definition: ["max-length": .int(Int64(length)), "overflow": .string("reject-publish")])
-        _ = try script.process(NodeID(2)).propose(.putPolicy(policy))
-        try script.wait("\(queue) has its limit") { try run.machine(queue).rules.maxLength == UInt64(length) }
-    }
-
-    private func awaitBlocked(_ count: Int, _ run: TenantScript) throws {
-        try script.wait("\(count) letters are blocked", invariant: "no loss") {
-            try run.machine("source").contents.blockedLetters.count == count
-        }
     }
 
     private func deleteDeadLetter(_ run: TenantScript) throws {
@@ -99,5 +85,21 @@ struct DeadLetterScenarios {
         try script.require(counts == [1, 1, 1], invariant: DeliveryLedger.invariant, "the targets have \(counts)")
         simulation.coverage.add(.lateBinding)
         try run.end()
+    }
+}
+
+extension TenantScript {
+    func setMaxLength(_ queue: String, to length: Int) throws {
+        let policy = PolicyRecord(
+            kind: .user, vhost: Tenant.vhost, name: queue, pattern: "^\(queue)$",
+            definition: ["max-length": .int(Int64(length)), "overflow": .string("reject-publish")])
+        _ = try script.process(NodeID(2)).propose(.putPolicy(policy))
+        try script.wait("\(queue) has its limit") { try machine(queue).rules.maxLength == UInt64(length) }
+    }
+
+    func awaitBlocked(_ count: Int, in queue: String) throws {
+        try script.wait("\(count) letters are blocked", invariant: "no loss") {
+            try machine(queue).contents.blockedLetters.count == count
+        }
     }
 }

@@ -38,6 +38,8 @@ package enum Scenario: String, CaseIterable, Sendable {
     case closedChannels = "closed-channels"
     case largeTransaction = "large-transaction"
     case blockedLetters = "blocked-letters"
+    case keptLetters = "kept-letters"
+    case movedLetters = "moved-letters"
     case delayedTargets = "delayed-targets"
     case heldCycle = "held-cycle"
     case heldBacklog = "held-backlog"
@@ -56,6 +58,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     var usesTenant: Bool {
         [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
             .contains(self) || [.mqttFullQueue, .heldCycle, .heldBacklog, .clocksSetBack].contains(self)
+            || self == .keptLetters || self == .movedLetters
             || [.durableAutoDelete, .returningSubscribers, .alternateExchanges].contains(self)
     }
 
@@ -89,6 +92,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .loneWorker: .interruptedWorker
         case .largeTransaction: .discardedTransaction
         case .blockedLetters: .deletedDeadLetter
+        case .keptLetters: .blockedDeadLetter
+        case .movedLetters: .movedMessage
         case .delayedTargets: .lateBinding
         case .heldCycle, .heldBacklog: .heldForwarding
         case .clocksSetBack: .clockJump
@@ -123,6 +128,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .loneWorker: try WorkerScenarios(script: script).interruptLoneWorkers()
         case .largeTransaction: try TransactionScenarios(script: script).interruptLargeCommits()
         case .blockedLetters: try DeadLetterScenarios(script: script).deleteBlockedDeadLetter()
+        case .keptLetters: try BlockedLetterScenarios(script).keepUnroutableLetters()
+        case .movedLetters: try BlockedLetterScenarios(script).moveBlockedLetters()
         case .delayedTargets: try DeadLetterScenarios(script: script).delayForStreamAndSuccessor()
         case .heldCycle: try BackupScenarios(script: script).backUpRetryCycle()
         case .heldBacklog: try BackupScenarios(script: script).backUpBlockedDeadLetters()
@@ -173,6 +180,8 @@ extension PlantedBug {
         case .closeConfirmedEarly: .closedChannels
         case .termReused: .forgottenCandidacy
         case .allLettersRecalled, .floorNotSent, .floorPassesBlocked: .blockedLetters
+        case .gapsNotClosed, .unroutableJobDropped: .keptLetters
+        case .letterInTransitMoved, .lateCopyStored: .movedLetters
         case .streamNotDelayed, .queueMarkedByName: .delayedTargets
         case .keysCutAlike, .keyCeilingNotSent: .followerKeys
         case .transitNotSaved: .heldBacklog
@@ -239,6 +248,9 @@ extension FaultPlan {
             prepareForTiming(sync: .milliseconds(1))
             shard = ShardConfiguration()
             if scenario == .followerKeys { load.limits.memory[NodeID(3)] = ClientScenarios.followerMemory }
+        case .keptLetters, .movedLetters:
+            prepareForTiming(sync: .milliseconds(1))
+            shard = ShardConfiguration()
         case .heldCycle, .heldBacklog, .clocksSetBack: prepareForTiming(sync: .milliseconds(1))
         case .stalledPublisher:
             prepareForTiming(sync: .milliseconds(1))

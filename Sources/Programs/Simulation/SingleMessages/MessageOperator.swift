@@ -118,7 +118,7 @@ struct MessageOperator: SimulationComponent {
     }
 
     private func changeAtRandom(on found: [BrowsedMessage], of queue: QueueRecord, in listedStatus: MessageStatus) {
-        // The model does not follow the recall of dead letters that are on their way to an exchange.
+        // The model does not follow the recall of dead letters. `BlockedLetterScenarios` edits those.
         let forwardsDeadLetters = plan.profile(of: queue.name).arguments["x-dead-letter-exchange"] != nil
         guard hasFaults, listedStatus != .parked || !forwardsDeadLetters else { return }
         // The queue must skip unacknowledged messages, unless they are requeued before the edit.
