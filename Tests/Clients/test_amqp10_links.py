@@ -380,6 +380,17 @@ def test_a_message_above_the_limit_of_a_receiver_stays_in_the_queue(wire_session
     assert wire_session.receiver(queue.address, credit=1).receive().body == b"x" * 2000
 
 
+def test_a_message_above_the_limit_of_a_stream_receiver_detaches_it(wire_session, new_queue):
+    stream = new_queue(queue_type="stream")
+    wire_session.sender(stream.address).publish(b"before", b"x" * 2000, b"after")
+    from_first = with_symbol_keys({"offset": Described(symbol("rabbitmq:stream-offset-spec"), "first")})
+    receiver = wire_session.receiver(stream.address, credit=3, max_message_size=ulong(1000), filter=from_first)
+    delivery = receiver.receive()
+    assert delivery.body == b"before"
+    wire_session.settle(delivery.delivery_id)
+    assert receiver.expect("detach").error.condition == "amqp:link:message-size-exceeded"
+
+
 def test_a_deleted_queue_detaches_receivers_and_releases_messages(wire_session, new_queue):
     queue = new_queue()
     sender, receiver = wire_session.sender(queue.address), wire_session.receiver(queue.address, credit=1)

@@ -248,6 +248,7 @@ private final class MessageWriter: Subscriber {
             case .permissionRevoked: "the user may no longer read the queue"
             case .timedOut: "a message was not acknowledged in time"
             case .unreadable(let text): text
+            case .exceedsSizeLimit(let size): "the next message has \(size) bytes"
             }
         var failure = STOMPFailure(
             "Server cancelled subscription", "The subscription to '\(subscription.queue)' has ended: \(cause).")

@@ -114,6 +114,8 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         case .permissionRevoked: fail(AMQP10Error(.unauthorizedAccess, "the user may no longer read \(queue)"))
         case .timedOut: fail(AMQP10Error(.detachForced, "a message from \(queue) was not settled in time"))
         case .unreadable(let text): fail(AMQP10Error(.notImplemented, text))
+        case .exceedsSizeLimit(let size):
+            fail(AMQP10Error(.messageSizeExceeded, "the next message of \(queue) has \(size) bytes"))
         }
     }
 

@@ -43,8 +43,8 @@ final class StreamFeed {
     private var byteBudget = 0
     /// Whether the next pass is scheduled, or waits for the client to read.
     private var isPassPending = false
-    /// Offsets that cannot be unpacked. The subscription ends there, so that its consumer misses nothing unawares.
-    private var unreadableOffsets: Range<UInt64>?
+    /// Why the next record cannot be delivered. The subscription ends there, so that its consumer skips nothing.
+    private var obstacle: SubscriptionEnd?
     private var awaitsSettlement = true
     /// Counts drains. Each one refreshes the stream's end offset, which a cursor without credit does not track.
     private var drainsBegun = 0
@@ -107,12 +107,12 @@ final class StreamFeed {
                 isPassPending = true
                 return subscription.output.throttled.append(subscription)
             }
-            if let unreadableOffsets { return end(subscription, at: unreadableOffsets) }
+            if let obstacle { return end(subscription, because: obstacle) }
             let allowance = subscription.streamAllowance
             guard allowance > 0 else { return }
             collectEnvelopes(atMost: allowance, for: subscription)
             guard !lengths.isEmpty else {
-                if let unreadableOffsets { return end(subscription, at: unreadableOffsets) }
+                if let obstacle { return end(subscription, because: obstacle) }
                 if byteBudget > 0, let credit = subscription.credit, credit.wantsDrain { continueDrain(credit) }
                 break
             }
@@ -143,7 +143,7 @@ final class StreamFeed {
 
     @inline(__always)
     private func hasRoom(below limit: Int) -> Bool {
-        lengths.count < limit && run.count < StreamFeed.runSize && byteBudget > 0 && unreadableOffsets == nil
+        lengths.count < limit && run.count < StreamFeed.runSize && byteBudget > 0 && obstacle == nil
     }
 
     private func collectEnvelopes(atMost limit: Int, for subscription: Subscription) {
@@ -165,7 +165,7 @@ final class StreamFeed {
                             return
                         }
                         current.leaveSubBatch(entry, offsets: offsets)
-                    case .malformed(let offsets): noteUnreadable(offsets, subscription)
+                    case .malformed(let offsets): noteUnreadable(offsets)
                     }
                 }
             }
@@ -181,7 +181,7 @@ final class StreamFeed {
     ) -> Bool {
         guard offsets.upperBound > cursor.position else { return true }
         guard let batch = unpack(entry, in: bytes, at: offsets.lowerBound, subscription.channel.gateway.streams) else {
-            noteUnreadable(offsets, subscription)
+            noteUnreadable(offsets)
             return true
         }
         var offset = max(offsets.lowerBound, cursor.position)
@@ -288,18 +288,22 @@ final class StreamFeed {
 
     /// Ends the subscription once earlier records are settled. A client may drop those that it has not handled yet, and
     /// a shovel's retries would move them again.
-    private func end(_ subscription: Subscription, at offsets: Range<UInt64>) {
+    private func end(_ subscription: Subscription, because reason: SubscriptionEnd) {
         guard subscription.outstanding == 0 || !awaitsSettlement else { return }
+        subscription.table.stop(subscription, because: reason)
+    }
+
+    private func noteUnreadable(_ offsets: Range<UInt64>) {
+        guard offsets.upperBound > cursor.startOffset else { return }
         let text =
             "the offsets \(offsets.lowerBound) to \(offsets.upperBound - 1) are a compressed or malformed sub-batch "
             + "that only stream protocol clients can read; set x-stream-offset to \(offsets.upperBound) to skip them"
-        subscription.table.stop(subscription, because: .unreadable(text))
+        stopReading(because: .unreadable(text))
     }
 
-    private func noteUnreadable(_ offsets: Range<UInt64>, _ subscription: Subscription) {
-        guard offsets.upperBound > cursor.startOffset else { return }
-        unreadableOffsets = offsets
-        guard subscription.options.link == 0, subscription.options.knownStream == nil else { return }
+    func stopReading(because reason: SubscriptionEnd) {
+        obstacle = reason
+        guard let subscription, subscription.options.link == 0, subscription.options.knownStream == nil else { return }
         // Unlike a shovel, a consumer may wait for further messages before it acknowledges any.
         subscription.channel.gateway.node.schedule(after: StreamFeed.settlementTime) { [self] in
             awaitsSettlement = false

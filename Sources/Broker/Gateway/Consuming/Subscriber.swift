@@ -18,8 +18,10 @@ package enum SubscriptionEnd: Sendable {
     case endedByQueue
     case permissionRevoked
     case timedOut
-    /// A shovel has reached records of a stream that cannot be unpacked. The text says which.
+    /// The consumer has reached records of a stream that cannot be unpacked. The text says which.
     case unreadable(String)
+    /// The next message of a stream has this size in bytes, which exceeds the consumer's limit.
+    case exceedsSizeLimit(Int)
 }
 
 package struct SubscriptionOptions {
@@ -139,11 +141,17 @@ package struct DeliveryRun: ~Copyable {
 
     /// As `next`, but passes the message to `encode` in its stored format, and returns its delivery tag.
     ///
-    /// - Parameter encode: returns the size of the message for the client. One above `sizeLimit` is withheld.
+    /// - Parameter encode: returns the size of the message for the client. One above `sizeLimit` is withheld,
+    ///   or ends the subscription to a stream.
     package mutating func nextStored(sizeLimit: Int, _ encode: (MessageView) -> Int) -> UInt64? {
         while let (number, envelope) = nextAdmitted() {
             let size = subscription.withheld.knownSize(of: envelope) ?? encode(envelope)
             if size <= sizeLimit { return subscription.record(number, envelope, isRedelivered: isRedelivered) }
+            if let feed = subscription.feed {
+                feed.stopReading(because: .exceedsSizeLimit(size))
+                index = count
+                break
+            }
             subscription.withheld.remember(size: size, of: envelope)
             subscription.withhold(number, .exceedsSizeLimit(size))
         }
