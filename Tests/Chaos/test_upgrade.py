@@ -19,7 +19,6 @@ from channels import confirming, message_count, numbered, publish_and_close, pub
 from cluster_state import leader
 from local_cluster import amqp_port, ask, connect, exchange, is_healthy, run, wait_for, warren
 from local_mqtt import await_all_nodes, mqtt_port
-from machine import needs_faketime
 from many_queues import PacedLoad, assert_delivered, declare_all
 from mqtt_clients import MQTTCluster, VirtualHost
 from mqtt_wire import MQTT, V311
@@ -67,7 +66,6 @@ def run_release(node, binary):
     node.start()
 
 
-@needs_faketime
 def test_a_paused_shovel_and_an_offline_mqtt_session_keep_their_messages(tmp_path):
     cluster = MQTTCluster(tmp_path)
     for node in cluster.nodes[1:]:

@@ -2,7 +2,6 @@
 import os
 
 import pytest
-from machine import needs_faketime
 from mqtt_clients import metric
 from mqtt_loads import peak_mebibytes, publish_all, slow_reader
 from mqtt_wire import V311, Will
@@ -156,7 +155,6 @@ def stored_sessions(mqtt_vhost):
     return [row["client_id"] for row in mqtt_vhost.cluster[0].get("warren/mqtt/%2F/sessions")["items"]]
 
 
-@needs_faketime
 def test_a_session_outlasts_a_day_offline_until_it_or_the_store_is_full(start_mqtt_cluster):
     mqtt_vhost = start_mqtt_cluster("mqtt.max_queued_messages=10", "mqtt.max_total_queued_messages=25")
     leave_sessions(mqtt_vhost, full=10, idle=9, sleeper=5)
@@ -170,7 +168,6 @@ def test_a_session_outlasts_a_day_offline_until_it_or_the_store_is_full(start_mq
         wait_for(lambda line=line: line in mqtt_vhost.cluster.log())
 
 
-@needs_faketime
 def test_a_disk_alarm_of_a_follower_ends_the_sessions_that_have_been_offline_for_a_day(start_mqtt_cluster):
     mqtt_vhost = start_mqtt_cluster(size=3)
     leave_sessions(mqtt_vhost, abandoned=3)
@@ -186,7 +183,6 @@ def test_a_disk_alarm_of_a_follower_ends_the_sessions_that_have_been_offline_for
     assert stored_sessions(mqtt_vhost) == ["recent"]
 
 
-@needs_faketime
 def test_a_full_session_lasts_as_long_as_the_operators_limit_allows(start_mqtt_cluster):
     mqtt_vhost = start_mqtt_cluster("mqtt.max_queued_messages=2", "mqtt.max_session_expiry_interval_seconds=infinity")
     leave_sessions(mqtt_vhost, full=2)

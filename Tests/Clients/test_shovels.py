@@ -7,7 +7,7 @@ import time
 import pytest
 
 from authority import Authority, openssl
-from machine import FAKETIME, needs_faketime
+from machine import preloading
 from peers import WarrenCluster
 from shovels import Shovel, bodies, numbered
 from single import BINARY, free_port
@@ -186,13 +186,10 @@ def test_a_shovel_between_exchanges_collects_messages_while_it_is_paused(shovel_
     wait_for(lambda: not buffers())
 
 
-@needs_faketime
 def test_the_queues_of_paused_shovels_outlast_a_day(tmp_path):
-    cluster, clock = WarrenCluster(tmp_path), tmp_path / "clock"
+    cluster, day_passed = WarrenCluster(tmp_path), tmp_path / "day-passed"
     node = cluster[0]
-    clock.write_text("+0")
-    node.environment = os.environ | {
-        "LD_PRELOAD": FAKETIME, "FAKETIME_TIMESTAMP_FILE": str(clock), "FAKETIME_CACHE_DURATION": "1"}
+    node.environment = preloading("Clients/uptime.c", tmp_path) | {"DAY_PASSED": str(day_passed)}
     with cluster:
         new, former = (Shovel(node, name, src_exchange="amq.fanout", dest_queue=name) for name in ("new", "former"))
         new.wait_until(state="running")
@@ -200,7 +197,7 @@ def test_the_queues_of_paused_shovels_outlast_a_day(tmp_path):
         former.pause_with_former_buffer(node, "amq.fanout", "")
         node.declare("control", {"x-expires": 86_400_000})
         node.publish("", numbered(0, 100), exchange="amq.fanout")
-        clock.write_text("+25h")
+        day_passed.touch()
         wait_for(lambda: node.ask("GET", "queues/%2F/control")[0] == 404)
         for shovel in (new, former):
             shovel.resume()

@@ -3,13 +3,21 @@ import contextlib
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 
 import pytest
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounts, packet filters and namespaces need root")
 FAKETIME = f"/usr/lib/{os.uname().machine}-linux-gnu/faketime/libfaketime.so.1"
-needs_faketime = pytest.mark.skipif(not os.path.exists(FAKETIME), reason="libfaketime is not installed")
+
+
+def preloading(source, directory):
+    """Compiles a C file below Tests into `directory`, and returns an environment that preloads it."""
+    path = pathlib.Path(__file__).parents[1] / source
+    library = directory / f"{path.stem}.so"
+    subprocess.run([shutil.which("clang") or "cc", "-shared", "-fPIC", "-o", library, path, "-ldl"], check=True)
+    return os.environ | {"LD_PRELOAD": str(library)}
 
 
 def skewed_clock_environment(shift):

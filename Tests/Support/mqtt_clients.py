@@ -1,14 +1,13 @@
 """A cluster with MQTT listeners, and a paho-mqtt client whose calls wait for their answers."""
 import base64
 import contextlib
-import os
 import queue
 import urllib.request
 import uuid
 
 import paho.mqtt.client as paho
 import pytest
-from machine import skewed_clock_environment
+from machine import preloading
 from mqtt_wire import MQTT, V5
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
@@ -48,8 +47,9 @@ class MQTTCluster(WarrenCluster):
     def restart_a_day_later(self):
         """Restarts all nodes with their time of day 25 hours ahead."""
         self.stop()
+        environment = preloading("Chaos/stored/clock.c", self[0].directory) | {"CLOCK_SHIFT": str(25 * 3600)}
         for node in self.nodes:
-            node.environment = os.environ | skewed_clock_environment("+25h")
+            node.environment = environment
         self.start()
 
 

@@ -43,7 +43,7 @@ def install_tools(options: Options) -> None:
         # A scanner looks at TLS, and system calls are made to fail.
         (clients and long, "testssl.sh strace"),
         # A node whose clock is wrong is one of the faults.
-        (chaos or clients, "faketime"),
+        (chaos, "faketime"),
         (chaos and long, "btrfs-progs"),
         # The console's tests need a browser. Ubuntu has no such package, so they are skipped there.
         (chaos and "ID=debian" in release, "chromium chromium-driver"),
