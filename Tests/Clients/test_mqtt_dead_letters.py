@@ -88,6 +88,13 @@ def test_dead_letters_wait_for_a_full_session_and_reach_others_once(start_mqtt_c
         assert [other.take().payload for other in others] == [body, body]
     wait_for(lambda: blocking_reason(node).startswith("7 ") and "MQTT session" in blocking_reason(node),
              describe=lambda: blocking_reason(node))
+    assert all(other.is_silent() for other in others)
+    others[0].disconnect()
+    node.process.terminate()
+    node.process.wait()
+    node.start()
+    mqtt_vhost.cluster.wait_for_mqtt()
+    others = [mqtt_vhost.resume(0, "stored"), mqtt_vhost.connect().subscribe("jobs")]
     session = mqtt_vhost.resume(0, "full")
     assert session.payloads(12) == bodies
     assert all(client.is_silent() for client in [session, *others]) and node.depth("audit") == 12

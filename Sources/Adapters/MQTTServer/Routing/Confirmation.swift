@@ -27,7 +27,8 @@ extension PublishOutcome {
     init(_ outcome: MQTTStoreOutcome) {
         switch outcome {
         case .notFound: self = .unroutable
-        case .quotaExceeded, .refused: self = .refused(.queueFull)
+        case .offered(let refusers, let isTaken, _) where refusers.isEmpty: self = isTaken ? .stored : .unroutable
+        case .quotaExceeded, .offered: self = .refused(.queueFull)
         case .gone: self = .refused(.queueDeleted)
         default: self = .stored
         }

@@ -2,6 +2,11 @@
 ///
 /// The bridge chooses the numbers that identify sessions. One may stand for a shared subscription or several sessions.
 package final class BridgeOffer {
+    /// The source queue and the dead letter's number there; both 0 if it has none.
+    package let sender: UInt64
+    package let number: UInt64
+    /// Whether an earlier forwarder may have offered the dead letter.
+    package let isInherited: Bool
     /// The only session that gets the message; nil at the first attempt.
     package let retriedSession: UInt64?
     /// The sessions for which earlier dead letters are waiting. They refuse this one, which keeps the order.
@@ -11,8 +16,11 @@ package final class BridgeOffer {
     /// Whether other subscribers have the message although there are `refusers`.
     package var isTaken = false
 
-    init(retrying session: UInt64?, lagging: [UInt64]) {
+    init(_ deadLetter: UnsettledDeadLetter, of source: DeadLetterSource, retrying session: UInt64?) {
+        sender = deadLetter.identity == nil ? 0 : source.publisherID
+        number = deadLetter.identity ?? 0
+        isInherited = source.isInherited(deadLetter)
         retriedSession = session
-        self.lagging = lagging
+        lagging = session == nil ? source.backlog.sessions.lagging : []
     }
 }

@@ -206,12 +206,12 @@ final class DeadLetterPublisher {
         guard let existing = id.unsettled else { return }
         let offer: BridgeOffer
         if let session = source.retriedSession, source.backlog.sessions.contains(id.number, for: session) {
-            offer = BridgeOffer(retrying: session, lagging: [])
+            offer = BridgeOffer(existing, of: source, retrying: session)
         } else if existing.storedIn.contains(DeadLetterPublisher.bridge) || source.backlog.sessions.contains(id.number)
         {
             return
         } else {
-            offer = BridgeOffer(retrying: nil, lagging: source.backlog.sessions.lagging)
+            offer = BridgeOffer(existing, of: source, retrying: nil)
         }
         let (keys, isAtMostOnce) = (outgoing.keys, outgoing.isAtMostOnce)
         let message = outgoing.routed.withParts(of: existing.message) { $0.message(body: $1) }

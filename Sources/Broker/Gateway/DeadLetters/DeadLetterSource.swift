@@ -96,7 +96,7 @@ final class DeadLetterSource {
     }
 
     /// Whether an earlier forwarder may have had the dead letter.
-    private func isInherited(_ deadLetter: UnsettledDeadLetter) -> Bool {
+    func isInherited(_ deadLetter: UnsettledDeadLetter) -> Bool {
         deadLetter.deliveryRecord.redelivered && deadLetter.identity ?? 0 < firstOwnIdentity ?? .max
     }
 

@@ -9,11 +9,16 @@ package struct MQTTOffer: Hashable, Sendable {
     /// If more recipients than this have no room, the message is refused by `everyone`.
     package static let recipientLimit = 64
 
+    /// The sender, and its number for the message. The sender is 0 if it has no numbers.
+    let sender: UInt64
+    let number: UInt64
     let recipient: UInt64
     /// The recipients for which earlier messages are waiting. They count as full, so that none is overtaken.
     let lagging: [UInt64]
 
-    package init(to recipient: UInt64, lagging: [UInt64]) {
+    package init(from sender: UInt64, number: UInt64, to recipient: UInt64, lagging: [UInt64]) {
+        self.sender = sender
+        self.number = number
         self.recipient = recipient
         self.lagging = Array(lagging.prefix(MQTTOffer.recipientLimit))
     }

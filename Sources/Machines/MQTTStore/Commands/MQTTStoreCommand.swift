@@ -122,7 +122,10 @@ extension MQTTStoreCommand {
             writer.put(checksum)
             if let message { writer.put(message.bytes) }
         case .offer(let offer, let message):
-            begin(20, offer.recipient)
+            writer.write(UInt8(20))
+            writer.write(offer.sender)
+            writer.write(offer.number)
+            writer.put(offer.recipient)
             writer.put(offer.lagging) { $0.put($1) }
             writer.put(message.bytes)
         case .release(let connection, let packetID):
@@ -179,7 +182,9 @@ extension MQTTStoreCommand {
                 connection: try reader.number(), packetID: try reader.number(), checksum: try reader.number(),
                 tag == 6 ? try reader.message(in: source) : nil)
         case 20:
-            let offer = MQTTOffer(to: try reader.number(), lagging: try reader.numbers())
+            let offer = MQTTOffer(
+                from: try reader.read(), number: try reader.read(), to: try reader.number(),
+                lagging: try reader.numbers())
             self = .offer(offer, try reader.message(in: source))
         case 8: self = .release(connection: try reader.number(), packetID: try reader.number())
         case 9: self = .received(connection: try reader.number(), number: try reader.number())

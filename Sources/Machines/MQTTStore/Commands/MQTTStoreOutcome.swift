@@ -7,8 +7,8 @@ package enum MQTTStoreOutcome: Hashable, Sendable {
     case notFound
     /// A limit is reached. Other sessions may have received a message that is refused in this way.
     case quotaExceeded
-    /// These recipients had no room for an offer. `isTaken` tells whether others have it.
-    case refused(by: [UInt64], isTaken: Bool)
+    /// An offer was refused now or, if it `isRepeat`, before. `isTaken` tells whether any recipient has the message.
+    case offered(refusers: [UInt64], isTaken: Bool, isRepeat: Bool)
     /// The connection has lost its session, or the store no longer exists.
     case gone
     case connected(connection: UInt64, isPresent: Bool)
@@ -28,7 +28,8 @@ package enum MQTTStoreOutcome: Hashable, Sendable {
             case .done: (0, [])
             case .notFound: (1, [])
             case .quotaExceeded: (2, [])
-            case .refused(let recipients, let isTaken): (isTaken ? 21 : 20, [UInt64(recipients.count)] + recipients)
+            case .offered(let recipients, let isTaken, let isRepeat):
+                (UInt8(isTaken ? 21 : 20) + (isRepeat ? 2 : 0), [UInt64(recipients.count)] + recipients)
             case .gone: (3, [])
             case .connected(let connection, let isPresent): (isPresent ? 5 : 4, [connection])
             case .superseded(let stamp): (6, [stamp])
@@ -47,7 +48,7 @@ package enum MQTTStoreOutcome: Hashable, Sendable {
         case 0: self = .done
         case 1: self = .notFound
         case 2: self = .quotaExceeded
-        case 20, 21: self = .refused(by: try reader.numbers(), isTaken: tag == 21)
+        case 20...23: self = .offered(refusers: try reader.numbers(), isTaken: tag % 2 == 1, isRepeat: tag >= 22)
         case 3: self = .gone
         case 4, 5: self = .connected(connection: try reader.number(), isPresent: tag == 5)
         case 6: self = .superseded(stamp: try reader.number())

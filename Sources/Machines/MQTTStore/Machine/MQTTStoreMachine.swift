@@ -159,9 +159,12 @@ package struct MQTTStoreMachine: Sendable {
             guard !limits.dropsOverflow || offer.recipient != MQTTOffer.everyone else {
                 return publish(message, from: nil, at: position, isAtomic: false)
             }
-            queues.offer = OfferRouting(offer)
+            queues.offer = OfferRouting(offer, queues.openOffers)
             let outcome = publish(message, from: nil, at: position, isAtomic: false)
-            return queues.offer.take()?.refusal ?? outcome
+            let routing = queues.offer.take()
+            // The first version's snapshot has no place for open offers.
+            defer { if !rules.hasExtendedSnapshot { queues.openOffers = OpenOffers() } }
+            return routing?.finish(&queues.openOffers) ?? outcome
         case .release(let connection, let packetID):
             guard let session = session(of: connection, on: gateway) else { return .gone }
             queues.sessions.update(session) { $0.incoming[packetID] = nil }

@@ -31,7 +31,8 @@ extension MQTTStoreMachine {
         writer.put(Array(queues.returning)) { $0.put($1) }
         sweep.encodePosition(into: &writer)
         pendingWills.encode(into: &writer)
-        if !queues.retired.isEmpty { queues.retired.encode(into: &writer) }
+        if !queues.retired.isEmpty || !queues.openOffers.isEmpty { queues.retired.encode(into: &writer) }
+        if !queues.openOffers.isEmpty { queues.openOffers.encode(into: &writer) }
     }
 
     /// Version 1 orders the messages by topic. Version 2 orders them by ID, to avoid holding all topics in memory.
@@ -89,6 +90,7 @@ extension MQTTStoreMachine {
             try sweep.decodePosition(&reader)
             pendingWills = try PendingWills(decoding: &reader, in: queues.sessions[StoredSession.wills]?.queue)
             if !reader.isAtEnd { try queues.restoreRetired(&reader) }
+            if !reader.isAtEnd { try queues.openOffers.restore(&reader) }
         }
         try queues.messages.finishDecoding()
         guard reader.isAtEnd else { throw .invalid("bytes after the snapshot") }

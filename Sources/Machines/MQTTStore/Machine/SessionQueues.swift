@@ -51,6 +51,7 @@ package struct SessionQueues: Sendable {
     var returning = Ring<UInt64>()
     var retired = RetiredSubscriptions()
     var offer: OfferRouting?
+    var openOffers = OpenOffers()
 
     var rows: Int { sessions.rows + sharedBacklog }
     var needsCleanUp: Bool { !abandoned.isEmpty || !returning.isEmpty || !retired.isEmpty }
@@ -258,7 +259,7 @@ package struct SessionQueues: Sendable {
             }
             retired.add(subscriptions, of: number)
         }
-        guard !retired.isEmpty else { throw .invalid("bytes after the snapshot") }
+        guard !retired.isEmpty || !reader.isAtEnd else { throw .invalid("bytes after the snapshot") }
     }
 
     mutating func unsubscribe(_ filter: Bytes, for number: UInt64) {
