@@ -81,11 +81,13 @@ extension HostedQueue {
     /// Whether the deletion must wait for dead letters to be forwarded. Only an auto-delete limits that wait.
     private func awaitsDeadLetters() -> Bool {
         guard !machine.isSealed, machine.unconfirmedDeadLetters > 0 else { return false }
-        guard isAbandoned else {
-            // Dead letters that may never get a route expire with their queue, as parked messages do.
-            let strategy = record.flatMap { host.topology.effectiveArguments(of: $0)["dead-letter-strategy"] }
-            return !machine.hasOnlyUnroutableDeadLetters || strategy == .string("at-least-once")
+        // Dead letters that may never get a route are deleted with their queue, as parked messages are.
+        if machine.hasOnlyUnroutableDeadLetters, let record,
+            host.topology.effectiveArguments(of: record)["dead-letter-strategy"] != .string("at-least-once")
+        {
+            return false
         }
+        guard isAbandoned else { return true }
         let since = leadership?.autoDeletion?.deadLettersSince ?? host.now
         leadership?.autoDeletion?.deadLettersSince = since
         return host.now - since < AutoDeletion.deadLetterTimeout

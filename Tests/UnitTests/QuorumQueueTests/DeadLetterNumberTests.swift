@@ -182,6 +182,17 @@ import Testing
         #expect(target.outcomes == [.rejected(.superseded)] && target.machine.messagesReady == 1)
     }
 
+    @Test(arguments: [nil, "full"]) func deletionWaitsOnlyForDeadLettersWithATarget(target: String?) throws {
+        var queue = try source()
+        try queue.send(forward)
+        try queue.publish("a", "b")
+        try queue.send(.blocked(consumer: 2, BlockedDeadLetters(count: 2, bytes: 6, queue: target, routingKey: "k")))
+        try queue.send(.seal(.ifDeadLettersForwarded))
+        #expect(!queue.machine.isSealed)
+        try queue.send(.seal([.ifDeadLettersForwarded, .ignoringUnroutable]))
+        #expect(queue.machine.isSealed == (target == nil))
+    }
+
     @Test func editSkipsDeadLettersThatMayBeInTransit() throws {
         var queue = try source()
         try queue.send(forward)

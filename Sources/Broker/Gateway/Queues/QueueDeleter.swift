@@ -47,7 +47,12 @@ package struct QueueDeleter {
             guard let handle = gateway.queues.existing(record.group) else { return answer(nil) }
             let mayWait = node.instant < end
             let awaitsDeadLetters = mayWait && !conditions.contains(.ifEmpty)
-            let sealConditions = awaitsDeadLetters ? conditions.union(.ifDeadLettersForwarded) : conditions
+            var sealConditions = awaitsDeadLetters ? conditions.union(.ifDeadLettersForwarded) : conditions
+            if node.topology.isEnabled(.idleDeadLetters), awaitsDeadLetters,
+                node.topology.effectiveArguments(of: record)["dead-letter-strategy"] != .string("at-least-once")
+            {
+                sealConditions.insert(.ignoringUnroutable)
+            }
             handle.ask(while: isAwaited, { $0.seal($1, sealConditions) }) { outcome in
                 switch outcome {
                 case nil where node.topology.queue(group: record.group) != nil:

@@ -197,6 +197,8 @@ public struct SealConditions: OptionSet, Hashable, Sendable {
     public static let ifDeadLettersForwarded = SealConditions(rawValue: 4)
     /// Makes `ifEmpty` ignore messages that consumers hold. Requires state machine version 5 on all nodes.
     public static let ignoringHeld = SealConditions(rawValue: 8)
+    /// Makes `ifDeadLettersForwarded` hold if no dead letter has a route. Requires `queue_rules_9`.
+    public static let ignoringUnroutable = SealConditions(rawValue: 16)
 }
 
 /// An action on all ready messages or all dead letters. `Outcome.purged` reports the number affected.

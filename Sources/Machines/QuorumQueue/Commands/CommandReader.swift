@@ -80,7 +80,7 @@ public struct CommandReader {
             return .peek(skipped: skipped, count: try reader.readVarint32("messages"))
         case .seal:
             let conditions = try reader.read(UInt8.self)
-            guard conditions < 16 else { throw .invalid("conditions") }
+            guard conditions < 32 else { throw .invalid("conditions") }
             return .seal(SealConditions(rawValue: conditions))
         case .reviveDeadLetters: return .reviveDeadLetters
         case .purgeDeadLetters: return .purgeDeadLetters

@@ -5,7 +5,8 @@ extension QueueMachine {
     /// Seals the queue if the conditions hold. It then accepts no new session commands, and awaits deletion.
     mutating func seal(_ conditions: SealConditions) -> Outcome {
         let requiresEmpty = conditions.contains(.ifEmpty)
-        let unforwardedCount = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedDeadLetters : 0
+        let isFutile = conditions.contains(.ignoringUnroutable) && hasOnlyUnroutableDeadLetters
+        let unforwardedCount = conditions.contains(.ifDeadLettersForwarded) && !isFutile ? unconfirmedDeadLetters : 0
         let unreadyCount = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
         let readyCount = behaviour.sealsOnlyEmptyStreams ? reportedReadyCount : messagesReady
         let (blockingReady, blockingOthers) = requiresEmpty ? (readyCount, unreadyCount) : (0, unforwardedCount)

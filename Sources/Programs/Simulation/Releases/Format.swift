@@ -116,6 +116,7 @@ struct Format: CustomStringConvertible {
         case .stream, .leaderStream, .link, .credit, .annotate, .postpone: return 11
         case .attach(_, let options): return options.usesCredit || options.link != 0 ? 11 : 1
         case .seal(let conditions):
+            if conditions.contains(.ignoringUnroutable) { return 15 }
             return conditions.contains(.ignoringHeld) ? 11 : conditions.contains(.ifDeadLettersForwarded) ? 10 : 6
         case .upgrade(let version): return [2: 6, 3: 7, 4: 10, 5: 11, 6: 12, 7: 13, 8: 14, 9: 15][version] ?? .max
         case .configure(let rules, _): return rules.hasExplicitDefaultLimit ? 14 : 1
