@@ -74,6 +74,9 @@ def test_a_paused_shovel_and_an_offline_mqtt_session_keep_their_messages(tmp_pat
         first, mqtt = cluster[0], VirtualHost(cluster, opened)
         mqtt.resume(1, "device", version=V311).subscribe("t").disconnect()
         assert mqtt.connect(1).publish("t", b"kept") == 0
+        # The older release could never end an abandoned session without an expiry.
+        mqtt.resume(0, "late", version=V311).disconnect()
+        assert first.get("warren/mqtt/%2F/sessions/late")["expiry_interval"] == 86_400
         # The shovel runs at the leader of its target, so the new release declares its queue.
         first.declare("target")
         shovel = Shovel(first, "moving", src_exchange="amq.fanout", dest_queue="target")
@@ -85,7 +88,7 @@ def test_a_paused_shovel_and_an_offline_mqtt_session_keep_their_messages(tmp_pat
                 run_release(node, binary)
             shovel.resume()
             assert bodies(first, "target", 100) == numbered(0, 100)
-        wait_for(lambda: "expires_at" not in first.get("warren/mqtt/%2F/sessions/device"))
+        wait_for(lambda: not any("expires_at" in row for row in first.get("warren/mqtt/%2F/sessions")["items"]))
         cluster.restart_a_day_later()
         assert mqtt.resume(0, "device", version=V311).take().payload == b"kept"
 

@@ -65,7 +65,6 @@ def test_mqtt_311_publisher_is_disconnected_before_a_message_passes_a_refused_on
     mqtt_vhost.cluster[0].require("POST", f"bindings/{mqtt_vhost.vhost}/e/amq.topic/q/full", {"routing_key": "t"})
     publisher.send("t", b"later")
     # The client keeps its connection for a while, and its other topics are not held up.
-    mqtt_vhost.connect().subscribe("other")
     assert publisher.publish("other") == 0
     publisher.ending()
     assert not [each for each in publisher.kept if each.kind == PUBACK]

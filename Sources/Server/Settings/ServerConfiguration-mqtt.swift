@@ -32,6 +32,7 @@ extension ServerConfiguration {
         "mqtt.max_session_expiry_interval_seconds": { configuration, value in
             let parse = number(\.broker.mqtt.maxSessionExpiry, 0...Int(UInt32.max), unlimited: (["infinity"], .max))
             if let validValues = parse(&configuration, value) { return validValues }
+            configuration.broker.mqtt.isMaxSessionExpirySet = true
             configuration.shard.mqttExpiryLimit = configuration.broker.mqtt.maxSessionExpiry
             return nil
         },

@@ -195,6 +195,8 @@ final class Handshake {
     }
 
     private func openStoredSession(_ session: MQTTSession) {
+        // Decide this late, so that the former default limit is not stored after the upgrade that lifts it.
+        request.sessionExpiry = min(request.sessionExpiry, session.host.maxSessionExpiry)
         session.openInStore(request) { [self] isPresent in
             guard isPresent && !session.subscriptions.isEmpty else {
                 return acceptAfterWills(session, isPresent: isPresent)

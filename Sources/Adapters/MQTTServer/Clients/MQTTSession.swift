@@ -134,7 +134,7 @@ final class MQTTSession {
         guard mayOutliveConnection || packet.sessionExpiry ?? 0 == 0 else {
             throw .violation("a DISCONNECT packet cannot keep a session whose CONNECT packet had no expiry interval")
         }
-        finalExpiry = packet.sessionExpiry.map { min($0, host.gateway.configuration.mqtt.maxSessionExpiry) }
+        finalExpiry = packet.sessionExpiry.map { min($0, host.maxSessionExpiry) }
         connection.gatewayConnection.log("connection closed by its client")
         connection.close(publishesWill: packet.reason != .success)
     }

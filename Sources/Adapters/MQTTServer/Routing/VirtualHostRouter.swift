@@ -4,6 +4,7 @@ import MQTTStore
 import Messages
 import Primitives
 import QuorumQueue
+import Topology
 
 /// The MQTT clients that one gateway has in one virtual host, and the routes of messages to all of its subscribers.
 final class VirtualHostRouter {
@@ -31,6 +32,14 @@ final class VirtualHostRouter {
 
     var isUnused: Bool { sessions.isEmpty && interests.isEmpty && !store.isInUse }
     var sessionsInOrder: [MQTTSession] { sessions.values.sorted { $0.id < $1.id } }
+
+    /// The longest session expiry interval, in seconds. Until the store can end abandoned sessions, which it never can
+    /// after a downgrade, the former default applies. The store's upgrade lifts it again.
+    var maxSessionExpiry: UInt32 {
+        let options = gateway.configuration.mqtt
+        let hasFormerDefault = !options.isMaxSessionExpirySet && !gateway.node.topology.isEnabled(.mqttStore3)
+        return hasFormerDefault ? 86_400 : options.maxSessionExpiry
+    }
 
     func markDirty() {
         guard !isDirty else { return }

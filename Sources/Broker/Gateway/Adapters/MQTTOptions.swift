@@ -24,6 +24,7 @@ package struct MQTTOptions: Sendable {
     package var maxPacketSize = 16 << 20
     /// In seconds. The highest value stands for no limit.
     package var maxSessionExpiry: UInt32 = .max
+    package var isMaxSessionExpirySet = false
     /// The longest keep alive of an MQTT 5.0 client, in seconds; 0 for no limit.
     package var maxKeepAlive: UInt16 = 0
     package var topicAliasMaximum: UInt16 = 16

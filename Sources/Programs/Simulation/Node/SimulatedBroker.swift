@@ -40,6 +40,7 @@ final class SimulatedBroker {
         if process.simulation.mqtt != nil || configuration.mqtt.hasListener {
             configuration.topicBridge = MQTTRouter.self
         }
+        configuration.mqtt.isMaxSessionExpirySet = process.simulation.options.scenario != .mqttAbandoned
         let gateways = GatewayLoops(
             node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),
             logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
