@@ -238,6 +238,32 @@ def test_a_backup_has_the_backlog_of_a_shovel_from_an_exchange(alone, tmp_path):
         assert saved >= 10_000
 
 
+def test_a_backup_starts_again_when_a_new_route_leads_to_a_copied_queue(alone, tmp_path):
+    """The command is frozen between two queues, while a binding releases the dead letters of the second to the first."""
+    wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags")), what="the feature flags")
+    with connect(1) as connection:
+        channel = confirming(connection)
+        channel.exchange_declare("failed", "fanout", durable=True)
+        channel.queue_declare("a", durable=True)
+        channel.queue_declare("filler", durable=True)
+        channel.queue_declare("z", durable=True, arguments={
+            "x-message-ttl": 0, "x-dead-letter-exchange": "failed", "x-dead-letter-strategy": "at-least-once"})
+        publish_in_transaction(connection, "filler", [bytes(1_000_000)] * 60)
+        publish_in_transaction(connection, "z", numbered(0, 20))
+        command = [BINARY, "backup", tmp_path / "backup", "--node", f"http://127.0.0.1:{http_port(1)}"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+            while process.poll() is None and not any(f.stat().st_size > 900_000 for f in tmp_path.glob("backup*")):
+                os.sched_yield()
+            process.send_signal(signal.SIGSTOP)
+            try:
+                channel.queue_bind("a", "failed")
+                wait_for(lambda: message_count(channel, "a") == 20, what="the dead letters")
+                wait_for(lambda: ask("queues/%2F/z/messages?state=parked", 1)["total"] == 0, what="their removal")
+            finally:
+                process.send_signal(signal.SIGCONT)
+            assert process.communicate(timeout=60)[0] == "3 queues, 80 messages\n"
+
+
 def test_a_missing_total_is_an_error(tmp_path):
     """The node is an older one, whose page of an MQTT store lacks the number of sessions."""
     answers = {"definitions": {"vhosts": [{"name": "v"}]}, "queues": [], "warren/mqtt": [],

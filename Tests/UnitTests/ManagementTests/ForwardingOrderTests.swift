@@ -88,4 +88,22 @@ import Testing
             groups(queues, shovels: [["src_queue": "parked", "dest_queue": "work"]]) == [["a"], ["parked", "work"]])
         #expect(groups(queues, moving: ["parked"]) == [["parked", "work"], ["a"]])
     }
+
+    @Test func anAlternateOfABuiltInExchangeIsARoute() {
+        let policy: JSON = ["vhost": "/", "pattern": "^amq", "definition": ["alternate-exchange": "last"]]
+        let definitions: JSON = [
+            "vhosts": .array([["name": "/"]]), "policies": .array([policy]),
+            "bindings": .array([binding("last", to: "a")]),
+        ]
+        let queues = [queue("a"), queue("z", ["x-dead-letter-exchange": "amq.direct"])]
+        #expect(ForwardingOrder(definitions).groups(of: queues).joined().map(\.name) == ["z", "a"])
+    }
+
+    @Test(arguments: [("a", false), ("new", false), ("m", true), ("z", true)])
+    func aNewRouteMustNotLeadToAnEarlierOrANewQueue(target: String, isPermitted: Bool) {
+        let queues = [queue("a"), queue("m", ["x-dead-letter-exchange": "failed"]), queue("z")]
+        let groups = ForwardingOrder(["bindings": .array([])]).groups(of: queues)
+        let current = ForwardingOrder(["bindings": .array([binding("failed", to: target)])])
+        #expect(current.permits(groups, of: queues + [queue("new")], moveSources: []) == isPermitted)
+    }
 }

@@ -53,7 +53,7 @@ package struct ClusterBackup: Sendable {
 
     /// How often a queue's image (its snapshot on the leader) may be lost during a backup, usually to a leader change.
     private static let snapshotAttemptLimit = 5
-    /// How often the queues are copied before the backup gives up, because operators keep moving their messages.
+    /// How often the queues are copied before the backup gives up, because moves or new routes keep interfering.
     private static let passLimit = 3
 
     /// What a backup has written of its queues.
@@ -64,9 +64,17 @@ package struct ClusterBackup: Sendable {
         var moveSources: Set<QualifiedQueue> = []
     }
 
-    /// The order in which the queues are copied.
+    /// What the cluster has at one moment.
+    private struct Catalog {
+        let definitions: JSON
+        let vhosts: [String]
+        /// The replicated queues and streams, as elements of `/api/queues`.
+        let queues: [JSON]
+        let order: ForwardingOrder
+    }
+
+    /// One attempt to copy all queues.
     private struct Pass {
-        let groups: [[QualifiedQueue]]
         let histories: Set<QualifiedQueue>
         let start = ContinuousClock.now
     }
@@ -95,20 +103,11 @@ package struct ClusterBackup: Sendable {
     }
 
     private func writeAll(to file: inout BackupFile) async throws -> BackupSummary {
-        let definitions = try await client.retrying { try await client.definitions(of: nil, isCurrent: true) }
-        try file.append(.definitions(Bytes("\(definitions)")))
         let links = try await LinkBackup(client: client).read()
-        // Server-named queues are not restored, because their clients declare new ones.
-        let vhosts = (definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string }
-        let definedQueues = (definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) }
-        let queues = try await fetchQueueDetails(
-            definedQueues + vhosts.map { QualifiedQueue(vhost: $0, name: QueueRecord.delayQueueName) }
-        )
-        .filter { QueueSummary(json: $0).isReplicated }
-        let progress = try await write(queues, of: definitions, to: &file)
+        let (catalog, progress) = try await writeDefinitionsAndQueues(to: &file)
         var summary = progress.summary
         // A release without MQTT does not have the route.
-        let defined = Set(vhosts)
+        let defined = Set(catalog.vhosts)
         let stores = try await client.retrying { try await client.getIfPresent(["warren", "mqtt"])?.array ?? [] }
         for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
@@ -137,43 +136,70 @@ package struct ClusterBackup: Sendable {
         return queues
     }
 
-    /// Writes all queues and streams. It starts again if an operator has moved messages that the order did not expect.
-    private func write(_ queues: [JSON], of definitions: JSON, to file: inout BackupFile) async throws -> Progress {
+    private func fetchCatalog() async throws -> Catalog {
+        let definitions = try await client.retrying { try await client.definitions(of: nil, isCurrent: true) }
+        // Server-named queues are not restored, because their clients declare new ones.
+        let vhosts = (definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string }
+        let definedQueues = (definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) }
+        let queues = try await fetchQueueDetails(
+            definedQueues + vhosts.map { QualifiedQueue(vhost: $0, name: QueueRecord.delayQueueName) })
+        let shovels = try await client.retrying { try await client.getIfPresent(["shovels"])?.array ?? [] }
+        return Catalog(
+            definitions: definitions, vhosts: vhosts, queues: queues.filter { QueueSummary(json: $0).isReplicated },
+            order: ForwardingOrder(definitions, shovels: shovels))
+    }
+
+    /// Starts again if a move or a new route may have taken messages to a queue that was copied earlier, or not at all.
+    private func writeDefinitionsAndQueues(to file: inout BackupFile) async throws -> (Catalog, Progress) {
         let features = try await client.retrying { try await client.getIfPresent(["feature-flags"])?.array ?? [] }
         let isConsistent = features.contains {
             $0["name"]?.string == ClusterFeature.consistentBackups.rawValue && $0["state"] == "enabled"
         }
-        let shovels = try await client.retrying { try await client.getIfPresent(["shovels"])?.array ?? [] }
-        let order = ForwardingOrder(definitions, shovels: shovels)
-        let streams = Set(queues.filter(\.isStreamType).compactMap { QualifiedQueue($0) })
-        let histories = Set(queues.filter(\.hasHistoryPolicy).compactMap { QualifiedQueue($0) })
         let start = file.offset
-        var nodes = NodeClients(client)
+        var catalog = try await fetchCatalog()
         var moveSources: Set<QualifiedQueue> = []
         for _ in 0..<ClusterBackup.passLimit {
-            let groups = order.groups(of: queues, moveSources: moveSources)
-            let pass = Pass(groups: isConsistent ? groups : groups.joined().map { [$0] }, histories: histories)
-            var progress = Progress()
-            for group in pass.groups {
-                if !streams.contains(group[0]) {
-                    try await write(group, in: pass, to: &file, asking: &nodes, &progress)
-                } else if let count = try await StreamBackup(group[0], client: client).writeStream(
-                    to: &file, &progress.summary)
-                {
-                    progress.summary.queues += 1
-                    progress.summary.messages += count
-                }
-            }
-            if !isConsistent {
+            try file.append(.definitions(Bytes("\(catalog.definitions)")))
+            let groups = catalog.order.groups(of: catalog.queues, moveSources: moveSources)
+            var progress = try await write(isConsistent ? groups : groups.joined().map { [$0] }, of: catalog, to: &file)
+            guard isConsistent else {
                 progress.summary.omissions.append(
                     "the backup may lack messages that were dead-lettered in a cycle or moved while it was taken, "
                         + "because not all nodes had the feature '\(ClusterFeature.consistentBackups.rawValue)'")
+                return (catalog, progress)
             }
-            if !isConsistent || progress.moveSources.isSubset(of: moveSources) { return progress }
+            let current = try await fetchCatalog()
+            if progress.moveSources.isSubset(of: moveSources),
+                current.order.permits(groups, of: current.queues, moveSources: moveSources)
+            {
+                return (catalog, progress)
+            }
+            catalog = current
             moveSources.formUnion(progress.moveSources)
             try file.truncate(to: start)
         }
-        throw BackupFailure(description: "messages keep being moved between queues; try again when that has ended")
+        throw BackupFailure(
+            description: "messages keep being moved between queues, or their routes keep changing; try again later")
+    }
+
+    private func write(
+        _ groups: [[QualifiedQueue]], of catalog: Catalog, to file: inout BackupFile
+    ) async throws -> Progress {
+        let streams = Set(catalog.queues.filter(\.isStreamType).compactMap { QualifiedQueue($0) })
+        let pass = Pass(histories: Set(catalog.queues.filter(\.hasHistoryPolicy).compactMap { QualifiedQueue($0) }))
+        var nodes = NodeClients(client)
+        var progress = Progress()
+        for group in groups {
+            if !streams.contains(group[0]) {
+                try await write(group, in: pass, to: &file, asking: &nodes, &progress)
+            } else if let count = try await StreamBackup(group[0], client: client).writeStream(
+                to: &file, &progress.summary)
+            {
+                progress.summary.queues += 1
+                progress.summary.messages += count
+            }
+        }
+        return progress
     }
 
     /// Writes the messages of a queue, or of the queues of a cycle, and starts again if one of their leaders fails.

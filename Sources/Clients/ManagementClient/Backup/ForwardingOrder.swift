@@ -68,7 +68,13 @@ package struct ForwardingOrder {
         let policies = (definitions["policies"]?.array ?? []).filter {
             $0["definition"]?["alternate-exchange"] != nil && ["exchanges", "all"].contains($0["apply-to"] ?? "all")
         }
-        for exchange in definitions["exchanges"]?.array ?? [] {
+        // An export omits the built-in exchanges, but policies apply to them.
+        let builtIn = (definitions["vhosts"]?.array ?? []).flatMap { vhost in
+            ["amq.direct", "amq.fanout", "amq.headers", "amq.match", "amq.topic"].map { name -> JSON in
+                ["vhost": vhost["name"] ?? .null, "name": .string(name)]
+            }
+        }
+        for exchange in (definitions["exchanges"]?.array ?? []) + builtIn {
             guard let vhost = exchange["vhost"]?.string, let name = exchange["name"]?.string else { continue }
             // Policy priorities are ignored, because an extra edge is harmless.
             let policyAlternates = policies.filter { policy in
@@ -101,27 +107,10 @@ package struct ForwardingOrder {
     ///   - queues: elements of `/api/queues`.
     ///   - moveSources: the queues from which operators move messages, to any other queue.
     package func groups(of queues: [JSON], moveSources: Set<QualifiedQueue> = []) -> [[QualifiedQueue]] {
-        var routes = routes
+        let ids = queues.compactMap { QualifiedQueue($0) }
+        let routes = allRoutes(of: queues, among: Set(ids), moveSources: moveSources)
         // The traversal runs backwards, so that queues without routes keep their order.
-        var roots: [Vertex] = []
-        for queue in queues.reversed() {
-            guard let id = QualifiedQueue(queue) else { continue }
-            roots.append(.queue(id))
-            for set in [Vertex.anyQueue, .anyQueueIn(vhost: id.vhost), .queuesNamed(id.name)] {
-                routes[set, default: []].append(.queue(id))
-            }
-            if ForwardingOrder.isFederated(queue) {
-                for source in [Vertex.anyFederatedQueue, .linksFrom(queue: id.name)] {
-                    routes[source, default: []].append(.queue(id))
-                }
-            }
-            // Nothing takes a message out of a stream.
-            guard queue["type"] != "stream" else { continue }
-            var targets = [Vertex.linksFrom(queue: id.name)]
-            if let target = ForwardingOrder.target(of: queue, at: id) { targets.append(target) }
-            if moveSources.contains(id) || id.isLinkBuffer { targets.append(.anyQueue) }
-            routes[.queue(id)] = targets
-        }
+        let roots = ids.reversed().map { Vertex.queue($0) }
         var visited: Set<Vertex> = []
         let postOrder = roots.flatMap { ForwardingOrder.postOrder(from: $0, routes, visited: &visited) }
         var reversedRoutes: [Vertex: [Vertex]] = [:]
@@ -139,6 +128,43 @@ package struct ForwardingOrder {
             }
             return group.isEmpty ? nil : group
         }
+    }
+
+    /// Whether queues that were copied in this order forward only to their own group and to later ones.
+    ///
+    /// - Parameter queues: may include new queues, which were not copied. No copied queue may have a route to those.
+    package func permits(_ groups: [[QualifiedQueue]], of queues: [JSON], moveSources: Set<QualifiedQueue>) -> Bool {
+        let copied = Set(groups.joined())
+        let routes = allRoutes(of: queues, among: copied, moveSources: moveSources)
+        var earlier = Set(queues.compactMap { QualifiedQueue($0) }).union(copied)
+        var visited: Set<Vertex> = []
+        for group in groups.reversed() {
+            earlier.subtract(group)
+            let reached = group.flatMap { ForwardingOrder.postOrder(from: .queue($0), routes, visited: &visited) }
+            for case .queue(let id) in reached where earlier.contains(id) { return false }
+        }
+        return true
+    }
+
+    /// - Parameter candidates: the queues that a route of unknown destination is taken to reach.
+    private func allRoutes(
+        of queues: [JSON], among candidates: Set<QualifiedQueue>, moveSources: Set<QualifiedQueue>
+    ) -> [Vertex: [Vertex]] {
+        var routes = routes
+        for queue in queues.reversed() {
+            guard let id = QualifiedQueue(queue) else { continue }
+            var sources = [Vertex.queuesNamed(id.name)]
+            if candidates.contains(id) { sources += [.anyQueue, .anyQueueIn(vhost: id.vhost)] }
+            if ForwardingOrder.isFederated(queue) { sources += [.anyFederatedQueue, .linksFrom(queue: id.name)] }
+            for source in sources { routes[source, default: []].append(.queue(id)) }
+            // Nothing takes a message out of a stream.
+            guard queue["type"] != "stream" else { continue }
+            var targets = [Vertex.linksFrom(queue: id.name)]
+            if let target = ForwardingOrder.target(of: queue, at: id) { targets.append(target) }
+            if moveSources.contains(id) || id.isLinkBuffer { targets.append(.anyQueue) }
+            routes[.queue(id)] = targets
+        }
+        return routes
     }
 
     /// The unvisited vertices that a depth-first search reaches from `root`.
