@@ -98,3 +98,15 @@ def test_dead_letters_wait_for_a_full_session_and_reach_others_once(start_mqtt_c
     session = mqtt_vhost.resume(0, "full")
     assert session.payloads(12) == bodies
     assert all(client.is_silent() for client in [session, *others]) and node.depth("audit") == 12
+
+
+def test_many_full_sessions_keep_no_dead_letter_from_another(start_mqtt_cluster):
+    mqtt_vhost = start_mqtt_cluster("mqtt.max_queued_messages=2")
+    node = mqtt_vhost.cluster[0]
+    for number in range(65):
+        mqtt_vhost.resume(0, f"full{number}").subscribe("jobs").disconnect()
+    healthy = mqtt_vhost.resume(0, "healthy").subscribe("jobs")
+    node.declare("jobs", {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.topic"})
+    for body in b"0", b"1", b"2", b"3":
+        node.publish("jobs", [body], delivery_mode=2)
+        assert healthy.take().payload == body

@@ -21,6 +21,7 @@ package final class BridgeOffer {
         number = deadLetter.identity ?? 0
         isInherited = source.isInherited(deadLetter)
         retriedSession = session
-        lagging = session == nil ? source.backlog.sessions.lagging : []
+        // The number 0 stands for all sessions, of which some may also lag by themselves.
+        lagging = session ?? 0 == 0 ? source.backlog.sessions.lagging.filter { $0 != session } : []
     }
 }

@@ -7,7 +7,7 @@ package struct MQTTOffer: Hashable, Sendable {
     /// Stands for all recipients.
     package static let everyone: UInt64 = 0
     /// If more recipients than this have no room, the message is refused by `everyone`.
-    package static let recipientLimit = 64
+    package static let recipientLimit = 1_024
 
     /// The sender, and its number for the message. The sender is 0 if it has no numbers.
     let sender: UInt64

@@ -325,6 +325,9 @@ package struct MQTTStoreMachine: Sendable {
         guard let will = queues.sessions.update(number, { $0.will.take() }) ?? nil,
             let message = queues.messages.restart(will.message, at: time)
         else { return }
+        // An offer that ends this session limits only its own message's recipients.
+        let offer = queues.offer.take()
+        defer { queues.offer = offer }
         _ = distribute(message, topic: will.topic, isEmpty: will.isEmpty, from: number, isAtomic: false, isWill: true)
         if rules.tracksWillOwners, let delivery = queues.sessions.read(StoredSession.wills, { $0.queue.next }),
             let clientID = queues.sessions.read(number, { $0.clientID })

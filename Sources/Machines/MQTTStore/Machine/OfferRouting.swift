@@ -20,17 +20,21 @@ struct OfferRouting: Sendable {
             OfferRouting.remove(&sessions, &filters) { [offer] in $0 != offer.recipient }
         }
         if let lacking = earlier?.refusers, lacking != [MQTTOffer.everyone] {
-            OfferRouting.remove(&sessions, &filters) { !lacking.contains($0) }
+            OfferRouting.remove(&sessions, &filters) { [lacking = Set(lacking)] in !lacking.contains($0) }
         }
         refusers = sessions.map(\.session) + filters.map(MQTTOffer.recipient(sharing:))
     }
 
     /// Given the matches that have room, removes those that must not take the message now.
     mutating func admit(_ sessions: inout [SubscriptionIndex.Recipient], _ filters: inout [Bytes]) {
-        OfferRouting.remove(&sessions, &filters, where: offer.lagging.contains)
+        let lagging = Set(offer.lagging)
+        let isBehindEveryone = lagging.contains(MQTTOffer.everyone) && !refusers.isEmpty
+        OfferRouting.remove(&sessions, &filters) { lagging.contains($0) }
         let takers = Set(sessions.map(\.session) + filters.map(MQTTOffer.recipient(sharing:)))
         refusers.removeAll(where: takers.contains)
-        if refusers.count > MQTTOffer.recipientLimit { (sessions, filters, refusers) = ([], [], [MQTTOffer.everyone]) }
+        if isBehindEveryone || refusers.count > MQTTOffer.recipientLimit {
+            (sessions, filters, refusers) = ([], [], [MQTTOffer.everyone])
+        }
         isTaken = !sessions.isEmpty || !filters.isEmpty
     }
 
