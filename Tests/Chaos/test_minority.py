@@ -334,3 +334,17 @@ def test_an_unknown_length_is_omitted_and_a_passive_declaration_waits_for_it(new
         assert not length.done()
         run("Cluster/node", 3, "start")
         assert length.result(30) == 1
+
+
+def test_a_node_that_starts_alone_exports_no_unmarked_length(new_cluster):
+    def marked_series():
+        with contextlib.suppress(OSError):
+            series = scrape_port(http_port(1), "metrics")[0]
+            return total(series, "warren_queues_without_leader") and series
+
+    new_cluster(3)
+    fill(["jobs"], 5)
+    for node in 3, 2, 1:
+        run("Cluster/node", node, "kill")
+    run("Cluster/node", 1, "start", "--no-wait")
+    assert total(wait_for(marked_series, what="the node's replicas"), "warren_queue_counts_stale") >= 1

@@ -45,8 +45,8 @@ struct LeaderlessQueues: Sendable {
         metrics.family(.gauge, Self.markerName, Self.markerHelp, exported.map { (labels: $0.labels, value: 1.0) })
     }
 
-    func addCount(to metrics: inout Exposition) {
-        metrics.family(.gauge, Self.markerName, Self.markerHelp, Double(exported.count))
+    func addCount(unlisted: Int, to metrics: inout Exposition) {
+        metrics.family(.gauge, Self.markerName, Self.markerHelp, Double(exported.count + unlisted))
     }
 }
 

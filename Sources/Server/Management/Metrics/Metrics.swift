@@ -3,6 +3,7 @@ import GatewayHost
 import Hummingbird
 import ManagementFormat
 import NIOCore
+import NodeRuntime
 import Topology
 
 /// Prometheus' `/metrics`, `/metrics/per-object` and `/metrics/detailed`. They cover this node and need no login.
@@ -96,8 +97,11 @@ struct Metrics {
         let node = try await node()
         var metrics = Metrics.commonMetrics(node, queues, endpoint: "aggregated")
         ClientMetrics.addTotals(of: node, to: &metrics)
-        queues.messages.write(to: &metrics)
-        leaderless.addCount(to: &metrics)
+        // A node that has started without a majority has replicas, but may lack the metadata that lists their queues.
+        let isReady = try await view.read { $0.isReady }
+        let unlisted = isReady ? 0 : max(0, node.leaderlessGroups - leaderless.groups.count)
+        if unlisted == 0 || !leaderless.exported.isEmpty { queues.messages.write(to: &metrics) }
+        leaderless.addCount(unlisted: unlisted, to: &metrics)
         queues.writeCapacity(to: &metrics)
         queues.work.write(to: &metrics, prefix: "warren_")
         try await StreamMetrics(view, queues.streams).addTotals(to: &metrics)
