@@ -26,6 +26,8 @@ struct LastingCuts: SimulationComponent {
     private func keepCut(_ links: [(NodeID, NodeID)], members: [NodeID]) throws {
         let queue = try ScriptedQueue(script, members: members, name: FreshQueues.prefix + "probed")
         try queue.publish(through: members[0])
+        // Several cuts can keep a node from the metadata leader. If it is still starting, it then accepts no client.
+        if links.count > 1 { try script.wait("all nodes have started") { processes.allSatisfy(\.isAnnounced) } }
         for (a, b) in links {
             simulation.trace.note(a, "stays cut", UInt64(b.rawValue), 0)
             script.cut(a, b)
