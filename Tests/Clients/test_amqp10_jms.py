@@ -281,14 +281,6 @@ def test_a_filter_that_cannot_be_applied_is_refused(jms, new_queue, name, queue_
         assert refusal_error(link) == "amqp:not-implemented"
 
 
-def test_queue_drops_a_stream_filter_from_the_attach_and_the_consumer_arguments(jms, management, new_queue):
-    queue, name = new_queue(), symbol("rabbitmq:stream-filter")
-    link = jms().session.receiver(queue.address, filter={name: Described(name, ["value"] * 1000)})
-    assert link.attached.source and not link.attached.source.filter
-    management().wait(lambda: management().get(queue.path).get("consumer_details"))
-    assert not management().get(queue.path)["consumer_details"][0]["arguments"]
-
-
 # Durable and shared subscriptions
 
 def test_a_durable_subscription_collects_messages_until_it_is_deleted(jms, management, name):

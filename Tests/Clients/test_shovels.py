@@ -1,9 +1,11 @@
 """Shovels within Warren and between two Warren nodes: their options, and the failures of their ends."""
+import contextlib
 import json
 import os
 import subprocess
 import time
 
+import pika
 import pytest
 
 from authority import Authority, openssl
@@ -187,6 +189,11 @@ def test_a_shovel_between_exchanges_collects_messages_while_it_is_paused(shovel_
 
 
 def test_the_queues_of_paused_shovels_outlast_a_day(tmp_path):
+    def take(queue):
+        # A connection times out if it is opened before its event loop has noticed the jump of the clock.
+        with contextlib.suppress(pika.exceptions.AMQPConnectionError):
+            return bodies(node, queue, 100)
+
     cluster, day_passed = WarrenCluster(tmp_path), tmp_path / "day-passed"
     node = cluster[0]
     node.environment = preloading("Clients/uptime.c", tmp_path) | {"DAY_PASSED": str(day_passed)}
@@ -201,7 +208,7 @@ def test_the_queues_of_paused_shovels_outlast_a_day(tmp_path):
         wait_for(lambda: node.ask("GET", "queues/%2F/control")[0] == 404)
         for shovel in (new, former):
             shovel.resume()
-            assert bodies(node, shovel.name, 100) == numbered(0, 100)
+            assert wait_for(lambda shovel=shovel: take(shovel.name)) == numbered(0, 100)
 
 
 def test_shovel_adds_forward_headers_and_publish_properties(shovel_node, remote_node, name):

@@ -117,7 +117,10 @@ extension ProtocolListenerTests {
         try check("mqtt.login_timeout = 5") { $0.loginTimeout == Interval.milliseconds(5) }
         try check("mqtt.max_packet_size_unauthenticated = 99") { $0.maxPacketSizeBeforeLogin == 99 }
         try check("mqtt.max_packet_size_authenticated = 99") { $0.maxPacketSize == 99 }
-        try check("mqtt.max_session_expiry_interval_seconds = infinity") { $0.maxSessionExpiry == UInt32.max }
+        try check("mqtt.max_session_expiry_interval_seconds = 60") { $0.maxSessionExpiry == 60 }
+        try check("mqtt.max_session_expiry_interval_seconds = infinity") {
+            $0.maxSessionExpiry == UInt32.max && $0.isMaxSessionExpirySet
+        }
         try check("mqtt.max_keepalive = 5") { $0.maxKeepAlive == 5 }
         try check("mqtt.topic_alias_maximum = 0") { $0.topicAliasMaximum == 0 }
         try check("mqtt.receive_maximum = 5") { $0.receiveMaximum == 5 }

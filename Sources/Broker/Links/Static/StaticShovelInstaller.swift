@@ -60,8 +60,8 @@ package final class StaticShovelInstaller {
         }
     }
 
-    /// A static shovel is deleted when a node starts, so often no process runs it that would remove its queue. The delay
-    /// lets such a process finish first, if there is one.
+    /// A static shovel is deleted when a node starts, so often no process runs it that would remove its queue. The
+    /// delay lets such a process finish first, if there is one.
     private func cleanUpIfDeleted(_ plan: LinkPlan) {
         node.schedule(after: .seconds(5)) { [self] in
             guard !storedNames.contains(plan.id.name) else { return }
