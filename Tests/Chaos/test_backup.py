@@ -1,6 +1,7 @@
 """A backup holds what a cluster had at one moment, and another cluster goes on with it."""
 import contextlib
 import http.server
+import itertools
 import json
 import os
 import re
@@ -190,8 +191,9 @@ def test_forwarding_resumes_when_a_backup_has_died(alone):
     with rejecting_worker(2) as await_round:
         node = leader("mail.wait")
         hold = ask("queues/%2F/mail.wait/hold?seconds=2", node, b"{}")["hold"]
+        wait_for(lambda: exchange(node, f"queues/%2F/mail.wait/image?hold={hold}", b"{}")[0] == 410,
+                 what="the end of the hold")
         await_round()
-        assert exchange(node, f"queues/%2F/mail.wait/image?hold={hold}", b"{}")[0] == 410
         assert exchange(node, "queues/%2F/mail.wait/hold?seconds=3600", b"{}")[0] == 400
 
 
@@ -238,30 +240,69 @@ def test_a_backup_has_the_backlog_of_a_shovel_from_an_exchange(alone, tmp_path):
         assert saved >= 10_000
 
 
-def test_a_backup_starts_again_when_a_new_route_leads_to_a_copied_queue(alone, tmp_path):
-    """The command is frozen between two queues, while a binding releases the dead letters of the second to the first."""
+@pytest.mark.parametrize("route", [
+    "binding", "removed binding", "new queue", "removed shovel", "move and deletion", "move and new declaration"])
+def test_a_backup_starts_again_when_messages_take_a_new_route(alone, tmp_path, route):
+    """The command is frozen between the queues `a` and `z`, while the messages of `z` go to `a` or to a new queue."""
     wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags")), what="the feature flags")
+    target = "new" if route == "new queue" else "a"
+    expiring = {"x-message-ttl": 0, "x-dead-letter-exchange": "failed", "x-dead-letter-strategy": "at-least-once"}
+    arguments = {"binding": expiring, "removed binding": expiring, "new queue": expiring | {"x-dead-letter-exchange": ""}}
+    shovel = {"src-uri": "amqp://", "src-queue": "z", "dest-uri": "amqp://", "dest-queue": "a"}
     with connect(1) as connection:
         channel = confirming(connection)
         channel.exchange_declare("failed", "fanout", durable=True)
         channel.queue_declare("a", durable=True)
         channel.queue_declare("filler", durable=True)
-        channel.queue_declare("z", durable=True, arguments={
-            "x-message-ttl": 0, "x-dead-letter-exchange": "failed", "x-dead-letter-strategy": "at-least-once"})
+        channel.queue_declare("z", durable=True, arguments=arguments.get(route))
+        channel.queue_bind("z", "amq.fanout")
         publish_in_transaction(connection, "filler", [bytes(1_000_000)] * 60)
-        publish_in_transaction(connection, "z", numbered(0, 20))
+        for job in numbered(0, 20):
+            channel.basic_publish("amq.fanout", target, job, PERSISTENT)
         command = [BINARY, "backup", tmp_path / "backup", "--node", f"http://127.0.0.1:{http_port(1)}"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
             while process.poll() is None and not any(f.stat().st_size > 900_000 for f in tmp_path.glob("backup*")):
                 os.sched_yield()
             process.send_signal(signal.SIGSTOP)
             try:
-                channel.queue_bind("a", "failed")
-                wait_for(lambda: message_count(channel, "a") == 20, what="the dead letters")
-                wait_for(lambda: ask("queues/%2F/z/messages?state=parked", 1)["total"] == 0, what="their removal")
+                channel.queue_declare(target, durable=True)
+                if route.endswith("binding"):
+                    channel.queue_bind("a", "failed")
+                elif route == "removed shovel":
+                    exchange(1, "parameters/shovel/%2F/s", json.dumps({"value": shovel}).encode(), "PUT")
+                elif route.startswith("move"):
+                    warren("queue", "move", "z", "--to", "a", "--all")
+                wait_for(lambda: message_count(channel, target) == 20, what="the messages")
+                wait_for(lambda: not any(ask("queues/%2F/z", leader("z"))[count] for count in ("messages", "messages_dlx")),
+                         what="their removal")
+                if route == "removed binding":
+                    channel.queue_unbind("a", "failed")
+                elif route == "removed shovel":
+                    exchange(1, "parameters/shovel/%2F/s", method="DELETE")
+                elif route.startswith("move"):
+                    channel.queue_delete("z")
+                if route == "move and new declaration":
+                    channel.queue_declare("z", durable=True)
             finally:
                 process.send_signal(signal.SIGCONT)
-            assert process.communicate(timeout=60)[0] == "3 queues, 80 messages\n"
+            assert process.communicate(timeout=60)[0].endswith(" queues, 80 messages\n")
+
+
+def test_a_backup_has_all_circulating_jobs_while_durable_queues_come_and_go(alone, tmp_path):
+    declare_cycle()
+    with connect(3) as connection:
+        channel = connection.channel()
+        channel.queue_declare("idle", durable=True, arguments={"x-dead-letter-exchange": "amq.fanout"})
+        names = (f"subscriber-{number}" for number in itertools.count())
+
+        def subscribe():
+            name = channel.queue_declare(next(names), durable=True).method.queue
+            channel.queue_bind(name, "amq.fanout")
+            channel.queue_delete(name)
+
+        with repeating(subscribe), rejecting_worker(2):
+            warren("backup", tmp_path / "backup")
+    assert sorted(set(restored_jobs(tmp_path / "backup")), key=int) == JOBS
 
 
 def test_a_missing_total_is_an_error(tmp_path):

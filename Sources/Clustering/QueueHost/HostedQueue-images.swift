@@ -76,7 +76,9 @@ extension HostedQueue {
         let opened = OpenedImage(
             id: id, messageCount: ranges.reduce(0) { $0 + Int($1.count) },
             pausedUntil: machine.pausedUntil?.subtracting(lead: lead), isHeld: hold?.inTransit != nil,
-            millisecondsSinceMove: time - min(time, lastMove.milliseconds))
+            millisecondsSinceMove: time - min(time, departures.lastMove.milliseconds),
+            millisecondsSinceForwarding: time - min(time, departures.lastForwarding.milliseconds),
+            isForwarding: machine.isForwarding)
         service.output.images.append((id, .opened(opened)))
     }
 

@@ -26,8 +26,7 @@ final class HostedQueue: HostedMachine {
     /// Nil until the management API asks for the key of a message group.
     var keyReader: GroupKeyReader?
     var image: QueueImage?
-    /// In the queue's time, no operator's move has taken a message out of the queue after this.
-    private(set) var lastMove = WallTime.zero
+    private(set) var departures = Departures()
     /// Linearizable reads that have not been answered. A read that a quorum has confirmed survives a step-down.
     private var reads: [UInt64: Read] = [:]
     /// When the leader last requested a dead-letter publisher; nil once one is attached.
@@ -117,8 +116,11 @@ final class HostedQueue: HostedMachine {
             samples.noteActivity(at: now, isBacklogged: isBacklogged, sample)
             if !isChanged { noteChange() }
         }
-        if storage.awake?.pointee.backlog.reservedCount ?? 0 > 0 { lastMove = entry.header.timestamp }
+        let hadMoves = storage.awake?.pointee.backlog.reservedCount ?? 0 > 0
         machine.apply(entry, into: &service.effects)
+        departures.note(service.effects, hadMoves: hadMoves, at: entry.header.timestamp) {
+            storage.awake?.pointee.isForwarding ?? false
+        }
         if readMachine({ $0.stream != nil }) { hostedStream().applied(entry) }
         // Followers drop the effects.
         if let leadership {
@@ -148,7 +150,7 @@ final class HostedQueue: HostedMachine {
             return
         }
         machine = restored
-        lastMove = restored.time
+        departures = Departures(restoring: restored)
         #if TEST_HOOKS
             if service.streams.planted(.forgetsSequences) { machine.forgetStreamSequences() }
         #endif

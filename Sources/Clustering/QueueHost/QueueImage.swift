@@ -21,6 +21,9 @@ package struct OpenedImage: Sendable {
     package let isHeld: Bool
     /// For at least this long, no operator's move has taken a message out of the queue.
     package let millisecondsSinceMove: UInt64
+    /// The same for dead letters, delays and links.
+    package let millisecondsSinceForwarding: UInt64
+    package let isForwarding: Bool
 }
 
 package struct QueueImagePart: Sendable {

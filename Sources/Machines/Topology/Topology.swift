@@ -93,6 +93,12 @@ extension Topology {
     /// Increases with each change of users, permissions, limits or virtual hosts. It invalidates cached access checks.
     package var accessGeneration: UInt64 { box.state.accessGeneration }
 
+    /// After this `generation`, no replicated queue was created or deleted, and no route to one was added.
+    package var lastRouteChange: UInt64 { box.state.lastRouteChange }
+
+    /// A queue that is declared later gets a higher ID.
+    package var lastID: UInt64 { box.state.lastID }
+
     /// Whether the defaults of a new cluster were created.
     package var isBootstrapped: Bool { box.state.isBootstrapped }
 

@@ -19,10 +19,8 @@ import Testing
         ForwardingOrder(["bindings": .array(bindings)]).groups(of: queues).joined().map(\.name)
     }
 
-    private func groups(_ queues: [JSON], shovels: [JSON] = [], moving: [String] = []) -> [[String]] {
-        let sources = Set(moving.map { QualifiedQueue(vhost: "/", name: $0) })
-        return ForwardingOrder([:], shovels: shovels).groups(of: queues, moveSources: sources)
-            .map { $0.map(\.name).sorted() }
+    private func groups(_ queues: [JSON], shovels: [JSON] = []) -> [[String]] {
+        ForwardingOrder([:], shovels: shovels).groups(of: queues).map { $0.map(\.name).sorted() }
     }
 
     private func queue(_ name: String, to target: String) -> JSON {
@@ -80,13 +78,12 @@ import Testing
         #expect(order.count == 3 && order.last == [QualifiedQueue(vhost: "/", name: "a")])
     }
 
-    @Test func shovelsAndMovesAreRoutes() {
+    @Test func shovelsAreRoutes() {
         let queues = [queue("a"), queue("parked"), queue("work", to: "parked")]
         #expect(
             groups(queues, shovels: [["src_queue": "parked", "dest_queue": "a"]]) == [["work"], ["parked"], ["a"]])
         #expect(
             groups(queues, shovels: [["src_queue": "parked", "dest_queue": "work"]]) == [["a"], ["parked", "work"]])
-        #expect(groups(queues, moving: ["parked"]) == [["parked", "work"], ["a"]])
     }
 
     @Test func anAlternateOfABuiltInExchangeIsARoute() {
@@ -99,11 +96,9 @@ import Testing
         #expect(ForwardingOrder(definitions).groups(of: queues).joined().map(\.name) == ["z", "a"])
     }
 
-    @Test(arguments: [("a", false), ("new", false), ("m", true), ("z", true)])
-    func aNewRouteMustNotLeadToAnEarlierOrANewQueue(target: String, isPermitted: Bool) {
-        let queues = [queue("a"), queue("m", ["x-dead-letter-exchange": "failed"]), queue("z")]
-        let groups = ForwardingOrder(["bindings": .array([])]).groups(of: queues)
-        let current = ForwardingOrder(["bindings": .array([binding("failed", to: target)])])
-        #expect(current.permits(groups, of: queues + [queue("new")], moveSources: []) == isPermitted)
+    @Test func aQueueIsASourceEvenIfItsRouteLeadsNowhereYet() {
+        let queues = [queue("a"), queue("m", ["x-dead-letter-exchange": "unbound"]), queue("s")]
+        let order = ForwardingOrder([:], shovels: [["src_queue": "s", "dest_queue": "missing"]])
+        #expect(order.sources(among: queues).map(\.name).sorted() == ["m", "s"])
     }
 }

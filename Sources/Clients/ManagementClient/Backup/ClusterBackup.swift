@@ -51,34 +51,6 @@ package struct ClusterBackup: Sendable {
     /// - Parameter client: must log in as an administrator, at any node.
     package init(_ client: ManagementClient) { self.client = client }
 
-    /// How often a queue's image (its snapshot on the leader) may be lost during a backup, usually to a leader change.
-    private static let snapshotAttemptLimit = 5
-    /// How often the queues are copied before the backup gives up, because moves or new routes keep interfering.
-    private static let passLimit = 3
-
-    /// What a backup has written of its queues.
-    private struct Progress {
-        var summary = BackupSummary()
-        var pauses = PauseBackup()
-        /// The queues from which an operator may have moved messages since the first queue was copied.
-        var moveSources: Set<QualifiedQueue> = []
-    }
-
-    /// What the cluster has at one moment.
-    private struct Catalog {
-        let definitions: JSON
-        let vhosts: [String]
-        /// The replicated queues and streams, as elements of `/api/queues`.
-        let queues: [JSON]
-        let order: ForwardingOrder
-    }
-
-    /// One attempt to copy all queues.
-    private struct Pass {
-        let histories: Set<QualifiedQueue>
-        let start = ContinuousClock.now
-    }
-
     // MARK: Backup
 
     /// - Parameter path: a file at this path is replaced once the backup is complete, unless the backup lacks messages.
@@ -104,10 +76,10 @@ package struct ClusterBackup: Sendable {
 
     private func writeAll(to file: inout BackupFile) async throws -> BackupSummary {
         let links = try await LinkBackup(client: client).read()
-        let (catalog, progress) = try await writeDefinitionsAndQueues(to: &file)
-        var summary = progress.summary
+        let pass = try await BackupPass.write(to: &file, client: client)
+        var summary = pass.summary
         // A release without MQTT does not have the route.
-        let defined = Set(catalog.vhosts)
+        let defined = Set(pass.catalog.vhosts)
         let stores = try await client.retrying { try await client.getIfPresent(["warren", "mqtt"])?.array ?? [] }
         for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
@@ -115,138 +87,10 @@ package struct ClusterBackup: Sendable {
         }
         var notes: [String: JSON] = ["omissions": .array(summary.omissions.map { .string($0) })]
         if let links { notes["links"] = .array(try await LinkBackup(client: client).droppingStalePositions(links)) }
-        if !progress.pauses.entries.isEmpty { notes["pauses"] = .array(progress.pauses.entries) }
+        if !pass.pauses.entries.isEmpty { notes["pauses"] = .array(pass.pauses.entries) }
         try file.append(.end(messages: summary.messages, notes: Bytes("\(JSON.object(notes))")))
         try file.finish()
         return summary
-    }
-
-    /// Returns the API's description of each of these queues that still exists.
-    private func fetchQueueDetails(_ defined: [QualifiedQueue]) async throws -> [JSON] {
-        var missing = Set(defined)
-        var queues = try await client.list(["queues"]).filter { queue in
-            QualifiedQueue(queue).map { missing.remove($0) != nil } ?? false
-        }
-        // The list is paginated, so a concurrent deletion can make it skip a queue.
-        for queue in defined where missing.contains(queue) {
-            do {
-                queues.append(try await client.retrying { try await client.get(queue.path, query: Queries.current) })
-            } catch ManagementFailure.refused(status: 404, _) {}
-        }
-        return queues
-    }
-
-    private func fetchCatalog() async throws -> Catalog {
-        let definitions = try await client.retrying { try await client.definitions(of: nil, isCurrent: true) }
-        // Server-named queues are not restored, because their clients declare new ones.
-        let vhosts = (definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string }
-        let definedQueues = (definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) }
-        let queues = try await fetchQueueDetails(
-            definedQueues + vhosts.map { QualifiedQueue(vhost: $0, name: QueueRecord.delayQueueName) })
-        let shovels = try await client.retrying { try await client.getIfPresent(["shovels"])?.array ?? [] }
-        return Catalog(
-            definitions: definitions, vhosts: vhosts, queues: queues.filter { QueueSummary(json: $0).isReplicated },
-            order: ForwardingOrder(definitions, shovels: shovels))
-    }
-
-    /// Starts again if a move or a new route may have taken messages to a queue that was copied earlier, or not at all.
-    private func writeDefinitionsAndQueues(to file: inout BackupFile) async throws -> (Catalog, Progress) {
-        let features = try await client.retrying { try await client.getIfPresent(["feature-flags"])?.array ?? [] }
-        let isConsistent = features.contains {
-            $0["name"]?.string == ClusterFeature.consistentBackups.rawValue && $0["state"] == "enabled"
-        }
-        let start = file.offset
-        var catalog = try await fetchCatalog()
-        var moveSources: Set<QualifiedQueue> = []
-        for _ in 0..<ClusterBackup.passLimit {
-            try file.append(.definitions(Bytes("\(catalog.definitions)")))
-            let groups = catalog.order.groups(of: catalog.queues, moveSources: moveSources)
-            var progress = try await write(isConsistent ? groups : groups.joined().map { [$0] }, of: catalog, to: &file)
-            guard isConsistent else {
-                progress.summary.omissions.append(
-                    "the backup may lack messages that were dead-lettered in a cycle or moved while it was taken, "
-                        + "because not all nodes had the feature '\(ClusterFeature.consistentBackups.rawValue)'")
-                return (catalog, progress)
-            }
-            let current = try await fetchCatalog()
-            if progress.moveSources.isSubset(of: moveSources),
-                current.order.permits(groups, of: current.queues, moveSources: moveSources)
-            {
-                return (catalog, progress)
-            }
-            catalog = current
-            moveSources.formUnion(progress.moveSources)
-            try file.truncate(to: start)
-        }
-        throw BackupFailure(
-            description: "messages keep being moved between queues, or their routes keep changing; try again later")
-    }
-
-    private func write(
-        _ groups: [[QualifiedQueue]], of catalog: Catalog, to file: inout BackupFile
-    ) async throws -> Progress {
-        let streams = Set(catalog.queues.filter(\.isStreamType).compactMap { QualifiedQueue($0) })
-        let pass = Pass(histories: Set(catalog.queues.filter(\.hasHistoryPolicy).compactMap { QualifiedQueue($0) }))
-        var nodes = NodeClients(client)
-        var progress = Progress()
-        for group in groups {
-            if !streams.contains(group[0]) {
-                try await write(group, in: pass, to: &file, asking: &nodes, &progress)
-            } else if let count = try await StreamBackup(group[0], client: client).writeStream(
-                to: &file, &progress.summary)
-            {
-                progress.summary.queues += 1
-                progress.summary.messages += count
-            }
-        }
-        return progress
-    }
-
-    /// Writes the messages of a queue, or of the queues of a cycle, and starts again if one of their leaders fails.
-    private func write(
-        _ group: [QualifiedQueue], in pass: Pass, to file: inout BackupFile, asking nodes: inout NodeClients,
-        _ progress: inout Progress
-    ) async throws {
-        let start = file.offset
-        var deadline = ContinuousClock.now + ManagementClient.retryTimeout
-        var snapshotAttempts = 0
-        while true {
-            do {
-                let images = try await RemoteImage.open(group, asking: &nodes, attempt: snapshotAttempts + 1)
-                let keeper = images.count > 1 ? Task { try await RemoteImage.keep(images) } : nil
-                defer { keeper?.cancel() }
-                var summary = progress.summary
-                progress.moveSources.formUnion(images.filter { $0.mayLackMoves(since: pass.start) }.map(\.queue))
-                for image in images {
-                    try await image.copy(to: &file, retryingWith: client)
-                    // In this order, a message that is acknowledged in between is in the backup twice, not missing.
-                    if pass.histories.contains(image.queue) {
-                        try await StreamBackup(image.queue, client: client).writeHistory(to: &file, &summary)
-                    }
-                    summary.queues += 1
-                    summary.messages += image.messageCount
-                }
-                for image in images { progress.pauses.recordPause(of: image) }
-                progress.summary = summary
-                return
-            } catch let failure as ManagementFailure {
-                if case .unauthorized = failure { throw failure }
-                if file.offset > start {
-                    deadline = ContinuousClock.now + ManagementClient.retryTimeout
-                    snapshotAttempts += 1
-                } else if case .refused(status: 410, _) = failure {
-                    snapshotAttempts += 1
-                }
-                try file.truncate(to: start)
-                nodes.clearCache()
-                await client.preferNextNode()
-                guard ContinuousClock.now < deadline, snapshotAttempts < ClusterBackup.snapshotAttemptLimit else {
-                    throw failure
-                }
-            }
-            // Jitter keeps two concurrent backups from repeatedly evicting each other's images.
-            try await Task.sleep(for: ManagementClient.retryDelay * Int.random(in: 1...1 + snapshotAttempts * 5))
-        }
     }
 
     /// - Returns: the totals including this store; nil if it was deleted.
@@ -457,13 +301,6 @@ package struct ClusterBackup: Sendable {
 }
 
 extension JSON {
-    fileprivate var isStreamType: Bool { self["type"]?.string == "stream" }
-
-    fileprivate var hasHistoryPolicy: Bool {
-        self["type"]?.string == "quorum"
-            && ["history-max-age", "history-max-bytes"].contains { self["effective_policy_definition"]?[$0] != nil }
-    }
-
     fileprivate var isLink: Bool { ["shovel", "federation-upstream"].contains(self["component"]?.string ?? "") }
 
     /// The cluster that the backup came from may still run the link, and a second copy would take its messages.

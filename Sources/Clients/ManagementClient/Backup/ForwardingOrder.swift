@@ -103,12 +103,10 @@ package struct ForwardingOrder {
 
     /// Returns the strongly connected components in topological order (Kosaraju's algorithm).
     ///
-    /// - Parameters:
-    ///   - queues: elements of `/api/queues`.
-    ///   - moveSources: the queues from which operators move messages, to any other queue.
-    package func groups(of queues: [JSON], moveSources: Set<QualifiedQueue> = []) -> [[QualifiedQueue]] {
+    /// - Parameter queues: elements of `/api/queues`.
+    package func groups(of queues: [JSON]) -> [[QualifiedQueue]] {
         let ids = queues.compactMap { QualifiedQueue($0) }
-        let routes = allRoutes(of: queues, among: Set(ids), moveSources: moveSources)
+        let routes = allRoutes(of: queues)
         // The traversal runs backwards, so that queues without routes keep their order.
         let roots = ids.reversed().map { Vertex.queue($0) }
         var visited: Set<Vertex> = []
@@ -130,38 +128,26 @@ package struct ForwardingOrder {
         }
     }
 
-    /// Whether queues that were copied in this order forward only to their own group and to later ones.
-    ///
-    /// - Parameter queues: may include new queues, which were not copied. No copied queue may have a route to those.
-    package func permits(_ groups: [[QualifiedQueue]], of queues: [JSON], moveSources: Set<QualifiedQueue>) -> Bool {
-        let copied = Set(groups.joined())
-        let routes = allRoutes(of: queues, among: copied, moveSources: moveSources)
-        var earlier = Set(queues.compactMap { QualifiedQueue($0) }).union(copied)
-        var visited: Set<Vertex> = []
-        for group in groups.reversed() {
-            earlier.subtract(group)
-            let reached = group.flatMap { ForwardingOrder.postOrder(from: .queue($0), routes, visited: &visited) }
-            for case .queue(let id) in reached where earlier.contains(id) { return false }
+    /// The queues from which any route leads.
+    package func sources(among queues: [JSON]) -> Set<QualifiedQueue> {
+        let routes = allRoutes(of: queues)
+        return Set(queues.compactMap { QualifiedQueue($0) }).filter { id in
+            routes[.queue(id)]?.contains { $0 != .linksFrom(queue: id.name) || routes[$0] != nil } ?? false
         }
-        return true
     }
 
-    /// - Parameter candidates: the queues that a route of unknown destination is taken to reach.
-    private func allRoutes(
-        of queues: [JSON], among candidates: Set<QualifiedQueue>, moveSources: Set<QualifiedQueue>
-    ) -> [Vertex: [Vertex]] {
+    private func allRoutes(of queues: [JSON]) -> [Vertex: [Vertex]] {
         var routes = routes
         for queue in queues.reversed() {
             guard let id = QualifiedQueue(queue) else { continue }
-            var sources = [Vertex.queuesNamed(id.name)]
-            if candidates.contains(id) { sources += [.anyQueue, .anyQueueIn(vhost: id.vhost)] }
+            var sources = [Vertex.queuesNamed(id.name), .anyQueue, .anyQueueIn(vhost: id.vhost)]
             if ForwardingOrder.isFederated(queue) { sources += [.anyFederatedQueue, .linksFrom(queue: id.name)] }
             for source in sources { routes[source, default: []].append(.queue(id)) }
             // Nothing takes a message out of a stream.
             guard queue["type"] != "stream" else { continue }
             var targets = [Vertex.linksFrom(queue: id.name)]
             if let target = ForwardingOrder.target(of: queue, at: id) { targets.append(target) }
-            if moveSources.contains(id) || id.isLinkBuffer { targets.append(.anyQueue) }
+            if id.isLinkBuffer { targets.append(.anyQueue) }
             routes[.queue(id)] = targets
         }
         return routes

@@ -11,9 +11,14 @@ struct RemoteImage: Sendable {
     let messageCount: UInt64
     /// The queue's pause; nil unless it is paused.
     let pause: JSON?
+    /// Whether a link is attached, or dead letters are waiting for their target.
+    let isForwarding: Bool
+    let queueID: Int64?
+    private let takenAt: ContinuousClock.Instant
     private let leader: ManagementClient
     private let path: [String]
     private let millisecondsSinceMove: Int64?
+    private let millisecondsSinceForwarding: Int64?
 
     private init(of queue: QualifiedQueue, at leader: ManagementClient, query: String = "") async throws {
         let answer = try await leader.post(queue.path + ["image"], query: query)
@@ -23,7 +28,9 @@ struct RemoteImage: Sendable {
         path = queue.path + ["image", id]
         messageCount = UInt64(try answer.required("messages"))
         pause = answer["pause"] == .null ? nil : answer["pause"]
+        (isForwarding, queueID, takenAt) = (answer["forwarding"]?.bool ?? true, answer["queue_id"]?.integer, .now)
         millisecondsSinceMove = answer["milliseconds_since_move"]?.integer
+        millisecondsSinceForwarding = answer["milliseconds_since_forwarding"]?.integer
     }
 
     /// Takes the images of those queues that still exist. If there are several, the broker forwards nothing from any of
@@ -82,9 +89,14 @@ struct RemoteImage: Sendable {
     }
 
     /// Whether an operator may have moved a message out of the queue between `start` and this image.
-    func mayLackMoves(since start: ContinuousClock.Instant) -> Bool {
+    func mayHaveMoved(since start: ContinuousClock.Instant) -> Bool { isRecent(millisecondsSinceMove, start) }
+
+    /// The same for dead letters, delays and links.
+    func mayHaveForwarded(since start: ContinuousClock.Instant) -> Bool { isRecent(millisecondsSinceForwarding, start) }
+
+    private func isRecent(_ milliseconds: Int64?, _ start: ContinuousClock.Instant) -> Bool {
         // The margin covers the step of a queue's time at a change of its leader.
-        millisecondsSinceMove.map { Duration.milliseconds($0) < ContinuousClock.now - start + .seconds(2) } ?? true
+        milliseconds.map { Duration.milliseconds($0) < takenAt - start + .seconds(2) } ?? true
     }
 
     /// - Parameter client: the client that the backup began with.

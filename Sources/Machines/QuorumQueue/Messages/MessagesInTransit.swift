@@ -56,6 +56,11 @@ extension Delivery {
 }
 
 extension QueueMachine {
+    /// Whether a link is attached, or the forwarder of dead letters holds any.
+    package var isForwarding: Bool {
+        consumers.contains { $0.forwards && ($0.options.link != 0 && $0.isAttached || $0.unsettled.count > 0) }
+    }
+
     /// The number of messages that links and the forwarder of dead letters hold, except for blocked dead letters.
     package var forwardingCount: Int {
         consumers.reduce(-backlog.deadLetters.blocked.count) { $1.forwards ? $0 + $1.unsettled.count : $0 }

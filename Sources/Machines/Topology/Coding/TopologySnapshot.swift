@@ -162,6 +162,7 @@ extension TopologyState {
         lastApplied = LogIndex(try reader.read())
         lastID = try reader.read()
         generation = try reader.read()
+        lastRouteChange = generation
         accessGeneration = try reader.read()
         guard max(lastApplied.rawValue, lastID, generation, accessGeneration) <= CounterBound.stored else {
             throw .invalid("snapshot counter")

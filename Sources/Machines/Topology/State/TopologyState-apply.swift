@@ -1,3 +1,4 @@
+import HashTreeCollections
 import Primitives
 
 // Applying entries. The leader validates requests before proposing them, so a malformed one comes from another release
@@ -39,7 +40,19 @@ extension TopologyState {
             deleteHistoryQueues(&changes)
             if !changes.isEmpty { generation += 1 }
             if changes.contains(where: \.affectsAccess) { accessGeneration += 1 }
+            if changes.contains(where: affectsDurableRoutes) { lastRouteChange = generation }
             return TopologyApplied(request: request.id, outcome: outcome, changes: changes)
+        }
+    }
+
+    private func affectsDurableRoutes(_ change: TopologyChange) -> Bool {
+        switch change {
+        case .queueCreated(let queue), .queueDeleted(let queue): return !queue.isTransient
+        case .bindingCreated(let binding):
+            guard case .queue(let name) = binding.destination else { return true }
+            return hosts[Bytes(binding.vhost)]?.queues[Bytes(name)]?.record.isTransient == false
+        case .exchangeCreated, .policySet, .policyCleared, .linksChanged: return true
+        default: return false
         }
     }
 

@@ -25,6 +25,8 @@ struct TopologyState: Sendable {
     var lastID: UInt64 = 0
     var generation: UInt64 = 0
     var accessGeneration: UInt64 = 0
+    /// Not stored, so it begins as the `generation` of the snapshot.
+    var lastRouteChange: UInt64 = 0
     var isBootstrapped = false
     /// The level that all nodes support; see `ClusterFeature`.
     var featureLevel = FeatureLevel.first

@@ -21,10 +21,18 @@ import Topology
 ///
 /// For queues that forward to each other, `POST …/hold?seconds=N` first stops the forwarding. `POST …/image?hold=ID`
 /// answers 410 unless that hold has lasted. `POST …/image/ID` ends the hold, and keeps an image that is not being read.
+/// `GET /api/warren/routes` returns the metadata's `generation`, and that of the `last_change` to durable routes.
 struct Backups {
     let view: NodeView
 
     private static let holdSeconds: ClosedRange<UInt64> = 1...60
+
+    private struct RoutesView: ResponseEncodable {
+        var generation: UInt64
+        var last_change: UInt64
+        /// A queue that is declared later gets a higher ID.
+        var last_queue_id: UInt64
+    }
 
     private struct HoldView: ResponseEncodable {
         var hold: UInt64
@@ -34,6 +42,10 @@ struct Backups {
         var image: UInt64
         var messages: Int
         var milliseconds_since_move: UInt64
+        var milliseconds_since_forwarding: UInt64
+        var forwarding: Bool
+        /// Compares with the `last_queue_id` of the routes.
+        var queue_id: UInt64
         /// Nil unless the queue is paused.
         var pause: Pause?
     }
@@ -53,6 +65,15 @@ struct Backups {
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/routes") { _, context in
+            try context.principal.checkAdministrator()
+            try await view.refresh()
+            return try await view.read {
+                RoutesView(
+                    generation: $0.topology.generation, last_change: $0.topology.lastRouteChange,
+                    last_queue_id: $0.topology.lastID)
+            }
+        }
         group.post("queues/:vhost/:name/hold") { request, context in
             let queue = try await self.queue(context)
             guard let seconds = request.query["seconds"].flatMap({ UInt64($0) }), Backups.holdSeconds ~= seconds else {
@@ -161,6 +182,8 @@ struct Backups {
         }
         return ImageView(
             image: image.id, messages: image.messageCount, milliseconds_since_move: image.millisecondsSinceMove,
+            milliseconds_since_forwarding: image.millisecondsSinceForwarding, forwarding: image.isForwarding,
+            queue_id: queue.id,
             pause: image.pausedUntil.map { Pause(until: $0 == QueueMachine.indefinitely ? nil : $0.milliseconds) })
     }
 
