@@ -22,7 +22,10 @@ extension AMQPConnection {
             .channelOption(.writeBufferWaterMark, value: .init(low: 256 << 10, high: 1 << 20))
             .channelInitializer { channel in channel.eventLoop.makeCompletedFuture { try self.attach(to: channel) } }
             .connect(host: settings.host, port: settings.port)
-            .whenFailure { error in self.end(.connectFailed("\(error)")) }
+            .whenFailure { error in
+                let attempts = error as? NIOConnectionError
+                self.end(.connectFailed("\(attempts?.connectionErrors.first?.error ?? attempts?.dnsAError ?? error)"))
+            }
     }
 
     /// Connects, negotiates and opens the virtual host.

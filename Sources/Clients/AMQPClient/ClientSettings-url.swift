@@ -23,6 +23,13 @@ extension ClientSettings {
             }
         }
         guard tls == nil || self.tls != nil else { throw .invalid("an address with TLS must start with amqps://") }
+        // Neither error quotes the address, because the misread part may be a password.
+        guard uri.login != nil || uri.port == nil || uri.path?.contains("@") != true else {
+            throw .invalid("a / in the password must be written as %2F")
+        }
+        guard uri.path?.contains("://") != true, !uri.authority.contains(where: { $0 == ";" || $0.isWhitespace }) else {
+            throw .invalid("addresses must be separated by commas")
+        }
         if let text = uri.user { user = try Self.decoded(text) }
         if let text = uri.password { password = try Self.decoded(text) }
         for (name, value) in uri.parameters { try apply(Self.decoded(name), Self.decoded(value ?? "")) }
@@ -53,23 +60,40 @@ extension ClientSettings {
         case ("auth_mechanism", "plain"): break
         // Do not quote this parameter: it may be the rest of a password with an unescaped slash.
         case _ where (name + value).contains("@"): throw .invalid("a / in the password must be written as %2F")
-        default: throw .invalid("the query parameter '\(name)' is not supported; TLS is configured with ClientTLS")
+        default:
+            throw .invalid("the query parameter '\(name)' is unknown; use heartbeat, connection_timeout or frame_max")
         }
     }
 
-    /// Parses one or more comma-separated URLs. A comma in a user name or password needs no escaping.
+    /// Parses one or more comma-separated URLs. A comma in a user name or password needs no escaping. A semicolon or a
+    /// space may precede a full URL. Bare hosts share the scheme, the login, the virtual host and the query of the URL
+    /// that they continue, as in `amqp://user:password@one,two,three/vhost`.
     ///
     /// - Throws: as ``init(url:tls:)``.
     public static func list(urls: String, tls: ClientTLS? = nil) throws(ClientError) -> [ClientSettings] {
-        var addresses: [ClientSettings] = []
-        var segments = urls.split(separator: ",", omittingEmptySubsequences: false)[...]
+        var groups: [[String]] = []
+        var segments = urls.replacing(#/[;\s]+(?=amqps?://)/#, with: ",").split(
+            separator: ",", omittingEmptySubsequences: false)[...]
         while let first = segments.first {
             let count = first.isEmpty ? 1 : segmentsOfFirstURL(segments)
-            let url = segments.prefix(count).joined(separator: ",")
-            if !url.isEmpty { addresses.append(try ClientSettings(url: url, tls: tls)) }
+            let url = String(segments.prefix(count).joined(separator: ",").trimmingPrefix(while: \.isWhitespace))
             segments = segments.dropFirst(count)
+            guard !url.isEmpty, case let uri = URI(url[...], loginEndsBefore: "/") else { continue }
+            if uri.scheme != nil || uri.login != nil || groups.isEmpty { groups.append([]) }
+            groups[groups.count - 1].append(url)
         }
-        guard !addresses.isEmpty else { throw .invalid("no address was given") }
+        guard !groups.isEmpty else { throw .invalid("no address was given") }
+        var addresses: [ClientSettings] = []
+        for group in groups {
+            let uris = group.map { URI($0[...], loginEndsBefore: "/") }
+            let rests = zip(group, uris).map { $0[$1.authority.endIndex...] }
+            for (uri, rest) in zip(uris, rests) {
+                let shared = rest.isEmpty ? rests.first { !$0.isEmpty } ?? "" : rest
+                addresses.append(
+                    try ClientSettings(
+                        url: "\(group[0][..<uris[0].authority.startIndex])\(uri.authority)\(shared)", tls: tls))
+            }
+        }
         return addresses
     }
 

@@ -32,6 +32,21 @@ import Testing
     }
 
     @Test(arguments: [
+        "amqp://me:pw@one:1,two:2/v", "amqp://me:pw@one:1/v,two:2", "amqp://me:pw@one:1/v; amqp://me:pw@two:2/v",
+        "amqp://me:pw@one:1/v amqp://me:pw@two:2/v", " amqp://me:pw@one:1/v, amqp://me:pw@two:2/v,",
+    ])
+    func listsWorkAsApplicationsWriteThem(_ text: String) throws {
+        let list = try ClientSettings.list(urls: text)
+        #expect(list.map { "\($0.user) \($0.password) \($0) \($0.virtualHost)" } == ["me pw one:1 v", "me pw two:2 v"])
+    }
+
+    @Test(arguments: ["amqp://me:secret@a;b", "amqp://me:1/secret@a", "amqp://me:secret@a/v|amqp://me:secret@b/v"])
+    func aRefusalDoesNotQuoteThePassword(_ text: String) {
+        let error = #expect(throws: ClientError.self) { try ClientSettings.list(urls: text) }
+        #expect(!"\(String(describing: error))".contains("secret"))
+    }
+
+    @Test(arguments: [
         "", ",", "a?heartbeat=x", "a?frame_max=1", "http://a", "a:0", "a:70000", "a:x", "a/%2", "a/%zz", ":5672", "[]",
     ])
     func badAddressesAreRefused(_ text: String) {
