@@ -173,7 +173,7 @@ def test_a_regression_fails_the_run(cluster, tmp_path):
     done, _ = measure(tmp_path, "--fault", "pause", "--trials", 1, "--baseline", baseline, check=False)
     assert done.returncode == 1 and "REGRESSION" in done.stdout
     done = run("Chaos/failover", "--baseline", __file__, check=False)
-    assert done.returncode == 64 and "is not a file written by" in done.stderr
+    assert done.returncode == 64 and f"--baseline: {__file__} is not JSON" in done.stderr
 
 
 def test_real_conditions_take_effect_and_end_with_the_run(alone, tmp_path):

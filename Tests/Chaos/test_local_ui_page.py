@@ -117,7 +117,8 @@ def test_the_buttons_of_a_node_act_on_its_process(ui):
         await_role(ui, node, role)
         ui.until(lambda process=process, state_code=state_code: process_state(process) == state_code)
         await_agreement(ui, other_nodes(node))
-        ui.until(lambda: re.fullmatch(r"[<\d. ]+ m?s", ui.rows("Outages")[0]["Failover time"]))
+        ui.until(lambda: re.fullmatch(r"[<\d. ]+ m?s", ui.rows("Outages")[0]["Client wait"]))
+        ui.until(lambda: re.fullmatch(r"[<\d. ]+ m?s", ui.text("[data-count=failover]")))
         assert ui.rows("Outages")[0]["Action"] == f"{role.title()} warren-{node}"
         ui.operate(f"{repair} warren-{node}")
     await_agreement(ui)

@@ -110,7 +110,7 @@ def test_measure_needs_only_its_own_queues_and_hides_passwords(cluster, tmp_path
     addresses = f"amqp://prober@127.0.0.1:{amqp_port(1)},amqp://prober:s3cret@127.0.0.1:{amqp_port(2)}"
     try:
         with measuring(tmp_path, "--amqp", addresses, "--password-file", tmp_path / "password") as measurement:
-            assert [queue["arguments"]["x-expires"] for queue in measurement_queues()] == [600_000] * 2
+            assert [queue["arguments"]["x-expires"] for queue in measurement_queues()] == [600_000] * 3
             run(BINARY, "chaos", "mark", "<b>try", "amqp://prober:s3cret@host")
             measurement.await_line("<b>try amqp://prober:***@host")
             status, results = measurement.finish()
@@ -122,10 +122,10 @@ def test_measure_needs_only_its_own_queues_and_hides_passwords(cluster, tmp_path
         exchange(1, "users/prober", method="DELETE")
 
 
-def test_pause_of_measure_itself_is_not_an_outage_and_command_arguments_stay_private(cluster, tmp_path):
+def test_pause_of_measure_itself_gives_an_upper_bound_and_command_arguments_stay_private(cluster, tmp_path):
     pauses = "for _ in 1 2 3 4; do kill -STOP $PPID; sleep 0.5; kill -CONT $PPID; sleep 0.1; done # s3cret"
     done, results = measure(tmp_path, "--rate", 2000, "--report", tmp_path / "r.html", "--", "sh", "-c", pauses)
-    assert all(outage["duration_ms"] < 450 for outage in results["outages"]) and "itself held up" in done.stdout
+    assert all(outage["duration_ms"] < 450 or outage["at_most"] for outage in results["outages"]) and "itself held up" in done.stdout
     assert "s3cret" not in (tmp_path / "r.html").read_text()
 
 

@@ -1,6 +1,7 @@
 """User actions during `failover` or `storm`: Ctrl-C, commands in a second terminal, and an incompatible baseline."""
 import contextlib
 import json
+import re
 import signal
 import subprocess
 
@@ -71,4 +72,4 @@ def test_a_baseline_is_checked_first_and_its_verdict_is_on_the_page(cluster, tmp
     done = run(*trial, "--rate", 100, "--baseline", baseline, "--report", tmp_path / "r.html", check=False)
     verdict = "FAILED: the median failover time of pause rose from the baseline's 1.00 ms to "
     assert done.returncode == 1 and verdict in done.stdout
-    assert f'class="result failed">{verdict}' in (tmp_path / "r.html").read_text()
+    assert f'class="result failed">{verdict}' in re.sub("</?span>", "", (tmp_path / "r.html").read_text())

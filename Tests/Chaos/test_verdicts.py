@@ -170,7 +170,7 @@ def test_outage_during_the_nodes_restart_is_reported(cluster, tmp_path, limit, s
     trial = report["trials"][0]
     assert probe.returncode == status and trial["longest_outage_ms"] < trial["after_restart"]["longest_confirm_gap_ms"]
     assert min(trial["longest_waits"][f"{kind}_ms"] for kind in ("confirm", "delivery", "declare", "bind")) > 2_000
-    assert ("more than --max-outage" in output) if status else re.search(r"Longest wait.* [\d.]+ s", output)
+    assert ("more than --max-outage" in output) if status else re.search(r"Longest client wait.* [\d.]+ s", output)
     assert "over the whole of trial 1" in page.read_text() and ">return<" in page.read_text()
 
 

@@ -1,17 +1,17 @@
-"""Compares `warren measure`, given only AMQP addresses, with an independent client."""
+"""Compares `warren measure`, given only AMQP addresses, with an independent client and with known causes."""
 import contextlib
-import datetime
 import os
+import re
+import shutil
 import signal
 import socket
 import subprocess
-import threading
 import time
 
 import pytest
 from authority import Authority
 from machine import needs_root
-from measuring import measuring
+from measuring import ReferencePublisher, measuring
 from namespaces import Machines, in_namespace
 from peers import RabbitMQCluster, WarrenCluster
 from single import free_port
@@ -55,29 +55,10 @@ def haproxy(directory, cluster):
             process.kill()
 
 
-class ReferencePublisher(threading.Thread):
-    """Publishes to a queue with one confirm at a time, and records the time of each confirm."""
-
-    def __init__(self, node, queue):
-        super().__init__(daemon=True)
-        self.node, self.queue, self.confirms, self.is_over = node, queue, [], threading.Event()
-        self.start()
-
-    def run(self):
-        with self.node.channel() as channel:
-            channel.confirm_delivery()
-            while not self.is_over.wait(0.002):
-                channel.basic_publish("", self.queue, b"witness")
-                self.confirms.append(time.time())
-
-    def await_confirms(self):
-        count = len(self.confirms)
-        wait_for(lambda: len(self.confirms) > count + 200, 120)
-
-    def longest_gap_ms(self):
-        self.is_over.set()
-        self.join()
-        return 1000 * max(later - earlier for earlier, later in zip(self.confirms, self.confirms[1:], strict=False))
+def measured_queue(cluster):
+    return wait_for(lambda: [
+        queue for queue in cluster[0].get("queues")
+        if re.fullmatch(r"warren\.measure\.\w+", queue["name"]) and queue.get("leader")])[0]
 
 
 @pytest.mark.parametrize("broker, fault", [
@@ -91,17 +72,14 @@ def test_measured_outage_agrees_with_an_independent_client(namespace, tmp_path, 
         if broker == "haproxy":
             options = stack.enter_context(haproxy(tmp_path, cluster))
         measurement = stack.enter_context(measuring(tmp_path, *options, "--min-outage", "5ms", "--patience", 30))
-        queue = wait_for(lambda: [
-            queue for queue in cluster[0].get("queues") if "backlog" not in queue["name"] and queue.get("leader")])[0]
+        queue = measured_queue(cluster)
         leader = cluster.named(queue["leader"])
         if broker == "haproxy":
             # The queue was declared through one of the proxy's active nodes, so move its leader to the backup node.
             cluster[0].require("POST", f"queues/quorum/%2F/{queue['name']}/transfer", {"node": cluster[0].name})
             leader = cluster[0]
-        reference = ReferencePublisher(cluster[1], queue["name"])
-        reference.await_confirms()
-        began = time.time()
-        del reference.confirms[:-1]
+        reference = ReferencePublisher(cluster[1].connect, queue["name"])
+        reference.begin()
         if fault == "kill":
             leader.kill()
         else:
@@ -109,12 +87,61 @@ def test_measured_outage_agrees_with_an_independent_client(namespace, tmp_path, 
             # The length of the pause is the fault itself.
             time.sleep(2)
             os.killpg(leader.process.pid, signal.SIGCONT)
-        reference.await_confirms()
-        reference_ms, ended_at = reference.longest_gap_ms(), time.time()
+        reference_ms = reference.longest_gap_ms()
         status, results = measurement.finish()
-    start = datetime.datetime.fromisoformat(results["began"]).timestamp()
-    outages = [outage for outage in results["outages"] if began - 0.05 < start + outage["at_ms"] / 1000 < ended_at]
-    measured_ms = max((outage["confirm_ms"] or 0 for outage in outages), default=0)
-    print(f"{broker}, {fault}: measure {measured_ms:.1f} ms, witness {reference_ms:.1f} ms")
-    assert measured_ms == pytest.approx(reference_ms, rel=0.1, abs=20)
+    low, high = reference.longest_outage_ms(results, "confirm_ms")
+    print(f"{broker}, {fault}: measure {low:.1f} to {high:.1f} ms, witness {reference_ms:.1f} ms")
+    assert min(max(low, reference_ms), high) == pytest.approx(reference_ms, rel=0.1, abs=20)
     assert (status, results["lost"]) == (0, 0) and all(outage["cause"] is None for outage in results["outages"])
+
+
+BROKERS = pytest.mark.parametrize(
+    "broker", [WarrenCluster, pytest.param(RabbitMQCluster, marks=pytest.mark.long)], ids=["warren", "rabbitmq"])
+
+
+@BROKERS
+def test_messages_that_a_policy_removes_are_not_lost_and_stay_out_of_its_dead_letter_queue(tmp_path, broker):
+    with broker(tmp_path) as cluster:
+        node = cluster[0]
+        node.declare("dead")
+        definition = {"message-ttl": 500, "dead-letter-exchange": "", "dead-letter-routing-key": "dead"}
+        node.put("policies/%2F/all", {"pattern": "^(?!dead)", "apply-to": "queues", "definition": definition})
+        with measuring(tmp_path, "--amqp", node.uri(), "--for", 3) as measurement:
+            status, results = measurement.finish(interrupts=False)
+        assert (status, results["lost"], node.depth("dead")) == (0, 0, 0), measurement.output
+    assert results["removed_by_policy"]["expired"] > 500 and "A policy removed" in measurement.output
+
+
+@BROKERS
+def test_a_purge_is_a_loss(tmp_path, broker):
+    with broker(tmp_path) as cluster, measuring(tmp_path, "--amqp", cluster[0].uri()) as measurement:
+        with cluster[0].channel() as channel:
+            purged = channel.queue_purge(measured_queue(cluster)["name"] + ".backlog").method.message_count
+        status, results = measurement.finish()
+    assert (status, results["lost"], results["unchecked"]) == (1, purged, 0) and purged > 900
+
+
+# Other tests that write to the same disk would move the alarm.
+@pytest.mark.long
+@BROKERS
+def test_a_disk_alarm_is_named_and_loses_nothing(tmp_path, broker):
+    limit = shutil.disk_usage(tmp_path).free - (300 << 20)
+    with (broker(tmp_path, 1, f"disk_free_limit.absolute={limit}") as cluster,
+          measuring(tmp_path, "--amqp", cluster[0].uri(), "--patience", 1) as measurement):
+        with open(tmp_path / "ballast", "wb") as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, 600 << 20)
+        wait_for(lambda: any(connection.get("state") == "blocked" for connection in cluster[0].get("connections")), 60)
+        (tmp_path / "ballast").unlink()
+        measurement.await_line("disk")
+        status, results = measurement.finish()
+    assert (status, results["lost"]) == (0, 0) and "disk" in results["outages"][-1]["reason"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("broker", [WarrenCluster, RabbitMQCluster], ids=["warren", "rabbitmq"])
+def test_a_node_that_stays_frozen_causes_no_loss(tmp_path, broker):
+    with broker(tmp_path, 3) as cluster, measuring(tmp_path, "--amqp", ",".join(cluster.uris())) as measurement:
+        os.killpg(cluster[1].process.pid, signal.SIGSTOP)
+        measurement.await_line("ended by --patience")
+        status, results = measurement.finish()
+    assert (status, results["lost"], results["unchecked"]) == (0, 0, 0), measurement.output

@@ -1,10 +1,15 @@
-"""Runs `warren measure` as a process that a test controls."""
+"""Runs `warren measure` as a process that a test controls, and an independent client beside it."""
 import contextlib
+import datetime
+import itertools
 import json
 import signal
 import subprocess
+import threading
+import time
 
 from single import BINARY
+from waiting import wait_for
 
 
 class Measurement:
@@ -42,3 +47,43 @@ def measuring(directory, *arguments, env=None):
             yield Measurement(process, directory)
         finally:
             process.kill()
+
+
+class ReferencePublisher(threading.Thread):
+    """Publishes to a queue with one confirm at a time, and records the time of each confirm."""
+
+    def __init__(self, connect, queue):
+        super().__init__(daemon=True)
+        self.connect, self.queue, self.confirms, self.is_over = connect, queue, [], threading.Event()
+        self.start()
+
+    def run(self):
+        with self.connect() as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            while not self.is_over.wait(0.002):
+                channel.basic_publish("", self.queue, b"witness")
+                self.confirms.append(time.time())
+
+    def await_confirms(self):
+        count = len(self.confirms)
+        wait_for(lambda: len(self.confirms) > count + 200, 120)
+
+    def begin(self):
+        """Call just before the fault."""
+        self.await_confirms()
+        del self.confirms[:-1]
+
+    def longest_gap_ms(self):
+        self.await_confirms()
+        self.is_over.set()
+        self.join()
+        return 1000 * max(later - earlier for earlier, later in itertools.pairwise(self.confirms))
+
+    def longest_outage_ms(self, results, member):
+        """The lowest and the highest time that `measure` gives for the period in which this client was watching."""
+        start = datetime.datetime.fromisoformat(results["began"]).timestamp()
+        outages = [outage for outage in results["outages"]
+                   if self.confirms[0] - 0.05 < start + outage["at_ms"] / 1000 < self.confirms[-1]]
+        return (max((outage[member] or 0 for outage in outages if not outage["at_most"]), default=0),
+                max((outage[member] or 0 for outage in outages), default=0))

@@ -10,6 +10,11 @@ package enum BenchError: Error, Hashable, Sendable {
     case fileFailed(String)
 }
 
+/// Refuses an option unless the condition holds.
+package func require(_ condition: Bool, _ message: @autoclosure () -> String) throws(BenchError) {
+    guard condition else { throw .invalidOption(message()) }
+}
+
 extension BenchError: CustomStringConvertible {
     package var description: String {
         switch self {

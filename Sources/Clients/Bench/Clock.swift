@@ -1,5 +1,5 @@
 import Glibc
-package import NIOCore
+import NIOCore
 package import Primitives
 
 extension Instant {
@@ -19,21 +19,17 @@ extension WallClock {
     }
 }
 
-/// Polls `condition` on the event loop every few milliseconds; returns false on timeout. Measurements take their own
-/// timestamps, so polling does not affect them.
-///
-/// - Throws: `CancellationError`.
-package func wait(
-    on eventLoop: any EventLoop, seconds: Double, until condition: @escaping @Sendable () -> Bool
-) async throws -> Bool {
-    let deadline = Instant.now() + Interval(inSeconds: seconds)
-    while true {
-        if try await eventLoop.submit(condition).get() { return true }
-        guard Instant.now() < deadline else { return false }
-        try await Task.sleep(nanoseconds: 3_000_000)
-    }
-}
-
 package func pause(seconds: Double) async throws {
     try await Task.sleep(nanoseconds: Interval(inSeconds: seconds).nanoseconds)
+}
+
+/// Evaluates a condition twenty times a second, and returns false if it has not held within `seconds`.
+@discardableResult
+package func poll(seconds: Double, until condition: () async throws -> Bool) async throws -> Bool {
+    let deadline = Instant.now() + Interval(inSeconds: seconds)
+    while try await !condition() {
+        guard Instant.now() < deadline else { return false }
+        try await pause(seconds: 0.05)
+    }
+    return true
 }

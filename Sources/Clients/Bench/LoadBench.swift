@@ -1,268 +1,214 @@
 import AMQPClient
 import NIOCore
-import NIOPosix
 import Primitives
 
-/// Drives a broker with publishers and consumers and measures rates, latencies and the server's CPU. All publishers
-/// share one event loop, all consumers another.
-package struct LoadBench: Sendable {
+/// A load without faults, which measures rates, latencies and the server's CPU. All publishers share one event loop,
+/// all consumers another.
+package final class LoadBench: @unchecked Sendable {
+    /// What the clients of one event loop have measured.
+    private final class Meter: @unchecked Sendable {
+        /// False during the warm-up.
+        var isOn = false
+        var count: UInt64 = 0
+        var latencies = Latencies()
+        var gaps = GapMeter()
+
+        func record(since start: Instant?, at now: @autoclosure () -> Instant) {
+            count += 1
+            guard isOn, let start, case let now = now() else { return }
+            latencies.record(now - start)
+            gaps.event(at: now)
+        }
+    }
+
+    private struct Counts: Sendable {
+        var published: UInt64 = 0
+        var confirmed: UInt64 = 0
+        var delivered: UInt64 = 0
+        var arePublishersDone = false
+        var isConsumed = false
+        var failure: String?
+    }
+
+    /// Seconds between the last declaration and the memory sample.
+    private static let memorySampleDelay = 30.0
+
     private let options: LoadOptions
+    private let load: Load
+    private let confirms = Meter()
+    private let deliveries = Meter()
+    private var publishers: [Publisher] = []
+    private var consumers: [Consumer] = []
+    private var report: LoadReport
 
     /// - Throws: as `LoadOptions.validate`.
     package init(options: LoadOptions) throws(BenchError) {
         try options.validate()
         self.options = options
+        let prefix = Load.uniqueName("bench-")
+        load = Load(queues: (0..<options.queues).map { "\(prefix)-\($0)" }, sizes: [options.bodySize], isSplit: true)
+        load.ledger.ordersByConfirms = options.confirmWindow > 0 && !options.usesMQTT
+        report = LoadReport(options: options)
     }
 
     /// Runs the load once. The queues are deleted before this returns, even if the task is cancelled.
     ///
     /// - Throws: `BenchError` if the setup fails, `CancellationError`. Violations are in the report.
     package func run() async throws -> LoadReport {
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
-        let run = LoadRun(options: options, publisherLoop: group.next(), consumerLoop: group.next())
-        let result: Result<LoadReport, any Error>
-        do {
-            result = .success(try await run.measure())
-        } catch {
-            result = .failure(error)
-        }
-        await Task { await run.cleanUp() }.value
-        try? await group.shutdownGracefully()
-        return try result.get()
-    }
-}
-
-private final class LoadRun: @unchecked Sendable {
-    private struct Counts: Sendable {
-        var published: UInt64 = 0
-        var confirmed: UInt64 = 0
-        var nacked: UInt64 = 0
-        var delivered: UInt64 = 0
-        var distinct: UInt64 = 0
-        var arePublishersDone = false
-        /// Whether all readers of each stream have reached the same offset.
-        var areReadersCaughtUp = true
-        var failure: String?
-
-        /// The count from which rates are computed.
-        func accepted(_ options: LoadOptions) -> UInt64 { options.confirmWindow == 0 ? published : confirmed }
+        var failure: (any Error)?
+        do { try await measure() } catch { failure = error }
+        await load.close()
+        if !options.usesMQTT { await queueSet.delete() }
+        if let failure { throw failure }
+        return report
     }
 
-    private let options: LoadOptions
-    private let publisherLoop: any EventLoop
-    private let consumerLoop: any EventLoop
-    private let publisherCounters = PublisherCounters()
-    private let consumerCounters: ConsumerCounters
-    private let run: UInt32
-    private let queues: [String]
-    private var publishers: [LoadPublisher] = []
-    private var consumers: [any LoadConsumer] = []
-    private var ackTimer: RepeatedTask?
-    private var report: LoadReport
+    private var keys: LoadKeys? { options.keys == 0 ? nil : LoadKeys(count: options.keys, queues: load.queues) }
 
-    init(options: LoadOptions, publisherLoop: any EventLoop, consumerLoop: any EventLoop) {
-        self.options = options
-        self.publisherLoop = publisherLoop
-        self.consumerLoop = consumerLoop
-        let body = MessageBody(size: options.bodySize)
-        run = .random(in: 0...body.highestRun)
-        let prefix = "bench-\(String(run, radix: 16))"
-        queues = (0..<options.queues).map { "\(prefix)-\($0)" }
-        consumerCounters = ConsumerCounters(run: run, body: body, publishers: options.publishers)
-        report = LoadReport(options: options)
-        consumerCounters.keys = options.keys
+    private var queueSet: QueueSet {
+        var set = QueueSet(names: load.queues, addresses: options.addresses, type: options.queueType)
+        for queue in load.queues { set.arguments[queue] = keys?.queueArguments }
+        return set
     }
 
-    func measure() async throws -> LoadReport {
+    private func measure() async throws {
         let idleUsage = ProcessUsage.total(options.processes)
         guard options.processes.isEmpty || idleUsage != nil else {
             throw BenchError.setupFailed("at least one of the processes \(options.processes) does not exist")
         }
         report.idleResidentBytes = idleUsage?.residentBytes
-        if options.declaresOnly {
-            try await declare()
-            return report
-        }
-        do {
-            report.server =
-                options.usesMQTT
-                ? try await ServerIdentity.ask(options.addresses[0], on: publisherLoop)
-                : try await queueSet.declare(on: publisherLoop)
-            try await keys?.bind(at: options.addresses[0], on: publisherLoop)
-            if options.usesStreams && options.consumers > 0 { try await prepareStreams() }
-            if options.backlog == 0 { try await connectConsumers() }
-            try await connectPublishers()
-        } catch let error as ClientError {
-            throw BenchError.setupFailed("\(error)")
-        }
+        guard !options.declaresOnly else { return try await measureDeclarations() }
+        report.server = try await options.usesMQTT ? ServerIdentity.ask(options.addresses[0]) : queueSet.declare()
+        try await keys?.bind(at: options.addresses[0])
+        if options.usesStreams && options.consumers > 0 { try await prepareStreams() }
+        if options.backlog == 0 { try await connectConsumers() }
+        try await connectPublishers()
         if options.backlog == 0 { try await runSteadyLoad() } else { try await fillAndDrain() }
-        await collectResults()
-        return report
+        try await collectResults()
     }
 
-    /// Seconds between the last declaration and the memory sample.
-    private static let memorySampleDelay = 30.0
-
-    private func declare() async throws {
+    private func measureDeclarations() async throws {
         let began = Instant.now()
-        report.server = try await queueSet.declareOneByOne(on: publisherLoop)
+        report.server = try await queueSet.declareInTurn()
         report.measured = Instant.now() - began
-        report.declareMilliseconds = report.measured.inMilliseconds / Double(queues.count)
+        report.declareMilliseconds = report.measured.inMilliseconds / Double(options.queues)
         guard let before = report.idleResidentBytes else { return }
-        try await pause(seconds: LoadRun.memorySampleDelay)
-        guard let after = ProcessUsage.total(options.processes) else { return }
-        report.serverResidentBytes = after.residentBytes
-        report.residentBytesPerQueue =
-            (Double(after.residentBytes) - Double(before)) / Double(queues.count * options.processes.count)
+        try await pause(seconds: Self.memorySampleDelay)
+        report.serverResidentBytes = ProcessUsage.total(options.processes)?.residentBytes
+        report.residentBytesPerQueue = report.serverResidentBytes.map {
+            (Double($0) - Double(before)) / Double(options.queues * options.processes.count)
+        }
     }
 
     // MARK: Preparation
 
     /// Assigns queues to one of `count` clients. Every queue gets a client and every client a queue, shared if needed.
-    private func queueNames(of index: Int, among count: Int) -> [String] {
-        count >= queues.count
-            ? [queues[index % queues.count]] : stride(from: index, to: queues.count, by: count).map { queues[$0] }
+    private func queues(of index: Int, among count: Int) -> [Int] {
+        count >= options.queues ? [index % options.queues] : Array(stride(from: index, to: options.queues, by: count))
     }
 
     private func prepareStreams() async throws {
         var checker = OffsetChecker(readers: options.consumers)
         checker.allowsTrackingRecords = report.server.isRabbitMQ
-        consumerCounters.streams = queues.map { _ in checker }
+        load.streams = load.queues.map { _ in checker }
         guard options.streamAddresses.isEmpty else { return }
         let addresses = options.consumerAddresses.isEmpty ? options.addresses : options.consumerAddresses
-        try await queueSet.awaitReplicas(at: Array(addresses.prefix(options.consumers)), on: consumerLoop)
-    }
-
-    private func connectConsumer(_ number: Int) async throws -> any LoadConsumer {
-        let name = "\(queues[0])-consumer-\(number)"
-        if let client = try await options.mqttClient(number, named: name, on: consumerLoop) {
-            return MQTTLoadConsumer(
-                counters: consumerCounters, number: number, client: client, isShared: options.consumers > queues.count)
-        }
-        if let address = options.streamAddress(of: number) {
-            let client = try await StreamClient.connect(address, on: consumerLoop)
-            return StreamLoadConsumer(counters: consumerCounters, number: number, client: client)
-        }
-        if let address = options.stompAddress(of: number) {
-            let client = try await STOMPClient.connect(address, on: consumerLoop)
-            return STOMPLoadConsumer(counters: consumerCounters, number: number, client: client, options: options)
-        }
-        let addresses = options.consumerAddresses.isEmpty ? options.addresses : options.consumerAddresses
-        let address = addresses[number % addresses.count].named("bench consumer \(number)")
-        if options.usesAMQP10 {
-            let client = try await AMQP10LoadClient.connect(address, on: consumerLoop)
-            return AMQP10LoadConsumer(counters: consumerCounters, number: number, client: client, options: options)
-        }
-        let connection = try await AMQPConnection.connect(address, on: consumerLoop)
-        let channel = try await connection.openChannel()
-        if !options.noAck { try await channel.qos(prefetchCount: options.prefetch) }
-        return AMQPLoadConsumer(
-            counters: consumerCounters, number: number, connection: connection, channel: channel, options: options)
+        try await queueSet.awaitReplicas(at: Array(addresses.prefix(options.consumers)))
     }
 
     private func connectConsumers() async throws {
         for number in 0..<options.consumers {
-            let consumer = try await connectConsumer(number)
+            var own = Consumer.Options(
+                queues: options.usesStreams ? Array(load.queues.indices) : queues(of: number, among: options.consumers),
+                prefetch: options.prefetch, acknowledgeEvery: options.acknowledgeEvery)
+            (own.noAck, own.usesGet, own.reader) = (options.noAck, options.usesGet, number)
+            own.isShared = options.consumers > options.queues
+            let name = "\(load.queues[0])-consumer-\(number)"
+            let consumer = Consumer(
+                options.plan(for: number, named: name, ownAddresses: options.consumerAddresses), own, of: load)
+            consumer.onDelivery = { [deliveries] _, stamp, _ in deliveries.record(since: stamp?.time, at: .now()) }
+            if options.keys > 0 { consumer.group = { [keys = options.keys] in LoadKeys.key(of: $0, among: keys) } }
             consumers.append(consumer)
-            try await consumer.consume(options.usesStreams ? queues : queueNames(of: number, among: options.consumers))
-        }
-        guard options.acknowledgeEvery > 1, !options.noAck else { return }
-        let all = consumers
-        ackTimer = consumerLoop.scheduleRepeatedTask(initialDelay: .milliseconds(50), delay: .milliseconds(50)) {
-            _ in
-            for consumer in all { consumer.acknowledge() }
+            try await consumer.client.connect()
         }
     }
 
     private func connectPublishers() async throws {
+        let routes = try keys?.routes(isPersistent: options.isPersistent)
         for number in 0..<options.publishers {
-            let queues = queueNames(of: number, among: options.publishers)
-            let connection = try await options.connectPublisher(number, queues: queues, keys: keys, on: publisherLoop)
-            publishers.append(
-                LoadPublisher(
-                    counters: publisherCounters, run: run, number: number, connection: connection,
-                    routeCount: queues.count,
-                    options: options))
+            var own = Publisher.Options(
+                queues: queues(of: number, among: options.publishers), rate: options.rate / Double(options.publishers),
+                window: options.confirmWindow, resendDelay: nil)
+            (own.phase, own.isPersistent) = (Double(number) / Double(options.publishers), options.isPersistent)
+            if options.backlog > 0 { own.limit = options.backlog / UInt64(options.publishers) }
+            if let routes {
+                // The key decides the queue.
+                own.queues = Array(load.queues.indices.prefix(2))
+                own.routing = (routes, { LoadKeys.key(of: $0, among: routes.count) })
+            }
+            let name = "\(load.queues[0])-publisher-\(number)"
+            let publisher = Publisher(
+                options.plan(for: number, named: name, ownAddresses: options.publisherAddresses), own, of: load)
+            publisher.onConfirm = { [confirms] due, _, now in confirms.record(since: due, at: now) }
+            publishers.append(publisher)
+            try await publisher.client.connect()
         }
+        // The ledger must know the connections before their first messages arrive.
+        try await load.ask {}
     }
 
     // MARK: Load
 
+    private func beginPublishing(isMeasured: Bool) {
+        load.publisherLoop.execute { [self] in
+            confirms.isOn = isMeasured
+            let start = Instant.now()
+            for publisher in publishers { publisher.begin(at: start) }
+        }
+    }
+
     private func runSteadyLoad() async throws {
-        try await publisherLoop.submit { [publisherCounters, publishers] in
-            publisherCounters.start = .now()
-            for publisher in publishers { publisher.begin() }
-        }.get()
+        beginPublishing(isMeasured: false)
         guard try await keepRunning(options.warmup) else { return }
-        let cpuBefore = ProcessUsage.total(options.processes)
-        let ownCPUBefore = ProcessUsage.ownCPUSeconds
-        let began = Instant.now()
-        try await publisherLoop.submit { self.publisherCounters.isMeasuring = true }.get()
-        try await consumerLoop.submit { self.consumerCounters.isMeasuring = true }.get()
+        let (before, ownCPU, began) = (ProcessUsage.total(options.processes), ProcessUsage.ownCPUSeconds, Instant.now())
+        load.publisherLoop.execute { self.confirms.isOn = true }
+        Load.eventLoop.execute { self.deliveries.isOn = true }
         let first = try await counts()
         _ = try await keepRunning(options.seconds, sampling: first)
-        let last = try await counts()
-        report.measured = Instant.now() - began
-        rates(from: first, to: last)
-        try await publisherLoop.submit { self.publisherCounters.isStopped = true }.get()
-        let end = try await drain()
-        let cpuAfter = ProcessUsage.total(options.processes)
-        report.clientCPUSeconds = ProcessUsage.ownCPUSeconds - ownCPUBefore
-        guard let before = cpuBefore, let cpuAfter else { return }
-        report.serverCPUSeconds = cpuAfter.cpuSeconds - before.cpuSeconds
-        report.serverResidentBytes = cpuAfter.residentBytes
-        let messages = end.accepted(options) - first.accepted(options)
-        if messages > 0 {
-            report.serverCPUPerMillion = (cpuAfter.cpuSeconds - before.cpuSeconds) * 1e6 / Double(messages)
-        }
+        recordRates(from: first, to: try await counts(), since: began)
+        load.publisherLoop.execute { for publisher in self.publishers { publisher.stop() } }
+        let end = try await progress { $0.arePublishersDone && $0.isConsumed }
+        report.clientCPUSeconds = ProcessUsage.ownCPUSeconds - ownCPU
+        recordUsage(since: before, messages: accepted(end) - accepted(first))
     }
 
     private func fillAndDrain() async throws {
-        let before = ProcessUsage.total(options.processes)
-        let began = Instant.now()
-        try await publisherLoop.submit { [publisherCounters, publishers] in
-            publisherCounters.start = .now()
-            publisherCounters.isMeasuring = true
-            for publisher in publishers { publisher.begin() }
-        }.get()
-        let options = options
-        let countsAfterFill = try await progress(until: { $0.arePublishersDone }, of: { $0.accepted(options) })
-        report.measured = Instant.now() - began
-        rates(from: Counts(), to: countsAfterFill)
-        let after = ProcessUsage.total(options.processes)
-        report.serverResidentBytes = after?.residentBytes
-        if let before, let after, countsAfterFill.published > 0 {
-            report.serverCPUSeconds = after.cpuSeconds - before.cpuSeconds
-            report.serverCPUPerMillion =
-                (after.cpuSeconds - before.cpuSeconds) * 1e6 / Double(countsAfterFill.published)
-        }
-        guard countsAfterFill.failure == nil, options.consumers > 0 else { return }
-        try await consumerLoop.submit { self.consumerCounters.isMeasuring = true }.get()
+        let (before, began) = (ProcessUsage.total(options.processes), Instant.now())
+        beginPublishing(isMeasured: true)
+        let filled = try await progress(until: \.arePublishersDone)
+        recordRates(from: Counts(), to: filled, since: began)
+        recordUsage(since: before, messages: filled.published)
+        guard filled.failure == nil, options.consumers > 0 else { return }
+        deliveries.isOn = true
         let drainStart = Instant.now()
-        do {
-            try await connectConsumers()
-        } catch let error as ClientError {
-            throw BenchError.setupFailed("\(error)")
-        }
-        let end = try await progress(
-            until: { $0.distinct >= countsAfterFill.accepted(options) && $0.areReadersCaughtUp }, of: { $0.delivered })
-        let drainedCount = options.usesStreams ? end.delivered : end.distinct
-        report.drainRate = Double(drainedCount) / max((Instant.now() - drainStart).inSeconds, 1e-9)
+        try await connectConsumers()
+        let end = try await progress(until: \.isConsumed)
+        report.drainRate = Double(end.delivered) / max((Instant.now() - drainStart).inSeconds, 1e-9)
+    }
+
+    /// The count from which rates are computed.
+    private func accepted(_ counts: Counts) -> UInt64 {
+        options.confirmWindow == 0 ? counts.published : counts.confirmed
     }
 
     /// Waits until `isDone` holds, a client fails, or progress stalls.
-    private func progress(
-        until isDone: (Counts) -> Bool, of counter: (Counts) -> UInt64
-    ) async throws -> Counts {
-        var last: UInt64 = 0
-        var lastProgressTime = Instant.now()
+    private func progress(until isDone: (Counts) -> Bool) async throws -> Counts {
+        var (last, lastProgress): (UInt64, Instant) = (0, .now())
         while true {
             let now = try await counts()
-            if now.failure != nil || isDone(now) { return now }
-            if counter(now) != last {
-                last = counter(now)
-                lastProgressTime = .now()
-            } else if Instant.now() - lastProgressTime > Interval(inSeconds: options.drainTimeout) {
+            let total = now.published + now.confirmed + now.delivered
+            if exchange(&last, with: total) != total { lastProgress = .now() }
+            if now.failure != nil || isDone(now) || (.now() - lastProgress).inSeconds > options.drainTimeout {
                 return now
             }
             try await pause(seconds: 0.003)
@@ -272,108 +218,74 @@ private final class LoadRun: @unchecked Sendable {
     /// Waits, and returns false if a client failed meanwhile. With `start`, it samples the counters every second.
     private func keepRunning(_ seconds: Double, sampling start: Counts? = nil) async throws -> Bool {
         let end = Instant.now() + Interval(inSeconds: seconds)
-        var previous = start
-        var nextSample = Instant.now() + .seconds(1)
+        var (previous, nextSample) = (start, Instant.now() + .seconds(1))
         while Instant.now() < end {
-            let wakeTime = start == nil ? end : min(end, nextSample)
-            try await pause(seconds: min(0.1, (wakeTime - .now()).inSeconds))
+            try await pause(seconds: min(0.1, ((start == nil ? end : min(end, nextSample)) - .now()).inSeconds))
             let now = try await counts()
             if now.failure != nil { return false }
             guard let before = previous, Instant.now() >= nextSample else { continue }
-            report.confirmedPerSecond.append(now.accepted(options) - before.accepted(options))
+            report.confirmedPerSecond.append(accepted(now) - accepted(before))
             report.deliveredPerSecond.append(now.delivered - before.delivered)
-            previous = now
-            nextSample = nextSample + .seconds(1)
+            (previous, nextSample) = (now, nextSample + .seconds(1))
         }
         return true
     }
 
-    private func rates(from first: Counts, to last: Counts) {
+    private func recordRates(from first: Counts, to last: Counts, since began: Instant) {
+        report.measured = Instant.now() - began
         let seconds = max(report.measured.inSeconds, 1e-9)
         report.publishRate = Double(last.published - first.published) / seconds
         report.confirmRate = Double(last.confirmed - first.confirmed) / seconds
         report.deliverRate = Double(last.delivered - first.delivered) / seconds
     }
 
-    /// Waits for messages in flight until progress stalls.
-    private func drain() async throws -> Counts {
-        let options = options
-        return try await progress(
-            until: {
-                $0.arePublishersDone && $0.areReadersCaughtUp
-                    && (options.consumers == 0 || $0.distinct >= $0.accepted(options))
-            },
-            of: { $0.published + $0.confirmed + $0.delivered })
+    private func recordUsage(since before: ProcessUsage?, messages: UInt64) {
+        guard let before, let after = ProcessUsage.total(options.processes) else { return }
+        (report.serverCPUSeconds, report.serverResidentBytes) = (
+            after.cpuSeconds - before.cpuSeconds, after.residentBytes
+        )
+        if messages > 0 { report.serverCPUPerMillion = (after.cpuSeconds - before.cpuSeconds) * 1e6 / Double(messages) }
     }
 
     private func counts() async throws -> Counts {
-        var counts = try await publisherLoop.submit { [publisherCounters, publishers] in
-            Counts(
-                published: publisherCounters.published, confirmed: publisherCounters.confirmed,
-                nacked: publisherCounters.nacked,
-                arePublishersDone: publishers.allSatisfy(\.isDone), failure: publisherCounters.failure)
-        }.get()
-        let consumed = try await consumerLoop.submit { [consumerCounters] in
-            Counts(
-                delivered: consumerCounters.delivered, distinct: consumerCounters.distinct,
-                areReadersCaughtUp: consumerCounters.streams.allSatisfy(\.isCaughtUp), failure: consumerCounters.failure
-            )
-        }.get()
-        counts.delivered = consumed.delivered
-        counts.distinct = consumed.distinct
-        counts.areReadersCaughtUp = consumed.areReadersCaughtUp
-        counts.failure = counts.failure ?? consumed.failure
-        return counts
-    }
-
-    // MARK: Results and cleanup
-
-    private func collectResults() async {
-        try? await publisherLoop.submit { [publisherCounters] in
-            self.report.confirmLatency = publisherCounters.latencies.summary
-            self.report.longestConfirmGap = publisherCounters.gaps.longest.length
-            self.report.longestSendDelay = publisherCounters.longestSendDelay
-            self.report.nacked = publisherCounters.nacked
-            self.report.blockedCount = publisherCounters.blockedCount
-        }.get()
-        let sent = (try? await publisherLoop.submit { self.publishers.map(\.log) }.get()) ?? []
-        try? await consumerLoop.submit { [consumerCounters] in
-            self.report.deliveryLatency = consumerCounters.latencies.summary
-            self.report.longestDeliveryGap = consumerCounters.gaps.longest.length
-        }.get()
-        let received = (try? await consumerLoop.submit { self.consumerCounters.logs }.get()) ?? []
-        let withoutConfirms = options.confirmWindow == 0
-        for (publishes, deliveries) in zip(sent, received) {
-            var counts = Reconciliation(publishes: publishes, deliveries: deliveries)
-                .integrity(withoutConfirms: withoutConfirms)
-            if options.consumers == 0 {
-                counts.lost = 0
-                counts.firstLost = nil
-            }
-            report.integrity = report.integrity + counts
+        @Sendable func failure(of clients: [LoadClient]) -> String? {
+            clients.lazy.compactMap { client in client.lastError.map { "\(client.plan.name): \($0)" } }.first
         }
-        let (corrupt, foreign) =
-            (try? await consumerLoop.submit { (self.consumerCounters.corrupt, self.consumerCounters.foreign) }.get())
-            ?? (0, 0)
-        report.integrity.corrupt = corrupt
-        report.integrity.foreign = foreign
-        let streams = (try? await consumerLoop.submit { self.consumerCounters.streams }.get()) ?? []
-        report.integrity.offsets = OffsetFindings.sum(streams.map { $0.findings(now: .now()) })
-        report.failure = (try? await counts())?.failure
+        let published = try await load.publisherLoop.submit { [self] in
+            Counts(
+                published: publishers.reduce(0) { $0 + $1.count }, confirmed: confirms.count,
+                arePublishersDone: publishers.allSatisfy(\.isDone), failure: failure(of: publishers.map(\.client)))
+        }.get()
+        return try await load.ask { [self] in
+            var counts = published
+            counts.delivered = deliveries.count
+            let held = consumers.reduce(0) { $0 + UInt64($1.unacknowledgedCount) }
+            if load.ledger.pending <= held { for consumer in consumers { consumer.acknowledge() } }
+            counts.isConsumed = options.consumers == 0 || load.ledger.pending == 0 && load.areStreamsRead
+            counts.failure = counts.failure ?? failure(of: consumers.map(\.client))
+            return counts
+        }
     }
 
-    func cleanUp() async {
-        ackTimer?.cancel()
-        for publisher in publishers { await publisher.close() }
-        for consumer in consumers { await consumer.close() }
-        if !options.usesMQTT { await queueSet.delete(on: publisherLoop) }
-    }
-
-    private var keys: LoadKeys? { options.keys == 0 ? nil : LoadKeys(count: options.keys, queues: queues) }
-
-    private var queueSet: QueueSet {
-        var set = QueueSet(names: queues, addresses: options.addresses, type: options.queueType)
-        for queue in queues { set.arguments[queue] = keys?.queueArguments }
-        return set
+    private func collectResults() async throws {
+        report.failure = try await counts().failure
+        try await load.publisherLoop.submit { [self] in
+            (report.confirmLatency, report.longestConfirmGap) = (
+                confirms.latencies.summary, confirms.gaps.longest.length
+            )
+            report.longestSendDelay = publishers.map(\.longestLag).max() ?? .zero
+            report.nacked = publishers.reduce(0) { $0 + $1.refusals }
+            report.blockedCount = publishers.reduce(0) { $0 + $1.blockedCount }
+        }.get()
+        try await load.ask { [self] in
+            report.deliveryLatency = deliveries.latencies.summary
+            (report.longestDeliveryGap, report.integrity) = (deliveries.gaps.longest.length, load.integrity)
+        }
+        if options.confirmWindow == 0 { report.integrity.confirmed = 0 }
+        // A message that is missing after a client has failed may well be in its queue.
+        if report.failure != nil && options.consumers > 0 { report.integrity.unchecked = report.integrity.lost }
+        if report.failure != nil || options.consumers == 0 {
+            (report.integrity.lost, report.integrity.firstLost) = (0, nil)
+        }
     }
 }

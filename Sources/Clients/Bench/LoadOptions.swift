@@ -1,6 +1,5 @@
 package import AMQPClient
 import MQTT
-import NIOCore
 
 /// The options of a load: its clients, their messages, and its duration.
 package struct LoadOptions: Hashable, Sendable {
@@ -64,20 +63,14 @@ package struct LoadOptions: Hashable, Sendable {
 
     package init(addresses: [ClientSettings]) { self.addresses = addresses }
 
-    func stompAddress(of client: Int) -> ClientSettings? {
-        stompAddresses.isEmpty ? nil : stompAddresses[client % stompAddresses.count]
-    }
-
-    func streamAddress(of client: Int) -> ClientSettings? {
-        streamAddresses.isEmpty ? nil : streamAddresses[client % streamAddresses.count]
-    }
-
-    func mqttClient(_ number: Int, named name: String, on eventLoop: any EventLoop) async throws -> MQTTClient? {
-        guard usesMQTT else { return nil }
-        let address = mqttAddresses[number % mqttAddresses.count]
-        let client = MQTTClient(clientID: name, qos: qos, isPersistent: isPersistent, prefetch: prefetch, on: eventLoop)
-        try await client.perform { $0.open(address, then: $1) }
-        return client
+    /// How a client connects. Each uses one address, and does not connect again.
+    func plan(for number: Int, named name: String, ownAddresses: [ClientSettings]) -> ClientPlan {
+        let choices: [(WireProtocol, [ClientSettings])] = [
+            (.mqtt(qos, isPersistent: isPersistent, prefetch: prefetch), mqttAddresses), (.stomp, stompAddresses),
+            (.stream(isNamed: false), streamAddresses), (usesAMQP10 ? .amqp10 : .amqp, ownAddresses),
+        ]
+        let (wire, nodes) = choices.first { !$1.isEmpty } ?? (choices[3].0, addresses)
+        return ClientPlan(name, [nodes[number % nodes.count]], wire: wire, retryDelay: nil)
     }
 
     private var qos: QoS { confirmWindow == 0 ? .atMostOnce : isExactlyOnce ? .exactlyOnce : .atLeastOnce }
@@ -113,38 +106,31 @@ package struct LoadOptions: Hashable, Sendable {
     }
 
     package func validate() throws(BenchError) {
-        guard !addresses.isEmpty else { throw .invalidOption("no AMQP address was given") }
-        guard stompAddresses.isEmpty || publisherAddresses.isEmpty && consumerAddresses.isEmpty else {
-            throw .invalidOption("--stomp cannot be combined with --publish-to or --consume-from")
-        }
-        guard (1...10_000).contains(queues) else { throw .invalidOption("--queues must be between 1 and 10000") }
-        guard (1...1_000).contains(publishers) else { throw .invalidOption("--publishers must be between 1 and 1000") }
-        guard (0...1_000).contains(consumers) else { throw .invalidOption("--consumers must be between 0 and 1000") }
-        guard (MessageBody.minimumSize...16 << 20).contains(bodySize) else {
-            throw .invalidOption("--size must be between \(MessageBody.minimumSize) bytes and 16 MiB")
-        }
-        guard (0...1_000_000).contains(confirmWindow) else {
-            throw .invalidOption("--window must be between 0 and 1000000")
-        }
-        guard rate >= 0 && rate <= 1e8 else { throw .invalidOption("--rate must be between 0 and 100000000") }
-        guard backlog <= 1_000_000_000, backlog % UInt64(publishers) == 0 else {
-            throw .invalidOption("--backlog must be at most 1000000000 and a multiple of --publishers")
-        }
+        try require(!addresses.isEmpty, "no AMQP address was given")
+        try require(
+            stompAddresses.isEmpty || publisherAddresses.isEmpty && consumerAddresses.isEmpty,
+            "--stomp cannot be combined with --publish-to or --consume-from")
+        try require((1...10_000).contains(queues), "--queues must be between 1 and 10000")
+        try require((1...1_000).contains(publishers), "--publishers must be between 1 and 1000")
+        try require((0...1_000).contains(consumers), "--consumers must be between 0 and 1000")
+        try require(
+            (MessageBody.minimumSize...16 << 20).contains(bodySize),
+            "--size must be between \(MessageBody.minimumSize) bytes and 16 MiB")
+        try require((0...1_000_000).contains(confirmWindow), "--window must be between 0 and 1000000")
+        try require(rate >= 0 && rate <= 1e8, "--rate must be between 0 and 100000000")
+        try require(
+            backlog <= 1_000_000_000 && backlog % UInt64(publishers) == 0,
+            "--backlog must be at most 1000000000 and a multiple of --publishers")
         guard acknowledgeEvery >= 1, noAck || prefetch == 0 || acknowledgeEvery <= Int(prefetch) else {
             throw .invalidOption("--ack-every must be between 1 and --prefetch; otherwise deliveries would stop")
         }
         for duration in [warmup, drainTimeout] {
-            guard duration >= 0 && duration <= 86_400 else {
-                throw .invalidOption("--warmup must be between 0 and 86400 seconds")
-            }
+            try require(duration >= 0 && duration <= 86_400, "--warmup must be between 0 and 86400 seconds")
         }
-        guard seconds > 0 && seconds <= 86_400 else {
-            throw .invalidOption("--seconds must be greater than 0 and at most 86400")
-        }
-        guard !usesGet || backlog > 0 && confirmWindow > 0 && protocolName == "amqp091" && !usesStreams && keys == 0
-        else {
-            throw .invalidOption("--get requires --backlog, confirms and AMQP 0-9-1, and excludes streams and --keys")
-        }
+        try require(seconds > 0 && seconds <= 86_400, "--seconds must be greater than 0 and at most 86400")
+        try require(
+            !usesGet || backlog > 0 && confirmWindow > 0 && protocolName == "amqp091" && !usesStreams && keys == 0,
+            "--get requires --backlog, confirms and AMQP 0-9-1, and excludes streams and --keys")
         try validateStreams()
         try validateMQTT()
         try validateAMQP10()
@@ -153,54 +139,48 @@ package struct LoadOptions: Hashable, Sendable {
 
     private func validateKeys() throws(BenchError) {
         guard keys != 0 else { return }
-        guard (1...1_000_000 / publishers).contains(keys) else {
-            throw .invalidOption("--keys times --publishers must be between 0 and 1000000")
-        }
-        guard protocolName == "amqp091", !usesStreams, !noAck else {
-            throw .invalidOption("--keys requires AMQP 0-9-1, and cannot be combined with streams or --no-ack")
-        }
+        try require(
+            (1...1_000_000 / publishers).contains(keys), "--keys times --publishers must be between 0 and 1000000")
+        try require(
+            protocolName == "amqp091" && !usesStreams && !noAck,
+            "--keys requires AMQP 0-9-1, and cannot be combined with streams or --no-ack")
     }
 
     private func validateAMQP10() throws(BenchError) {
         guard usesAMQP10 else { return }
-        guard stompAddresses.isEmpty, !usesMQTT, !usesStreams, !declaresOnly else {
-            throw .invalidOption("--amqp10 cannot be combined with --stomp, --mqtt, --declare-only or streams")
-        }
+        try require(
+            stompAddresses.isEmpty && !usesMQTT && !usesStreams && !declaresOnly,
+            "--amqp10 cannot be combined with --stomp, --mqtt, --declare-only or streams")
         guard (addresses + publisherAddresses + consumerAddresses).allSatisfy({ $0.tls == nil }) else {
             throw .invalidOption("--amqp10 cannot be combined with TLS")
         }
     }
 
     private func validateMQTT() throws(BenchError) {
-        guard !isExactlyOnce || usesMQTT && confirmWindow > 0 else {
-            throw .invalidOption("--exactly-once requires --mqtt and a --window above 0")
-        }
+        try require(
+            !isExactlyOnce || usesMQTT && confirmWindow > 0, "--exactly-once requires --mqtt and a --window above 0")
         guard usesMQTT else { return }
-        guard [stompAddresses, streamAddresses, publisherAddresses, consumerAddresses].allSatisfy(\.isEmpty) else {
-            throw .invalidOption("--mqtt cannot be combined with other addresses for publishers or consumers")
-        }
-        guard queueType == "quorum", backlog == 0, !declaresOnly, !noAck, acknowledgeEvery == 1 else {
-            throw .invalidOption(
-                "--mqtt cannot be combined with --queue-type, --backlog, --declare-only, --no-ack or --ack-every")
-        }
+        try require(
+            [stompAddresses, streamAddresses, publisherAddresses, consumerAddresses].allSatisfy(\.isEmpty),
+            "--mqtt cannot be combined with other addresses for publishers or consumers")
+        try require(
+            queueType == "quorum" && backlog == 0 && !declaresOnly && !noAck && acknowledgeEvery == 1,
+            "--mqtt cannot be combined with --queue-type, --backlog, --declare-only, --no-ack or --ack-every")
     }
 
     private func validateStreams() throws(BenchError) {
         if usesStreams {
-            guard stompAddresses.isEmpty else { throw .invalidOption("--stomp cannot be combined with streams") }
-            guard !noAck, prefetch > 0 else {
-                throw .invalidOption("streams cannot be read with --no-ack or --prefetch 0")
-            }
+            try require(stompAddresses.isEmpty, "--stomp cannot be combined with streams")
+            try require(!noAck && prefetch > 0, "streams cannot be read with --no-ack or --prefetch 0")
         }
         guard !streamAddresses.isEmpty else { return }
-        guard usesStreams else { throw .invalidOption("--stream-protocol requires the queue type 'stream'") }
-        guard publisherAddresses.isEmpty && consumerAddresses.isEmpty else {
-            throw .invalidOption("--stream-protocol cannot be combined with --publish-to or --consume-from")
-        }
-        guard queues <= 256, confirmWindow > 0, bodySize <= StreamClient.maximumBodySize else {
-            throw .invalidOption(
-                "--stream-protocol requires confirms, at most 256 streams and a --size of at most "
-                    + "\(StreamClient.maximumBodySize) bytes")
-        }
+        try require(usesStreams, "--stream-protocol requires the queue type 'stream'")
+        try require(
+            publisherAddresses.isEmpty && consumerAddresses.isEmpty,
+            "--stream-protocol cannot be combined with --publish-to or --consume-from")
+        try require(
+            queues <= 256 && confirmWindow > 0 && bodySize <= WireProtocol.maximumStreamBodySize,
+            "--stream-protocol requires confirms, at most 256 streams and a --size of at most "
+                + "\(WireProtocol.maximumStreamBodySize) bytes")
     }
 }

@@ -94,22 +94,16 @@ extension LoadReport {
             KeyMetric("Median latency", $0.summary.p50.phrase, note: "\($0.name); at most \($0.summary.maximum.phrase)")
         }
         guard options.consumers > 0 else { return [rate] + latency }
-        return [rate] + latency + [.messagesLost(integrity.lost, note: "of \(integrity.sent.withCommas) published")]
+        return [rate] + latency + [
+            .messagesLost(integrity.knownLosses, note: "of \(integrity.sent.withCommas) published")
+        ]
     }
 
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
         if !options.declaresOnly { page.metrics(keyMetrics) }
-        if !confirmedPerSecond.isEmpty {
-            func line(_ name: String, _ colour: Palette, _ counts: [UInt64]) -> Chart.Line {
-                Chart.Line(name, colour, counts.enumerated().map { (Double($0.offset + 1), Double($0.element)) })
-            }
-            let lines = [
-                line(options.confirmWindow > 0 ? "confirmed" : "published", .blue, confirmedPerSecond),
-                line("delivered", .green, deliveredPerSecond),
-            ]
-            page.charts([.lines("Throughput over time", lines, x: "seconds after the warm-up", y: "messages/s")])
-        }
+        let accepted = (options.confirmWindow > 0 ? "confirmed" : "published", confirmedPerSecond)
+        page.charts(Chart.throughput("Throughput over time", [accepted, ("delivered", deliveredPerSecond)]))
         for remark in server.benchmarkRemarks { page.paragraph(remark) }
         page.section("All figures", isOpen: options.declaresOnly)
         page.table([["figure", "value"]] + metricRows)
@@ -125,5 +119,15 @@ extension LoadReport {
         var runInfo = [("Broker", server.text), ("Load", options.summary)]
         if !options.label.isEmpty { runInfo.append(("Label", options.label)) }
         return page.html(runInfo: runInfo, environment: environment)
+    }
+}
+
+extension Chart {
+    /// A line for each of two series of counts per second; no chart if there are no counts.
+    static func throughput(_ caption: String, _ series: [(name: String, counts: [UInt64])]) -> [Chart] {
+        let lines = zip(series, [Palette.blue, .orange]).map { series, colour in
+            Line(series.name, colour, series.counts.enumerated().map { (Double($0 + 1), Double($1)) })
+        }
+        return series[0].counts.isEmpty ? [] : [.lines(caption, lines, x: "seconds after the warm-up", y: "messages/s")]
     }
 }

@@ -52,9 +52,9 @@ package struct LoadReport: Sendable {
     package var json: String { document.description }
 
     var document: JSON {
-        func optional(_ value: Double?) -> JSON { value.map { .rounded($0) } ?? .null }
-        return [
-            "label": .string(options.label), "ok": .bool(isClean), "server": .string(server.name),
+        [
+            "command": "bench", "verdict": .string(result), "label": .string(options.label), "ok": .bool(isClean),
+            "server": .string(server.name),
             "server_build": server.build.map { .string($0) } ?? .null,
             "client_build": .string(BuildKind.current.rawValue),
             "scenario": [
@@ -71,15 +71,15 @@ package struct LoadReport: Sendable {
                 "warmup": .rounded(options.warmup),
             ], "measured_s": .rounded(measured.inSeconds), "published_per_s": .rounded(publishRate),
             "confirmed_per_s": .rounded(confirmRate), "delivered_per_s": .rounded(deliverRate),
-            "drained_per_s": optional(drainRate), "declare_ms": optional(declareMilliseconds),
-            "resident_bytes_per_queue": optional(residentBytesPerQueue),
+            "drained_per_s": .rounded(drainRate), "declare_ms": .rounded(declareMilliseconds),
+            "resident_bytes_per_queue": .rounded(residentBytesPerQueue),
             "idle_resident_bytes": idleResidentBytes.map { .count($0) } ?? .null,
             "per_second_confirmed": .array(confirmedPerSecond.map { .count($0) }),
             "per_second_delivered": .array(deliveredPerSecond.map { .count($0) }),
             "confirm_latency": confirmLatency.json, "end_to_end_latency": deliveryLatency.json,
             "longest_confirm_gap_ms": longestConfirmGap.json, "longest_delivery_gap_ms": longestDeliveryGap.json,
-            "worst_lag_ms": longestSendDelay.json, "server_cpu_s": optional(serverCPUSeconds),
-            "server_cpu_s_per_million": optional(serverCPUPerMillion),
+            "worst_lag_ms": longestSendDelay.json, "server_cpu_s": .rounded(serverCPUSeconds),
+            "server_cpu_s_per_million": .rounded(serverCPUPerMillion),
             "server_resident_bytes": serverResidentBytes.map { .count($0) } ?? .null,
             "client_cpu_s": .rounded(clientCPUSeconds), "integrity": integrity.json, "nacked": .count(nacked),
             "blocked": .count(blockedCount), "failure": failure.map { .string($0) } ?? .null,

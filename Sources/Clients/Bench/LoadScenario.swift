@@ -5,30 +5,14 @@ package struct LoadScenario: Sendable {
     private let configure: @Sendable (inout LoadOptions) -> Void
 
     init(_ name: String, _ title: String, _ configure: @escaping @Sendable (inout LoadOptions) -> Void) {
-        self.name = name
-        self.title = title
-        self.configure = configure
+        (self.name, self.title, self.configure) = (name, title, configure)
     }
 
-    /// A scenario that runs exactly these options, with the addresses and processes of each broker.
-    package init(_ options: LoadOptions) {
-        self.init("load", options.summary) {
-            let broker = $0
-            $0 = options
-            $0.addresses = broker.addresses
-            $0.stompAddresses = broker.stompAddresses
-            $0.streamAddresses = broker.streamAddresses
-            $0.mqttAddresses = broker.mqttAddresses
-            $0.processes = broker.processes
-        }
-    }
+    /// The load that these options describe, unchanged.
+    package init(_ options: LoadOptions) { self.init("load", options.summary) { _ in } }
 
-    func options(for broker: ComparedBroker) -> LoadOptions {
-        var options = LoadOptions(addresses: broker.addresses)
-        options.stompAddresses = broker.stompAddresses
-        options.streamAddresses = broker.streamAddresses
-        options.mqttAddresses = broker.mqttAddresses
-        options.processes = broker.processes
+    func applied(to options: LoadOptions) -> LoadOptions {
+        var options = options
         configure(&options)
         options.label = name
         return options

@@ -1,16 +1,24 @@
 package import ManagementFormat
+package import Primitives
 
 extension JSON {
     /// A measured value, rounded to three decimal places.
-    package static func rounded(_ value: Double) -> JSON {
+    package static func rounded(_ value: Double?) -> JSON {
+        guard let value else { return .null }
         guard value.magnitude < 1e15 else { return .number(value) }
         // Adding zero turns a negative zero into zero.
         return .number((value * 1_000).rounded() / 1_000 + 0)
     }
 
-    package static func count(_ value: some BinaryInteger) -> JSON {
-        Int64(exactly: value).map { .integer($0) } ?? .unsigned(UInt64(clamping: value))
+    package static func count(_ value: (some BinaryInteger)?) -> JSON {
+        value.map { Int64(exactly: $0).map { .integer($0) } ?? .unsigned(UInt64(clamping: $0)) } ?? .null
     }
+
+    package static func optional(_ text: String?) -> JSON { text.map(JSON.string) ?? .null }
+
+    package static func strings(_ texts: [String]) -> JSON { .array(texts.map(JSON.string)) }
+
+    package static func milliseconds(_ time: Interval?) -> JSON { time?.json ?? .null }
 }
 
 extension Double {

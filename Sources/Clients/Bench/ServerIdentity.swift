@@ -1,6 +1,5 @@
 package import AMQP
 package import AMQPClient
-package import NIOCore
 import Primitives
 
 /// A broker's product, version and build type, from its server properties.
@@ -46,14 +45,9 @@ extension ServerIdentity {
     /// Reads a server's identity from an AMQP connection.
     ///
     /// - Throws: `setupFailed`.
-    package static func ask(_ address: ClientSettings, on eventLoop: any EventLoop) async throws -> ServerIdentity {
-        do {
-            let connection = try await AMQPConnection.connect(address.named("identify"), on: eventLoop)
-            let server = await connection.onLoop { ServerIdentity($0.serverProperties) }
-            await connection.close()
-            return server
-        } catch {
-            throw BenchError.setupFailed("cannot connect to \(address): \(error)")
+    package static func ask(_ address: ClientSettings) async throws -> ServerIdentity {
+        try await QueueSet.perform("connect", at: [address]) { channel in
+            await channel.connection.onLoop { ServerIdentity($0.serverProperties) }
         }
     }
 }

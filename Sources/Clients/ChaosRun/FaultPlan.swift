@@ -4,7 +4,7 @@ package import LocalCluster
 import Primitives
 
 package enum RunFaultKind: Hashable, Sendable {
-    case node(StormFaultKind)
+    case node(FaultKind)
     /// A killed node stays down until its clients have moved to another.
     case down
     case connection(ConnectionFault)
@@ -23,10 +23,9 @@ package enum RunFaultKind: Hashable, Sendable {
         }
     }
 
-    package var stormKind: StormFaultKind? { if case .node(let kind) = self { kind } else { nil } }
+    package var stormKind: FaultKind? { if case .node(let kind) = self { kind } else { nil } }
 
-    package static func named(in list: FaultList, among offered: [StormFaultKind]) throws(BenchError) -> [RunFaultKind]
-    {
+    package static func named(in list: FaultList, among offered: [FaultKind]) throws(BenchError) -> [RunFaultKind] {
         var kinds: [RunFaultKind] = []
         for name in list.names.isEmpty ? [""] : list.names {
             if let kind = clientFaults.first(where: { $0.name == (name == "disconnect" ? "reset" : name) }) {

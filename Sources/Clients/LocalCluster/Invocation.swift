@@ -19,7 +19,10 @@ package enum Invocation {
 
 /// Writes lines without buffering, because a caller may wait for a line while a fault is in effect.
 package enum Output {
-    package static func say(_ line: String) { Files.write(Array("\(line)\n".utf8), to: STDOUT_FILENO) }
+    /// Set before a command runs if a measurement prints its faults instead.
+    package nonisolated(unsafe) static var isQuiet = false
+
+    package static func say(_ line: String) { if !isQuiet { Files.write(Array("\(line)\n".utf8), to: STDOUT_FILENO) } }
 
     package static func warn(_ line: String) {
         let program = Invocation.script?.split(separator: "/").last ?? "warren"

@@ -100,7 +100,7 @@ package actor ManagementClient {
     }
 
     /// Returns nil if the path does not exist, for example in an older release.
-    func getIfPresent(_ path: [String]) async throws(ManagementFailure) -> JSON? {
+    package func getIfPresent(_ path: [String]) async throws(ManagementFailure) -> JSON? {
         do {
             return try await get(path)
         } catch .refused(let status, _) where status == 404 || status == 405 {

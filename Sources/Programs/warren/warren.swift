@@ -82,11 +82,33 @@ struct Warren: AsyncParsableCommand {
                 Output.warn("\(root.message(for: error).prefix { !$0.isNewline }) (see --help)")
                 status = .failure
             } else {
-                report(root.fullMessage(for: error), isHelp: status == .success)
+                let suggestion = status == .validationFailure ? misspeltCommand(in: root) : nil
+                report(suggestion ?? root.fullMessage(for: error), isHelp: status == .success)
             }
         }
         fflush(nil)
         endProcess(status: status.rawValue)
+    }
+
+    /// An error that names the closest command, if an argument resembles a command but is none.
+    private static func misspeltCommand(in root: any ParsableCommand.Type) -> String? {
+        var (parent, path) = (root, [root._commandName])
+        for word in CommandLine.arguments.dropFirst().prefix(while: { !$0.hasPrefix("-") }) {
+            let commands = parent.configuration.subcommands
+            guard
+                let match = commands.first(where: { $0._commandName == word || $0.configuration.aliases.contains(word) }
+                )
+            else {
+                guard parent.configuration.defaultSubcommand == nil, word.count < 40 else { return nil }
+                let similar = commands.filter { $0.configuration.shouldDisplay }.map { $0._commandName }.filter {
+                    $0.hasPrefix(word + "-") || word.count > 3 && $0.difference(from: word).count <= 2
+                }
+                let choices = similar.map { "'\((path + [$0]).joined(separator: " "))'" }.listed("or")
+                return similar.isEmpty ? nil : "Error: Unknown command '\(word)'. Did you mean \(choices)?"
+            }
+            (parent, path) = (match, path + [word])
+        }
+        return nil
     }
 
     /// The environment may name a production cluster. Commands for the local cluster, loads and faults must not reach

@@ -1,7 +1,7 @@
 import AMQPClient
 import Bench
 import FaultProbes
-import Foundation
+import ManagementFormat
 import Primitives
 import Testing
 
@@ -24,16 +24,11 @@ import Testing
         return report
     }
 
-    /// Decodes the baseline from the report's JSON.
-    private func baseline(_ report: FailoverReport) throws -> FailoverBaseline {
-        try JSONDecoder().decode(FailoverBaseline.self, from: Data(report.json.utf8))
-    }
-
-    private func compare(
-        _ now: FailoverReport, with before: FailoverReport,
-        _ tolerance: FailoverComparison.Tolerance = FailoverComparison.Tolerance()
-    ) throws -> FailoverComparison {
-        try FailoverComparison(now, with: baseline(before), tolerance: tolerance)
+    private func compare(_ now: FailoverReport, with before: FailoverReport, _ tolerance: Double = 25) throws
+        -> FailoverComparison
+    {
+        try FailoverComparison.all(
+            of: [now], with: FailoverBaseline.all(in: SavedValue(before.document)), tolerance: tolerance)[0]
     }
 
     @Test func equalRunsAreNoRegression() throws {
@@ -63,7 +58,7 @@ import Testing
         #expect(!worse.isWithinTolerance)
         #expect(worse.text.contains("median: 100.0 ms before, 131.0 ms now (+31 %), limit 130.0 ms: REGRESSION"))
         #expect(worse.text.contains("worst: 200.0 ms before, 200.0 ms now (+0 %), limit 320.0 ms"))
-        #expect(try compare(report([131, 131, 200]), with: before, .init(percent: 30)).isWithinTolerance)
+        #expect(try compare(report([131, 131, 200]), with: before, 30).isWithinTolerance)
         // A faster run is never a regression.
         #expect(try compare(report([1, 1, 1]), with: before).isWithinTolerance)
     }
@@ -81,7 +76,7 @@ import Testing
     }
 
     @Test func aBaselineOfSeveralRunsIsMatchedByFaultAndCluster() throws {
-        func run(_ fault: FailoverFault, _ milliseconds: UInt64, isCompared: Bool = false) -> FailoverReport {
+        func run(_ fault: FaultKind, _ milliseconds: UInt64, isCompared: Bool = false) -> FailoverReport {
             let measuredReport = report([milliseconds])
             var options = measuredReport.options
             (options.fault, options.isCompared) = (fault, isCompared)
@@ -90,10 +85,9 @@ import Testing
             return run
         }
         let before = FailoverSuiteReport(runs: [run(.kill, 900, isCompared: true), run(.kill, 20), run(.pause, 300)])
-        let baselines = try JSONDecoder().decode(FailoverBaseline.File.self, from: Data(before.json.utf8)).runs
+        let baselines = FailoverBaseline.all(in: SavedValue(try JSONText.value(inBytes: Array(before.json.utf8))))
         func verdicts(_ runs: FailoverReport...) throws -> [Bool] {
-            try FailoverComparison.all(of: FailoverSuiteReport(runs: runs), with: baselines, tolerance: .init()).map(
-                \.isWithinTolerance)
+            try FailoverComparison.all(of: runs, with: baselines, tolerance: 25).map(\.isWithinTolerance)
         }
         #expect(try verdicts(run(.pause, 300), run(.stop, 5), run(.kill, 300)) == [true, false])
         #expect(throws: BenchError.self) { try verdicts(run(.stop, 5)) }
@@ -101,13 +95,11 @@ import Testing
 
     @Test func differentRunsAreNotCompared() throws {
         let before = report([20])
-        var other = FailoverReport(options: before.options)
-        other.trials = before.trials
         #expect(throws: BenchError.self) { try compare(report([20], queues: 2), with: before) }
         #expect(throws: BenchError.self) { try compare(before, with: report([])) }
         #expect(throws: BenchError.self) { try compare(report([]), with: before) }
-        #expect(throws: DecodingError.self) {
-            _ = try JSONDecoder().decode(FailoverBaseline.self, from: Data(#"{"fault":"kill"}"#.utf8))
-        }
+        let incomplete = SavedValue(["fault": "kill"])
+        _ = FailoverBaseline.all(in: incomplete)
+        #expect(incomplete.defect == "'summary' is missing")
     }
 }

@@ -1,59 +1,31 @@
 import Bench
 import FaultProbes
+import ManagementFormat
 import Primitives
 import Testing
 
 @Suite struct FailoverStagesTests {
-    private static let fault: UInt64 = 1_000_000
-
-    /// The events that a surviving node reports, in milliseconds since the fault.
-    private func node(
-        _ name: String, leaderless: Int = 0, isComplete: Bool = true, _ events: (Int64, BrokerEvent.Kind)...
-    ) -> NodeEvents {
-        NodeEvents(
-            node: name, lastSequence: UInt64(events.count), leaderless: leaderless, isComplete: isComplete,
-            events: events.map {
-                BrokerEvent(microseconds: UInt64(Int64(Self.fault) + $0.0 * 1_000), kind: $0.1)
-            })
+    /// The stages of a failover that began 1 ms before the fault, and whose parts took the given milliseconds.
+    private func stages(_ parts: KeyValuePairs<String, Int>) throws -> FailoverStages {
+        let timeline = FailoverTimeline(
+            term: 2, oldLeader: "a", newLeader: "b", reason: "silence", began: 999_000, clockUncertainty: 0,
+            stages: parts.map { .init($0, microseconds: $1 * 1_000) }, lanes: [])
+        var stages = FailoverStages()
+        let found = TrialTimeline(among: [(timeline, ["old_leader": "a"])], leader: "a", fault: 1_000_000)
+        stages.add(try #require(found))
+        return stages
     }
 
-    private func stages(_ survivors: NodeEvents...) -> FailoverStages {
-        FailoverStages(survivors: survivors, leader: "a", queue: "q", fault: Self.fault)
-    }
-
-    @Test func stagesUseTheFirstDetectionAndTheCommittingLeader() {
-        let result = stages(
-            node(
-                "b", (-500, .elected(queue: "q")), (4, .suspected(node: "a", reason: "link_reset")),
-                (9, .campaigned(queue: "q")), (12, .elected(queue: "q")), (13, .committed(queue: "q")),
-                (20, .elected(queue: "other")), (21, .committed(queue: "other")), (30, .allLed(queues: 2))),
-            node(
-                "c", (3, .suspected(node: "b", reason: "silence")),
-                (6, .suspected(node: "a", reason: "link_reset")), (44, .allLed(queues: 3))))
-        #expect(result.noticed == .milliseconds(4) && result.elected == .milliseconds(12))
-        #expect(result.committed == .milliseconds(13))
-        #expect(result.allLed == .milliseconds(44) && result.queues == 3)
-        #expect(!result.isIncomplete)
-        #expect(result.detection == .milliseconds(4) && result.election == .milliseconds(8))
-        #expect(result.resumption == .milliseconds(1))
+    @Test func stagesAreThoseOfTheNodesCountedFromTheFault() throws {
+        let result = try stages(["detection": 5, "pre_vote": 3, "vote": 5, "commit": 1, "confirm": 7])
+        #expect([result.noticed, result.elected, result.committed] == [4, 12, 13].map(Interval.milliseconds))
+        #expect(result.election == .milliseconds(8) && result.resumption == .milliseconds(1))
     }
 
     /// A stopping node transfers its leadership before any peer suspects it.
-    @Test func handoverIsDetectedAtItsCampaign() {
-        let result = stages(
-            node("b", (2, .campaigned(queue: "q")), (4, .elected(queue: "q")), (5, .committed(queue: "q"))),
-            node("c", (90, .suspected(node: "a", reason: "stopping"))))
-        #expect(result.noticed == .milliseconds(2) && result.election == .milliseconds(2))
-    }
-
-    /// A leader that committed nothing never served clients.
-    @Test func theLastElectionBeforeTheFirstCommitCounts() {
-        let result = stages(
-            node("b", (5, .suspected(node: "a", reason: "silence")), (10, .elected(queue: "q"))),
-            node(
-                "c", (5, .suspected(node: "a", reason: "silence")), (30, .elected(queue: "q")),
-                (32, .committed(queue: "q")), (90, .elected(queue: "q")), (91, .committed(queue: "q"))))
-        #expect(result.elected == .milliseconds(30) && result.committed == .milliseconds(32))
+    @Test func aHandoverHasNoDetection() throws {
+        let result = try stages(["vote": 3, "commit": 1])
+        #expect(result.noticed == .zero && result.election == .milliseconds(2))
     }
 
     /// A leader with a stalled disk serves on for a while, so the outage is shorter than the time until detection.
@@ -66,15 +38,5 @@ import Testing
             began: .milliseconds(began), length: .milliseconds(length), noticed: .milliseconds(3),
             elected: .milliseconds(18))
         #expect([stages.detection, stages.election, stages.recovery] == expected.map(Interval.milliseconds))
-    }
-
-    @Test func stagesAreUnknownWithoutEvents() {
-        let silent = stages(node("b"), node("c"))
-        #expect(silent == FailoverStages() && silent.election == nil)
-        // One node still has a leaderless queue.
-        let earlyStages = stages(
-            node("b", (30, .allLed(queues: 2))), node("c", leaderless: 1, (31, .allLed(queues: 1))))
-        #expect(earlyStages.allLed == nil && earlyStages.queues == 1 + 1)
-        #expect(stages(node("b", isComplete: false), node("c")).isIncomplete)
     }
 }

@@ -1,5 +1,4 @@
 import Bench
-import FaultProbes
 import Primitives
 import Testing
 
@@ -77,34 +76,5 @@ import Testing
         checker.allowsTrackingRecords = true
         read([0, 2, 5], as: 0, in: &checker)
         #expect(checker.findings(now: Self.start).gaps == 1)
-    }
-
-    @Test(arguments: [(FailoverTarget.stream, true), (.streamProtocol, false)])
-    func resendMayDuplicateOnlyWithoutDeduplication(target: FailoverTarget, isClean: Bool) {
-        var ledger = TrialLedger(run: 1, target: target)
-        let sequence = ledger.publish(due: Self.start, at: Self.start)
-        ledger.resend(sequence, behind: false)
-        ledger.confirm(sequence, sentAt: Self.start, at: Self.start)
-        for isReplay in [false, true] {
-            for offset: UInt64 in 0..<2 {
-                ledger.read(messageStamp(0), offset: offset, isReplay: isReplay, at: Self.start)
-            }
-        }
-        #expect(ledger.isComplete && ledger.integrity.isClean == isClean)
-    }
-
-    @Test func expiryExplainsAtMostAsManyLossesAsExpiredOffsets() {
-        var ledger = StormLedger(run: 1, queues: 2, start: Self.start)
-        for queue in [0, 1] {
-            let connection = ledger.open(publisher: queue, queue: queue, at: Self.start)
-            for _ in 0..<3 {
-                let sent = ledger.send(on: connection, at: Self.start)
-                ledger.confirm(StormLedger.Send(connection: connection, sequence: sent.sequence), at: Self.start)
-            }
-        }
-        ledger.expire(2, queue: 1)
-        #expect(ledger.integrity.lost == 4)
-        ledger.expire(5, queue: 1)
-        #expect(ledger.integrity.lost == 3)
     }
 }

@@ -10,10 +10,10 @@ import Testing
             restartCommand: ["r"])
         try options.validate()
         // A fault that no signal can inject needs a fault command.
-        for fault in FailoverFault.allCases where fault != .zone {
+        for fault in FaultKind.ofTrials where fault != .zone {
             options.fault = fault
             options.faultCommand = []
-            if fault == .partition || fault == .stall || fault == .power {
+            if fault == .cutNode || fault == .stallDisk || fault == .power {
                 #expect(throws: BenchError.self) { try options.validate() }
                 options.faultCommand = ["make"]
             }
@@ -35,7 +35,7 @@ import Testing
         options.clients = .leader
         try options.validate()
         options.trials = 0
-        #expect(throws: BenchError.self) { try FailoverProbe(options: options) }
+        #expect(throws: BenchError.self) { try options.validate() }
     }
 
     @Test func validatesLoadOptions() throws {

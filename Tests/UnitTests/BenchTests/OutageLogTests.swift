@@ -48,24 +48,33 @@ import Testing
     @Test func outageIsNotFinalWhileTheOtherClientMayStillWait() {
         var log = OutageLog()
         log.record(wait(0, 200))
-        #expect(log.settle(before: at(5)).isEmpty)
+        #expect(log.settle(before: at(500), ongoing: [wait(5, 500, .delivery)]).isEmpty)
         log.record(wait(5, 900, .delivery))
         #expect(log.settle(before: at(1_000)).map(\.length) == [.milliseconds(895)])
     }
 
+    @Test func theWaitOfOneLaneIsNoOutage() {
+        var (log, ofLane) = (OutageLog(), wait(0, 2_000))
+        ofLane.lane = (1, "b:5672")
+        for wait in [ofLane, wait(0, 200)] { log.record(wait) }
+        _ = log.settle(before: .distantFuture)
+        #expect(log.outages.map(\.length) == [.milliseconds(200)] && log.clientWaits.map(\.length) == [.seconds(2)])
+    }
+
     @Test func reportOfManyOutagesKeepsTheLongestAndStaysSmall() throws {
         let hostile = "<script>"
-        var report = MeasureReport(options: MeasureOptions(addresses: [ClientSettings()]), start: .zero)
+        var run = MeasuredRun(options: MeasureOptions(addresses: [ClientSettings()]), start: .zero)
         for second in 0..<3 * UInt64(OutageLog.limit) {
-            if second % 10 == 7 { report.log.add(Announcement(.mark, hostile, at: at(second * 1_000))) }
-            report.log.record(wait(second * 1_000, second * 1_000 + (second == 7 ? 900 : 60)))
-            _ = report.log.settle(before: .distantFuture)
+            if second % 10 == 7 { run.log.add(Announcement(.mark, hostile, at: at(second * 1_000))) }
+            run.log.record(wait(second * 1_000, second * 1_000 + (second == 7 ? 900 : 60)))
+            _ = run.log.settle(before: .distantFuture)
         }
-        report.end = at(3_000 * UInt64(OutageLog.limit))
-        #expect(report.log.count == 3 * OutageLog.limit && report.log.outages.count <= OutageLog.limit)
-        #expect(report.result.contains("longest outage lasted 900.0 ms, after <script>"))
+        run.end = at(3_000 * UInt64(OutageLog.limit))
+        #expect(run.log.count == 3 * OutageLog.limit && run.log.outages.count <= OutageLog.limit)
+        let report = MeasureReport(runs: [run])
+        #expect(report.result.contains("failover time was 900.0 ms after <script>"))
         let environment = RunEnvironment(date: "", version: "", arguments: [])
-        let saved = SavedRun.all(in: try JSONText.value(inBytes: Array(report.json.utf8)), name: hostile)
+        let saved = RunRecord.all(in: SavedValue(try JSONText.value(inBytes: Array(report.json.utf8))), name: hostile)
         for page in [report.html(environment), RunComparison(saved + saved).html(environment)] {
             #expect(page.utf8.count < 1_000_000 && !page.contains(hostile) && page.contains("900.0 ms"))
         }

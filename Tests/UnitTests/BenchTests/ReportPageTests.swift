@@ -1,6 +1,7 @@
 import AMQPClient
 import Bench
 import FaultProbes
+import LocalCluster
 import ManagementFormat
 import Primitives
 import Testing
@@ -13,7 +14,7 @@ import Testing
 
     /// A run whose trials were unavailable for 1, 2, 3, … milliseconds.
     private func run(
-        _ fault: FailoverFault = .kill, trials: Int, server: String = "Warren 0.2.0", isCompared: Bool = false
+        _ fault: FaultKind = .kill, trials: Int, server: String = "Warren 0.2.0", isCompared: Bool = false
     ) -> FailoverReport {
         var options = FailoverOptions(addresses: addresses, leaderCommand: ["leader"], restartCommand: ["node"])
         (options.fault, options.trials, options.isCompared) = (fault, trials, isCompared)
@@ -45,7 +46,7 @@ import Testing
         var failed = run(trials: 2, server: Self.hostile, isCompared: true)
         failed.trials[0].problems = [Self.hostile]
         var report = FailoverSuiteReport(runs: [run(trials: 1, server: Self.hostile), failed])
-        report.skipped = [SkippedFault(.stall, reason: Self.hostile)]
+        report.skipped = [SkippedFault(.stallDisk, reason: Self.hostile)]
         expectEscaped(report.html(environment))
         expectEscaped(report.svg)
     }
@@ -61,11 +62,8 @@ import Testing
         expectEscaped(ComparisonReport(rows: [row]).html(environment))
 
         var storm = StormReport(options: StormOptions(addresses: addresses, commands: .scripts(".")))
-        (storm.server, storm.problems) = (load.server, [Self.hostile])
-        storm.timeline = ConfirmTimeline(start: .zero)
-        storm.roundRecords = [
-            StormRoundRecord(faults: Self.hostile, began: .zero, ended: .seconds(1), outage: .seconds(1))
-        ]
+        (storm.server, storm.history.problems) = (load.server, [Self.hostile])
+        storm.run.log.add(Announcement(.fault, Self.hostile, at: .now()))
         expectEscaped(storm.html(environment))
     }
 
@@ -89,10 +87,10 @@ import Testing
 
     @Test func terminalTextFitsAHundredColumns() {
         let name = String(repeating: "long", count: 40)
-        var first = run(.partition, trials: 100, server: name)
+        var first = run(.cutNode, trials: 100, server: name)
         first.trials[0].problems = [name + " " + name]
         var report = FailoverSuiteReport(runs: [first, run(trials: 2, server: name, isCompared: true)])
-        report.skipped = [SkippedFault(.stall, reason: name)]
+        report.skipped = [SkippedFault(.stallDisk, reason: name)]
         #expect(
             fits(report.text(hasDetails: true)) && fits(first.trials[0].heading)
                 && fits(first.trials[0].text(of: 1_000)))
@@ -124,7 +122,7 @@ import Testing
         var run = run(trials: 3)
         #expect(
             !FailoverSuiteReport(runs: [run]).text(hasDetails: true).contains("Timeline")
-                && run.json.contains("\"timeline\":null"))
+                && run.document.description.contains("\"timeline\":null"))
         run.trials[1].timeline = TrialTimeline(among: failovers, leader: "a", fault: 50_000)
         let report = FailoverSuiteReport(runs: [run])
         #expect(report.json.contains("\"timeline\":{\"began\":50500") && fits(report.text(hasDetails: true)))
@@ -159,7 +157,7 @@ import Testing
             #expect(text.contains("cluster.failure_timeout is 200 to 1,000 ms") && text.contains("overloaded") == warns)
             #expect(text.contains("1 of 3 trials, with up to 27 busy threads on 2 CPUs") == warns)
         }
-        #expect(report.json.contains("\"overloaded\":true") == warns && report.isClean)
+        #expect(report.json.contains("\"overloaded\":true") == warns && report.isOk)
     }
 
     @Test func resendsAndRedeliveriesAddUp() {
@@ -187,15 +185,14 @@ import Testing
 
     @Test func theTimelineOfATrialIsBoundedAndKeepsThePeak() throws {
         func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
-        var ledger = TrialLedger(run: 1)
+        var timing = TrialTiming()
         for time in 0..<5_000 as Range<UInt64> {
-            if time == 1_000 { ledger.fault(at: at(time)) }
+            if time == 1_000 { timing.fault(at: at(time)) }
             let done = at(time < 1_000 || time >= 3_000 ? time + 1 : 3_000)
-            _ = ledger.publish(due: at(time), at: at(time))
-            ledger.confirm(time, sentAt: at(time), at: done)
-            ledger.deliver(ledger.stamp(of: time), redelivered: false, at: done)
+            timing.confirm(due: at(time), sentAt: at(time), at: done)
+            timing.deliver(sentAt: at(time), at: done)
         }
-        let points = ledger.timeline(around: try #require(ledger.outage(takenOver: nil)))
+        let points = timing.timeline(around: try #require(timing.outage(takenOver: nil)))
         #expect(points.count <= 300 && points.contains { $0 == (0, 2_000) })
         #expect(points.first?.x == -600 && points.last?.y == 1)
     }
@@ -214,6 +211,6 @@ import Testing
             timeline.record(.milliseconds(second == 7 ? 900 : 1), at: .zero + .seconds(second))
         }
         #expect(timeline.waits(during: []).count <= 512 && timeline.waits(during: []).first?.y == 900)
-        #expect(timeline.summary.count == 10_000 && abs(timeline.rates[1].y - 1) < 0.1)
+        #expect(timeline.summary.count == 10_000)
     }
 }

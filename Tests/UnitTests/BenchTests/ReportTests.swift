@@ -17,20 +17,18 @@ import Testing
 
     private func trial(_ number: Int, unavailable: UInt64?, dropping: Bool = false) -> FailoverTrialReport {
         func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
-        var ledger = TrialLedger(run: 1)
-        _ = ledger.publish(due: at(0), at: at(0))
-        ledger.confirm(0, sentAt: at(0), at: at(1))
-        if !dropping { ledger.deliver(ledger.stamp(of: 0), redelivered: false, at: at(1)) }
-        ledger.enter(.before)
-        ledger.fault(at: at(10))
+        var timing = TrialTiming()
+        timing.confirm(due: at(0), sentAt: at(0), at: at(1))
+        timing.enter(.before)
+        timing.fault(at: at(10))
         if let unavailable {
-            _ = ledger.publish(due: at(11), at: at(11))
-            ledger.confirm(1, sentAt: at(11), at: at(10 + unavailable))
-            ledger.deliver(ledger.stamp(of: 1), redelivered: false, at: at(10 + unavailable))
+            timing.confirm(due: at(11), sentAt: at(11), at: at(10 + unavailable))
+            timing.deliver(sentAt: at(11), at: at(10 + unavailable))
         }
         var report = FailoverTrialReport(number: number, queue: "q")
         report.server = ServerIdentity(name: "Warren 0.2.0")
-        report.record(ledger)
+        report.record(timing)
+        (report.integrity.sent, report.integrity.confirmed, report.integrity.lost) = (2, 2, dropping ? 1 : 0)
         return report
     }
 
@@ -46,7 +44,7 @@ import Testing
 
     @Test func summaryBeginsWithMetricsAndEndsWithTheVerdict() {
         let clean = report([trial(1, unavailable: 40), trial(2, unavailable: 60)])
-        #expect(clean.isClean)
+        #expect(clean.isOk)
         #expect(
             clean.result == """
                 When its leader was killed, the queue failed over in a median of 50.0 ms on Warren 0.2.0, and no \
@@ -54,7 +52,8 @@ import Testing
                 """)
         let metrics = clean.text(hasDetails: false).split(separator: "\n").prefix(3).map { words(String($0)) }
         #expect(
-            metrics[0] == "Failover time 50.0 ms median of 2 trials" && metrics[1].hasPrefix("Longest wait 59.0 ms"))
+            metrics[0] == "Failover time 50.0 ms median of 2 trials"
+                && metrics[1].hasPrefix("Longest client wait 59.0 ms"))
         #expect(clean.verdictText.hasPrefix(TerminalText.wrap(clean.result)))
         #expect(clean.verdictText.hasSuffix("lost 0, duplicates 0, reordered 0"))
         #expect(member("server", of: clean.json) == "Warren 0.2.0")
@@ -95,35 +94,34 @@ import Testing
     /// The clients' stage lasts from the new leader's first commit to the end of the outage.
     @Test func clientStageIsTheRestOfTheOutage() {
         func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
-        var ledger = TrialLedger(run: 1)
-        ledger.enter(.before)
-        ledger.fault(at: at(10))
-        _ = ledger.publish(due: at(11), at: at(11))
-        ledger.confirm(0, sentAt: at(11), at: at(40))
-        ledger.deliver(ledger.stamp(of: 0), redelivered: false, at: at(45))
+        var timing = TrialTiming()
+        timing.enter(.before)
+        timing.fault(at: at(10))
+        timing.confirm(due: at(11), sentAt: at(11), at: at(40))
+        timing.deliver(sentAt: at(11), at: at(45))
         var report = FailoverTrialReport(number: 1, queue: "q")
         report.stages = FailoverStages()
         report.stages?.committed = .milliseconds(31)
-        report.record(ledger)
+        report.record(timing)
         #expect(report.unavailability == .milliseconds(35) && report.clients == .milliseconds(4))
     }
 
     @Test func oneLostMessageIsNotClean() {
         let lossy = report([trial(1, unavailable: 40), trial(2, unavailable: 60, dropping: true)])
-        #expect(!lossy.isClean)
+        #expect(!lossy.isOk)
         #expect(lossy.result == "FAILED: the kill trials on Warren 0.2.0 ended with 1 lost message.")
         #expect(member("summary", "ok", of: lossy.json) == false)
     }
 
     @Test func missingTrialsAndMissingRecoveryAreNotClean() {
-        #expect(!report([trial(1, unavailable: 40)]).isClean)
+        #expect(!report([trial(1, unavailable: 40)]).isOk)
         let stuck = report([trial(1, unavailable: 40), trial(2, unavailable: nil)])
-        #expect(!stuck.isClean)
+        #expect(!stuck.isOk)
         #expect(stuck.result.hasSuffix("ended with 1 trial without recovery."))
         #expect(report([trial(1, unavailable: nil)]).svg.contains("FAILED"))
         var broken = trial(2, unavailable: 40)
         broken.problems.append("no recovery within 60 s")
-        #expect(!report([trial(1, unavailable: 40), broken]).isClean)
+        #expect(!report([trial(1, unavailable: 40), broken]).isOk)
     }
 
     @Test func spreadComputesExactPercentilesAndBins() throws {
@@ -170,7 +168,7 @@ import Testing
         let two = comparison([runs("A 1", 300, 100, 200), runs("B <2>", 40, 10, 30, 20)])
         #expect(
             two.text.hasPrefix("A 1 confirmed 200 messages per second against 25 for B <2>, and no message was lost."))
-        #expect(two.text.contains("confirmed messages/s  200     25  × 8.0"))
+        #expect(two.text.contains("Confirmed, messages/s  200 (100–300)  25 (10–40)  × 8.00"))
         #expect(two.text.contains("median of 3 runs"))
         #expect(two.json.contains(#""ratios":{"confirmed_per_s":8.0}"#))
         #expect(two.svg.contains("B &lt;2&gt; 25.0"))

@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct StormPlanTests {
     private func rounds(_ count: Int, seed: UInt64, nodes: Int) -> [StormRound] {
-        var plan = StormPlan(seed: seed, kinds: StormFaultKind.allCases, nodes: nodes)
+        var plan = StormPlan(seed: seed, kinds: FaultKind.ofStorms, nodes: nodes)
         return (0..<count).map { _ in plan.next() }
     }
 
@@ -20,7 +20,7 @@ import Testing
     func planUsesEveryFaultKindAndCorruptsOnlyOneNode(_ nodes: Int, _ seed: UInt64) {
         let faults = rounds(60, seed: seed, nodes: nodes).flatMap(\.faults)
         let kinds = Set(faults.map(\.kind))
-        #expect(kinds == Set(StormFaultKind.allCases.filter { $0 != .ring || nodes == 5 }))
+        #expect(kinds == Set(FaultKind.ofStorms.filter { $0 != .ring || nodes == 5 }))
         #expect(Set(faults.filter { $0.kind == .corrupt }.map(\.node)).count == 1)
         #expect(faults.allSatisfy { $0.kind == .disconnect || (1...nodes).contains($0.node) })
         #expect(faults.allSatisfy { $0.peer.map { (1...nodes).contains($0) } ?? true && $0.peer != $0.node })
@@ -32,7 +32,7 @@ import Testing
         #expect(rounds.contains { $0.faults.count == 2 })
         for round in rounds where round.faults.count > 1 {
             #expect(round.faults.count == 2 && round.faults[0].node != round.faults[1].node)
-            let alone: Set<StormFaultKind> = [.killAll, .ring, .corrupt]
+            let alone: Set<FaultKind> = [.killAll, .ring, .corrupt]
             #expect(round.faults.allSatisfy { !alone.contains($0.kind) })
         }
     }
@@ -69,20 +69,26 @@ import Testing
     }
 
     @Test func everyViolationFailsTheVerdict() {
-        #expect(report.isClean)
+        #expect(report.isOk)
         #expect(report.verdict == "lost 0, unexplained duplicates 0, order violations 0, acks undone 0")
+        let delivery = StormDelivery(Send(connection: 0, sequence: 0), consumer: 0)
         let violations: [(inout StormReport) -> Void] = [
             { $0.integrity.lost = 1 }, { $0.integrity.duplicatesUnexplained = 1 }, { $0.integrity.reordered = 1 },
-            { $0.acksUndone = 1 }, { $0.integrity.corrupt = 1 }, { $0.integrity.foreign = 1 },
-            { $0.integrity.unconfirmed = 1 }, { $0.prefetchOverruns = 1 }, { $0.ruleViolations = 1 },
+            {
+                $0.checks.settle(delivery.send)
+                $0.checks.deliver(delivery, queue: 0)
+            }, { $0.integrity.corrupt = 1 }, { $0.integrity.foreign = 1 },
+            { $0.integrity.unconfirmed = 1 }, { $0.prefetchOverruns = 1 },
+            { $0.checks.apply(in: 0) { _ in "a broken rule" } },
             { $0.repeatedConfirms = 1 },
             { $0.left = 1 }, { $0.metadataMismatches = 1 },
-            { $0.problems = ["node 1 exited unexpectedly"] },
+            { $0.history.problems = ["node 1 exited unexpectedly"] },
         ]
         for change in violations {
             var report = report
+            report.checks = StormChecks(rules: [PlainRule()])
             change(&report)
-            #expect(!report.isClean)
+            #expect(!report.isOk)
             #expect(report.verdict != self.report.verdict)
             #expect(report.json.contains("\"ok\":false"))
         }
@@ -90,8 +96,7 @@ import Testing
 
     @Test func faultsAreCountedByKind() {
         var report = report
-        report.faults = [.kill: 2, .ring: 1]
-        #expect(report.faultCount == 3)
+        report.history.faults = [.kill: 2, .ring: 1]
         #expect(report.text(hasDetails: false).contains("3 faults in 0.0 s, seed 1: kill 2, ring 1"))
         #expect(member("faults", of: report.json)?.integer == 3)
         #expect(["kill", "kill-all"].map { member("faults_by_kind", $0, of: report.json)?.integer } == [2, 0])
@@ -101,7 +106,7 @@ import Testing
         let changes: [(inout StormOptions) -> Void] = [
             { $0.addresses.removeLast() }, { $0.commands = .scripts("") }, { $0.seconds = 0 }, { $0.faults = [] },
             { $0.faults = [.ring] }, { $0.queues = 0 }, { $0.publishers = 3 }, { $0.consumers = 3 }, { $0.rate = 0 },
-            { $0.window = 0 }, { $0.features = [.timeToLive, .timeToLive] },
+            { $0.features = [.timeToLive, .timeToLive] },
         ]
         for change in changes {
             var options = report.options

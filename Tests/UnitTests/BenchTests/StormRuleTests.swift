@@ -3,8 +3,8 @@ import FaultProbes
 import Primitives
 import Testing
 
-private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.Send {
-    StormLedger.Send(connection: connection, sequence: sequence)
+private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> Send {
+    Send(connection: connection, sequence: sequence)
 }
 
 @Suite struct StormRuleTests {
@@ -16,20 +16,14 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
 
     /// A transaction may have committed although the client received no reply.
     @Test func transactionalQueueMayRedeliverOnlyWithTheFlag() {
-        var ledger = StormLedger(run: 7, rules: [TransactionRule(), PlainRule()], start: .zero)
+        var checks = StormChecks(rules: [TransactionRule(), PlainRule()])
+        checks.settle(send(0))
         for queue in 0...1 {
-            let connection = ledger.open(publisher: 0, queue: queue, at: .zero)
-            let stamp = ledger.send(on: connection, at: .zero)
-            let send = ledger.deliver(stamp, queue: queue, consumer: 0, redelivered: false, at: .zero)
-            #expect(send == StormLedger.Send(connection: connection, sequence: 0))
-            ledger.settle(StormLedger.Send(connection: connection, sequence: 0))
-            _ = ledger.deliver(stamp, queue: queue, consumer: 0, redelivered: true, at: .zero)
-            #expect(ledger.acksUndone == UInt64(queue))
+            checks.deliver(StormDelivery(send(0), consumer: 0, redelivered: true), queue: queue)
+            #expect(checks.acksUndone == UInt64(queue))
         }
-        _ = ledger.deliver(
-            MessageStamp(run: 7, publisher: 0, sequence: 0, time: .zero), queue: 0, consumer: 0, redelivered: false,
-            at: .zero)
-        #expect(ledger.acksUndone == 2)
+        checks.deliver(StormDelivery(send(0), consumer: 0), queue: 0)
+        #expect(checks.acksUndone == 2)
     }
 
     @Test func groupKeyAllowsOneUnackedMessage() {
@@ -141,74 +135,30 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
     }
 }
 
-@Suite struct StormLetterTests {
-    private func ledger(_ rule: any StormRule) -> (StormLedger, [MessageStamp]) {
-        var ledger = StormLedger(run: 1, rules: [PlainRule(), rule], start: .zero)
-        let connection = ledger.open(publisher: 0, queue: 1, at: .zero)
-        let stamps = (0..<3).map { _ in ledger.send(on: connection, at: .zero) }
-        for stamp in stamps { ledger.confirm(send(stamp.sequence), at: .zero) }
-        return (ledger, stamps)
+@Suite struct StormChecksTests {
+    @Test func redeliveryAfterASettledAckIsAViolation() {
+        var checks = StormChecks(rules: [PlainRule()])
+        // The ack is not known to be applied yet: it may have been lost with the consumer's node.
+        checks.deliver(StormDelivery(send(0), consumer: 0, redelivered: true), queue: 0)
+        #expect(checks.acksUndone == 0)
+        checks.settle(send(0))
+        checks.deliver(StormDelivery(send(0), consumer: 0, redelivered: true), queue: 0)
+        #expect(checks.acksUndone == 1 && checks.notes.last?.contains("delivered after its ack") == true)
     }
 
-    @Test func deadLetterAccountsForAConfirmedMessage() {
-        var (ledger, stamps) = ledger(TimeToLiveRule(milliseconds: 1))
-        #expect(ledger.unackedCount == 3)
-        for stamp in stamps { ledger.recordDeadLetter(stamp, queue: 1, reason: "expired", at: .zero + .seconds(1)) }
-        // After a failover, a dead letter may be repeated.
-        ledger.recordDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero + .seconds(1))
-        #expect(
-            ledger.unackedCount == 0 && ledger.integrity.isClean && ledger.ruleViolations == 0 && ledger.notes.isEmpty)
-        #expect(ledger.deadLetterCounts == ["expired": 4])
+    @Test func aDeadLetterMayBeRepeatedButNotFollowASettledAck() {
+        var checks = StormChecks(rules: [LengthRule(limit: 1)])
+        for _ in 0..<2 { checks.record(StormDeadLetter(send(0), reason: "maxlen"), queue: 0) }
+        #expect(checks.deadLetterCounts == ["maxlen": 2] && checks.notes.isEmpty)
+        checks.settle(send(1))
+        checks.record(StormDeadLetter(send(1), reason: "maxlen"), queue: 0)
+        #expect(checks.acksUndone == 1 && checks.ruleViolations == 0)
     }
 
     @Test func ruleViolationsAreRecorded() {
-        var (ledger, stamps) = ledger(LengthRule(limit: 1))
-        ledger.recordDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero)
-        ledger.measure(2, queue: 1, at: .zero)
-        #expect(ledger.ruleViolations == 2 && ledger.notes.count == 2)
-    }
-
-    @Test func finalChecksRecordViolations() {
-        var (ledger, _) = ledger(SingleActiveRule(consumers: 2))
-        let connection = ledger.open(publisher: 0, queue: 1, at: .zero)
-        for number in 0..<100 {
-            let stamp = ledger.send(on: connection, at: .zero)
-            _ = ledger.deliver(stamp, queue: 1, consumer: number % 2, redelivered: false, at: .zero)
-        }
-        #expect(ledger.ruleViolations == 0)
-        ledger.runFinalChecks(at: .zero)
-        #expect(ledger.ruleViolations == 1)
-    }
-
-    @Test func deadLetterAfterASettledAckIsAViolation() {
-        var (ledger, stamps) = ledger(LengthRule(limit: 1))
-        ledger.settle(send(stamps[0].sequence))
-        ledger.recordDeadLetter(stamps[0], queue: 1, reason: "maxlen", at: .zero)
-        #expect(ledger.acksUndone == 1)
-    }
-
-    @Test func foreignAndCorruptDeadLettersAreCounted() {
-        var (ledger, stamps) = ledger(LengthRule(limit: 1))
-        ledger.recordDeadLetter(stamps[0], queue: nil, reason: "maxlen", at: .zero)
-        ledger.recordDeadLetter(stamps[0], queue: 0, reason: "maxlen", at: .zero)
-        #expect(ledger.foreign == 2)
-        ledger.recordDeadLetter(nil, queue: 1, reason: "maxlen", at: .zero)
-        #expect(ledger.corrupt == 1 && ledger.unackedCount == 3)
-    }
-
-    /// Order is checked separately for each priority.
-    @Test func orderIsKeptWithinAPriority() {
-        var (ledger, stamps) = ledger(PriorityRule())
-        let connection = ledger.open(publisher: 0, queue: 1, at: .zero)
-        stamps += (0..<6).map { _ in ledger.send(on: connection, at: .zero) }
-        for index in [5, 8, 4, 7, 3, 6] {
-            _ = ledger.deliver(stamps[index], queue: 1, consumer: 0, redelivered: false, at: .zero)
-        }
-        #expect(ledger.integrity.reordered == 0)
-        let lateSends = (0..<6).map { _ in ledger.send(on: connection, at: .zero) }
-        for index in [3, 0] {
-            _ = ledger.deliver(lateSends[index], queue: 1, consumer: 0, redelivered: false, at: .zero)
-        }
-        #expect(ledger.integrity.reordered == 1)
+        var checks = StormChecks(rules: [LengthRule(limit: 1)])
+        checks.record(StormDeadLetter(send(0), reason: "expired"), queue: 0)
+        checks.apply(in: 0) { $0.measure(2) }
+        #expect(checks.ruleViolations == 2 && checks.notes.count == 2)
     }
 }

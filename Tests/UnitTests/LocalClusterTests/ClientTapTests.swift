@@ -55,7 +55,7 @@ struct ClientTapTests {
 }
 
 @Test(arguments: 1...5 as ClosedRange<UInt64>) func planOfNodeFaultsMatchesTheStormPlan(seed: UInt64) {
-    let kinds: [StormFaultKind] = [.kill, .cutPair, .killAll, .pause]
+    let kinds: [FaultKind] = [.kill, .cutPair, .killAll, .pause]
     var storm = StormPlan(seed: seed, kinds: kinds, nodes: 3)
     var plan = FaultPlan(seed: seed, kinds: kinds.map(RunFaultKind.node), nodes: 3)
     for fault in (0..<20).flatMap({ _ in storm.next().faults }) { #expect(plan.next() == .node(fault)) }

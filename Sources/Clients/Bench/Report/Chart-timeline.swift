@@ -20,6 +20,8 @@ package struct Timeline: Sendable {
     package var duration: Double
     package var events: [Event] = []
     package var outages: [(from: Double, length: Double)] = []
+    /// For each node: when it was down, when it led the queue, and when its clients waited.
+    var nodes: [(name: String, spans: [[(from: Double, length: Double)]])] = []
     /// The longest wait for a confirm in milliseconds, over time.
     package var waits: [(x: Double, y: Double)] = []
 
@@ -46,8 +48,11 @@ private struct LabelRows {
 extension Chart {
     /// The maximum number of faults or outages that are drawn; more would be indistinguishable.
     private static let markLimit = 400
+    private static let nodeKeys: [(name: String, colour: Palette, opacity: Double)] = [
+        ("node down", .grey, 1), ("node leads", .green, 1), ("its clients wait", .orange, 1),
+    ]
 
-    /// A band of service that outages interrupt, with the faults' names above it and the clients' waits below it.
+    /// A band of service that outages interrupt, with the faults' names above it, and the nodes and waits below it.
     package static func timeline(_ caption: String, _ timeline: Timeline) -> Chart {
         let outages = timeline.outages.sorted { $0.length > $1.length }.prefix(markLimit)
         // If not all names fit, prefer the faults that precede the longest outages.
@@ -62,9 +67,11 @@ extension Chart {
             let axis = Axis(
                 0, timeline.duration / unit, from: left, to: right, ticks: Double(chart.width) / 80, roundsUp: false)
             let x = { axis.position($0 / unit) }
-            let top = chart.draw(
-                events, x: x,
-                below: chart.legend([("service", .blue, 0.45), ("outage", .red, 1), ("fault in force", .ink, 0.6)]))
+            let keys: [(String, Palette, Double)] = [
+                ("service", .blue, 0.45), ("outage", .red, 1), ("fault in force", .ink, 0.6),
+            ]
+            let usedKeys = nodeKeys.indices.filter { kind in timeline.nodes.contains { !$0.spans[kind].isEmpty } }
+            let top = chart.draw(events, x: x, below: chart.legend(keys + usedKeys.map { nodeKeys[$0] }))
             chart.box(x: left, y: top, width: right - left, height: 30, .blue, opacity: 0.45, title: "service")
             var outageLabelRows = LabelRows(count: 2)
             for outage in outages {
@@ -77,6 +84,20 @@ extension Chart {
                 chart.label(label, x: start, y: top + 44 + 14 * Double(row), .red)
             }
             var bottom = top + 34 + 14 * Double(outageLabelRows.usedRowCount)
+            for node in timeline.nodes {
+                chart.text(chart.wrap(node.name, within: right - left).first ?? "", x: left, y: bottom + 12)
+                chart.box(x: left, y: bottom + 16, width: right - left, height: 14, .line, title: node.name)
+                for (key, (spans, (offset, height))) in zip(nodeKeys, zip(node.spans, [(0.0, 14.0), (0, 6), (8, 6)])) {
+                    for (from, length) in spans.sorted(by: { $0.length > $1.length }).prefix(markLimit / 4) {
+                        chart.box(
+                            x: x(from), y: bottom + 16 + offset, width: max(2, x(from + length) - x(from)),
+                            height: height,
+                            key.colour, opacity: key.opacity,
+                            title: "\(key.name): \(Interval(inSeconds: length).phrase)")
+                    }
+                }
+                bottom += 32
+            }
             if !timeline.waits.isEmpty {
                 bottom = chart.draw(timeline.waits, x: x, in: left...right, below: bottom)
             }
@@ -94,7 +115,11 @@ extension Chart {
             let sides = [pole + 4, pole - room - 2].filter { $0 >= 0 && $0 + room <= Double(width) }
             let starts = sides.isEmpty ? [max(0, Double(width) - room - 4)] : sides
             let options = (0..<(isForPhone ? 6 : 4)).flatMap { row in starts.map { (text: $0...$0 + room, row: row) } }
-                .filter { new in !flags.contains { $0.row == new.row && $0.text.overlaps(new.text) } }
+                .filter { new in
+                    !flags.contains {
+                        $0.row == new.row && $0.text.overlaps(new.text.lowerBound - 8...new.text.upperBound + 8)
+                    }
+                }
             // Prefer a place where no pole crosses a name in a lower row.
             let unobstructedOption = options.first { new in
                 !flags.contains { $0.row < new.row ? $0.text.contains(pole) : new.text.contains($0.pole) }

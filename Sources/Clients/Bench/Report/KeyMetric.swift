@@ -21,14 +21,14 @@ package struct KeyMetric: Sendable {
         self.isBad = isBad
     }
 
-    /// The time for which a queue gave no confirm or no delivery.
+    /// The time for which a queue gave no confirm or no delivery to the clients of healthy nodes.
     package static func failoverTime(_ value: String, note: String, isBad: Bool = false) -> KeyMetric {
         KeyMetric("Failover time", value, note: note, isBad: isBad)
     }
 
-    /// The longest time that a client waited for one message's confirm or delivery.
-    package static func longestWait(_ value: String, note: String = "for a confirm or a delivery") -> KeyMetric {
-        KeyMetric("Longest wait", value, note: note)
+    /// The longest time that any client waited for a confirm or a delivery, even on a failed node.
+    package static func longestWait(_ value: String, note: String, isBad: Bool = false) -> KeyMetric {
+        KeyMetric("Longest client wait", value, note: note, isBad: isBad)
     }
 
     /// - Parameter count: nil if the messages could not be checked.

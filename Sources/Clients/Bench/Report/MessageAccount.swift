@@ -29,16 +29,24 @@ package struct MessageAccount: Sendable {
 
     package init() {}
 
-    /// The breakdown for a failover trial or a load.
     package init(_ counts: Integrity) {
         add("Messages published", counts.sent, [Line("confirmed", counts.confirmed)], rest: "not confirmed")
+        let missing = counts.lost + counts.unchecked + counts.removed
         add(
             "Outcomes", counts.sent,
             [
-                Line("delivered at least once", min(counts.sent, counts.firstDeliveries)),
-                Line("lost", counts.lost, isViolation: true),
+                Line("delivered at least once", min(counts.sent - min(counts.sent, missing), counts.firstDeliveries)),
+                Line("lost", counts.lost, isViolation: true), Line("not checked", counts.unchecked),
+                Line("dead-lettered", counts.removed),
             ], rest: "not delivered, and no delivery was owed")
-        addDeliveries(counts)
+        add(
+            "Deliveries", counts.deliveries,
+            [
+                Line("first deliveries", counts.firstDeliveries),
+                Line("flagged redeliveries", counts.duplicatesFlagged),
+                Line("copies of resent messages", counts.duplicatesUnflagged - counts.duplicatesUnexplained),
+                Line("unexplained duplicates", counts.duplicatesUnexplained, isViolation: true),
+            ])
         add("Resends by the publisher", counts.resent)
         addChecks(counts)
     }
@@ -53,21 +61,7 @@ package struct MessageAccount: Sendable {
         lines.append(Line(label, count, role: .other, isViolation: isViolation))
     }
 
-    /// Adds the deliveries, divided into first deliveries and each kind of repetition.
-    package mutating func addDeliveries(_ counts: Integrity, hasResends: Bool = true) {
-        let resends = counts.duplicatesUnflagged - min(counts.duplicatesUnflagged, counts.duplicatesUnexplained)
-        // A message that nobody published is both a first delivery and an unexplained duplicate.
-        let neverPublished = counts.duplicatesUnexplained - (counts.duplicatesUnflagged - resends)
-        var parts = [
-            Line("first deliveries", counts.firstDeliveries - min(counts.firstDeliveries, neverPublished)),
-            Line("flagged redeliveries", counts.duplicatesFlagged),
-        ]
-        if hasResends { parts.append(Line("copies of resent messages", resends)) }
-        parts.append(Line("unexplained duplicates", counts.duplicatesUnexplained, isViolation: true))
-        add("Deliveries", counts.deliveries, parts)
-    }
-
-    package mutating func addChecks(_ counts: Integrity) {
+    private mutating func addChecks(_ counts: Integrity) {
         add("Delivered out of order", counts.reordered, isViolation: true)
         add("Corrupt bodies", counts.corrupt, isViolation: true)
         guard let offsets = counts.offsets else { return }

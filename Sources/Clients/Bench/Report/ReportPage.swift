@@ -40,6 +40,8 @@ package struct ReportPage: Sendable {
 
     package mutating func paragraph(_ text: String) { body.add("<p>\(text)</p>\n") }
 
+    package mutating func code(_ text: String) { body.add("<pre><code>\(text)</code></pre>\n") }
+
     package mutating func warning(_ text: String) { body.add("<p class=\"warning\">\(text)</p>\n") }
 
     /// Adds a list, unless it is empty. A long list is cut short.
@@ -68,6 +70,7 @@ package struct ReportPage: Sendable {
     ///
     /// - Parameter summary: if given, the table is collapsed under this line.
     package mutating func table(_ rows: [[String]], labels: Int = 1, collapsedUnder summary: String? = nil) {
+        guard !rows.isEmpty else { return }
         if let summary { body.add("<details><summary>\(summary)</summary>") }
         body.add("<div class=\"table\"><table>\n")
         for (number, row) in rows.enumerated() {
@@ -104,11 +107,13 @@ package struct ReportPage: Sendable {
         body.add("</table></div>\n")
     }
 
-    /// - Parameter facts: the broker and the load, for the last section.
-    package consuming func html(runInfo: [(name: String, value: String)], environment: RunEnvironment) -> String {
-        section("Conditions")
+    /// - Parameter runInfo: the broker and the load, for the last section; nil if nothing was measured on this machine.
+    package consuming func html(runInfo: [(name: String, value: String)]?, environment: RunEnvironment) -> String {
+        if runInfo != nil { section("Conditions") }
         var conditions: Markup = ""
-        for row in runInfo + environment.runInfo { conditions.add("<dt>\(row.name)</dt><dd>\(row.value)</dd>\n") }
+        for row in runInfo.map({ $0 + environment.runInfo }) ?? [] {
+            conditions.add("<dt>\(row.name)</dt><dd>\(row.value)</dd>\n")
+        }
         let page: Markup = """
             <!doctype html>
             <html lang="en"><head><meta charset="utf-8">
@@ -117,12 +122,22 @@ package struct ReportPage: Sendable {
             <title>\(title), \(environment.date)</title>
             <style>\(markup: Palette.style)\(markup: Self.style)</style></head><body>
             <header><h1>\(title)</h1><p>Warren · \(environment.date)</p></header>
-            <p class="result \(isClean ? "passed" : "failed")">\(result)</p>
+            <p class="result \(isClean ? "passed" : "failed")">\(markup: headline)</p>
             \(markup: body)<dl>\(markup: conditions)<dt>Command</dt><dd><code>\(environment.command)</code></dd></dl>
             </details></body></html>
 
             """
         return page.source
+    }
+
+    /// The result, in which no line ends between a number and its unit.
+    private var headline: Markup {
+        var (markup, rest): (Markup, Substring) = ("", result[...])
+        while let time = rest.firstRange(of: #/[0-9][0-9.,]* (?:ms|s|min)\b/#) {
+            markup.add("\(String(rest[..<time.lowerBound]))<span>\(String(rest[time]))</span>")
+            rest = rest[time.upperBound...]
+        }
+        return "\(markup: markup)\(String(rest))"
     }
 
     private static let style: Markup = """
@@ -165,7 +180,7 @@ package struct ReportPage: Sendable {
         summary { cursor: pointer }
         dl { display: grid; grid-template-columns: max-content minmax(0, 1fr); gap: 4px 24px }
         dd { margin: 0 }
-        code { font-size: 13px }
+        code { font-size: 13px } pre { overflow-x: auto } .result span { white-space: nowrap }
         @media screen and (max-width: 900px) {
           body { padding: 0 8px } svg.full { display: none } svg.phone { display: block }
           .result { font-size: 16px } th, td { padding: 4px 6px }

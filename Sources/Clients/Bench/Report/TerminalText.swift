@@ -52,6 +52,10 @@ extension BinaryInteger {
     }
 }
 
+extension String {
+    package var withCapital: String { prefix(1).uppercased() + dropFirst() }
+}
+
 extension Double {
     package var withCommas: String { Int64(exactly: rounded())?.withCommas ?? fixed(0) }
 }

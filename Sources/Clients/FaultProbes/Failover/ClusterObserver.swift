@@ -1,61 +1,85 @@
-package import ManagementFormat
+package import AMQPClient
+import Bench
+import LocalCluster
+package import ManagementClient
+import ManagementFormat
 
-/// A failure detector or election event from a node's journal.
-package struct BrokerEvent: Hashable, Sendable {
-    package enum Kind: Hashable, Sendable {
-        case suspected(node: String, reason: String)
-        /// The reporting node requested votes.
-        case campaigned(queue: String)
-        /// The reporting node became the leader.
-        case elected(queue: String)
-        /// The reporting node committed the first entry of its term.
-        case committed(queue: String)
-        /// All queues that had lost their leaders have new ones.
-        case allLed(queues: Int)
+/// A queue's leader. Nodes are numbered from 1.
+typealias QueueLeader = (node: Int, process: Int32)
+
+/// Reads what clients cannot see from the nodes' management API. The probe also works without an observer.
+package struct ClusterObserver: Sendable {
+    private let addresses: [NodeAddress]
+    private let login: ClientSettings
+
+    /// - Parameter addresses: in the order of the nodes' numbers.
+    package init(_ addresses: [NodeAddress], as login: ClientSettings) {
+        (self.addresses, self.login) = (addresses, login)
     }
 
-    /// Microseconds since 1970.
-    package var microseconds: UInt64
-    package var kind: Kind
-
-    package init(microseconds: UInt64, kind: Kind) {
-        self.microseconds = microseconds
-        self.kind = kind
+    func client(_ node: Int) throws(BenchError) -> ManagementClient {
+        try require(addresses.indices.contains(node - 1), "--node has no address for node \(node)")
+        return ManagementClient(
+            nodes: [addresses[node - 1]], user: login.user, password: login.password, silenceLimit: .seconds(10))
     }
-}
 
-/// One node's response to a request for its events.
-package struct NodeEvents: Sendable {
-    package var node: String
-    package var lastSequence: UInt64
-    /// The number of queues with a replica on this node that have lost their leader and know no new one.
-    package var leaderless: Int
-    /// False if the journal has already discarded some of the requested events.
-    package var isComplete: Bool
-    /// Oldest first.
-    package var events: [BrokerEvent]
-
-    package init(node: String, lastSequence: UInt64, leaderless: Int, isComplete: Bool, events: [BrokerEvent]) {
-        self.node = node
-        self.lastSequence = lastSequence
-        self.leaderless = leaderless
-        self.isComplete = isComplete
-        self.events = events
+    /// - Throws: `setupFailed`.
+    func get(_ path: [String], query: String = "", from node: Int) async throws -> JSON {
+        do { return try await client(node).get(path, query: query) } catch let error as ManagementFailure {
+            try Task.checkCancellation()
+            throw BenchError.setupFailed("cannot query node \(node): \(error)")
+        }
     }
-}
 
-/// Reads internal cluster state that clients cannot see. The probe also works without an observer.
-package protocol ClusterObserver: Sendable {
-    /// Returns a node's events after `sequence`. Pass `.max` to get no events.
-    ///
-    /// - Parameter node: its number, from 1.
-    func events(of node: Int, after sequence: UInt64) async throws -> NodeEvents
-    /// A queue's recent failovers as a node reports them, oldest first; empty if it cannot, as in an older release.
-    func failovers(of queue: String, in vhost: String, at node: Int) async -> [(timeline: FailoverTimeline, json: JSON)]
-    /// A queue's commit index on a node; nil if the node has no replica or does not report the index.
-    func commitIndex(of queue: String, in vhost: String, at node: Int) async -> UInt64?
     /// The nodes' values of `cluster.failure_timeout` in milliseconds; empty if they report none.
-    func failureTimeouts() async -> Set<Int64>
+    package func failureTimeouts() async -> Set<Int64> {
+        var timeouts: Set<Int64> = []
+        for node in 1...addresses.count {
+            let links = ((try? await client(node).listNodes()) ?? []).flatMap { $0.cluster_links ?? [] }
+            timeouts.formUnion(links.compactMap(\.failure_timeout).map { Int64(clamping: $0) })
+        }
+        return timeouts
+    }
+
     /// One line for each node that another node cannot reach; empty when all are connected.
-    func unreachableNodes() async -> [String]
+    func unreachableNodes() async -> [String] {
+        var problems: [String] = []
+        for (number, address) in zip(1..., addresses) {
+            do {
+                for node in try await client(number).listNodes() where !node.running {
+                    problems.append("\(address) cannot reach \(node.name.isEmpty ? "a node" : node.name)")
+                }
+            } catch {
+                problems.append("\(address): \(error)")
+            }
+        }
+        return problems
+    }
+
+    /// The leader of a queue and its process, or nil while the cluster reports none.
+    func leader(of queue: String, listeningAt amqp: [ClientSettings]) async throws -> QueueLeader? {
+        guard let name = QueueSummary(json: try await get(["queues", login.virtualHost, queue], from: 1)).leader else {
+            return nil
+        }
+        for node in 1...addresses.count {
+            guard ClusterOverview(json: try await get(["overview"], from: node)).node == name else { continue }
+            let status = NodeStatus(json: try await get(["nodes", name], from: node))
+            guard let process = status.os_pid.flatMap({ Int32($0) }), case let port = amqp[node - 1].port else {
+                return nil
+            }
+            // The ID of a process in a container or on another host could name an unrelated process here.
+            guard process > 1,
+                !ListeningSockets().names(onPort: port).isDisjoint(with: ListeningSockets.openFiles(of: process))
+            else {
+                throw BenchError.setupFailed(
+                    """
+                    \(name) reports process \(process), but no such process is visible here that listens on port \
+                    \(port). Check the order of the addresses and run as the broker's user or as root. \
+                    For nodes in containers, use --compare-leader-command.
+                    """)
+            }
+            return (node, process)
+        }
+        throw BenchError.setupFailed("\(name) leads the queue, but --compare-node has no address for it")
+    }
 }

@@ -18,18 +18,19 @@ struct DeclarationProbe: Sendable {
     private static let exchange = "amq.direct"
 
     private let request: Request
-    private let state: TrialState
+    /// Called on the event loop.
+    private let record: @Sendable (Interval, ClientWaits.Kind) -> Void
     private let addresses: [ClientSettings]
-    private let eventLoop: any EventLoop
+    private let eventLoop = Load.eventLoop
     private var channel: AMQPChannel?
     /// For each step that has not succeeded yet, the time of its first attempt.
     private var waitingSince: [ClientWaits.Kind: Instant] = [:]
 
-    init(_ request: Request, state: TrialState, addresses: [ClientSettings], eventLoop: any EventLoop) {
-        self.request = request
-        self.state = state
-        self.addresses = addresses
-        self.eventLoop = eventLoop
+    init(
+        _ request: Request, addresses: [ClientSettings],
+        record: @escaping @Sendable (Interval, ClientWaits.Kind) -> Void
+    ) {
+        (self.request, self.addresses, self.record) = (request, addresses, record)
     }
 
     /// Runs until the task is cancelled. A step that is still unanswered then is recorded with its wait so far.
@@ -101,6 +102,6 @@ struct DeclarationProbe: Sendable {
     private mutating func end(_ kind: ClientWaits.Kind) {
         guard let since = waitingSince.removeValue(forKey: kind) else { return }
         let wait = Instant.now() - since
-        eventLoop.execute { [state] in state.ledger.note(wait, for: kind) }
+        eventLoop.execute { [record] in record(wait, kind) }
     }
 }

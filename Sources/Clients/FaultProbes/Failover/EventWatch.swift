@@ -1,88 +1,100 @@
+import AMQPClient
 import Bench
+import ManagementClient
+import ManagementFormat
 import Primitives
 
-/// Asks the nodes for the events of one trial.
-actor EventWatch {
-    private let observer: any ClusterObserver
-    private let leader: Int
-    private let survivors: [Int]
-    /// For each node, the sequence number of its last event before the trial.
-    private var lastSequences: [Int: UInt64] = [:]
-    private var leaderName = ""
+/// Asks Warren's nodes what has happened to the queue of one trial.
+struct EventWatch: Sendable {
+    private let observer: ClusterObserver
+    private let queue: String
+    private let vhost: String
+    private let leader: (node: Int, name: String)
+    /// For each surviving node, the sequence number of its first event during the trial.
+    private var firstEvents: [(node: Int, sequence: Int64)] = []
 
-    /// Node numbers start at 1.
-    init(observer: any ClusterObserver, leader: Int, survivors: [Int]) {
-        self.observer = observer
-        self.leader = leader
-        self.survivors = survivors.sorted()
-    }
-
-    /// Call before the fault. Earlier events are ignored.
+    /// Call before the fault. Returns nil without an observer.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
-    func begin() async throws {
-        leaderName = try await fetchEvents(leader, after: .max).node
-        for node in survivors { lastSequences[node] = try await fetchEvents(node, after: .max).lastSequence }
+    init?(_ options: FailoverOptions, queue: String, leader: Int) async throws {
+        guard let observer = options.observer else { return nil }
+        func journal(_ node: Int) async throws -> JSON {
+            try await observer.get(["warren", "events"], query: "after=\(UInt64.max)", from: node)
+        }
+        (self.observer, self.queue, vhost) = (observer, queue, options.addresses[0].virtualHost)
+        self.leader = (leader, try await journal(leader)["node"]?.string ?? "")
+        for node in options.survivors(leader: leader) {
+            firstEvents.append((node, try await journal(node).required("next_sequence")))
+        }
+    }
+
+    private func journals() async throws -> [(answer: JSON, isComplete: Bool)] {
+        var journals: [(JSON, Bool)] = []
+        for (node, sequence) in firstEvents {
+            let answer = try await observer.get(
+                ["warren", "events"], query: "after=\(max(0, sequence - 1))", from: node)
+            journals.append((answer, try answer.required("first_sequence") <= sequence))
+        }
+        return journals
+    }
+
+    /// Whether a surviving node has reported this event of the queue, or has discarded events that may have.
+    func has(_ event: String) async throws -> Bool {
+        try await journals().contains { answer, isComplete in
+            !isComplete && event == "committed"
+                || answer["events"]?.array?.contains { $0["event"]?.string == event && $0["queue"]?.string == queue }
+                    == true
+        }
     }
 
     /// Whether all surviving nodes report that every queue has a leader.
     func allHaveLeaders() async throws -> Bool {
-        for node in survivors where try await fetchEvents(node, after: .max).leaderless > 0 { return false }
-        return true
+        try await journals().allSatisfy { $0.answer["leaderless_groups"]?.integer == 0 }
     }
 
-    /// Whether another node has led the queue since `begin`.
-    func hasMoved(_ queue: String) async throws -> Bool {
-        for node in survivors {
-            let response = try await fetchEvents(node, after: lastSequences[node] ?? 0)
-            if response.events.contains(where: { $0.kind == .elected(queue: queue) }) { return true }
+    /// When all queues had leaders again.
+    ///
+    /// - Parameter fault: microseconds since 1970.
+    func elections(since fault: UInt64) async throws -> FailoverStages {
+        let journals = try await journals()
+        var stages = FailoverStages()
+        stages.isIncomplete = journals.contains { !$0.isComplete }
+        for event in journals.flatMap({ $0.answer["events"]?.array ?? [] }) where event["event"] == "all_led" {
+            guard let time = event["microseconds"]?.integer, time >= fault else { continue }
+            stages.allLed = max(stages.allLed ?? .zero, .microseconds(UInt64(time) - fault))
+            stages.queues = max(stages.queues, Int(try event.required("groups")))
         }
-        return false
-    }
-
-    func stages(of queue: String, fault: UInt64) async throws -> FailoverStages {
-        var responses: [NodeEvents] = []
-        for node in survivors { responses.append(try await fetchEvents(node, after: lastSequences[node] ?? 0)) }
-        return FailoverStages(survivors: responses, leader: leaderName, queue: queue, fault: fault)
+        if journals.contains(where: { $0.answer["leaderless_groups"]?.integer != 0 }) { stages.allLed = nil }
+        return stages
     }
 
     /// Waits until the old leader reaches the survivors' current commit indexes.
     ///
     /// - Returns: false if the nodes do not report commit indexes, or after `seconds`.
-    func awaitCatchUp(of queues: [String], in vhost: String, seconds: Double) async throws -> Bool {
-        let deadline = Instant.now() + Interval(inSeconds: seconds)
+    func awaitCatchUp(of queues: [String], seconds: Double) async throws -> Bool {
+        func commitIndex(of queue: String, at node: Int) async -> Int64? {
+            let answer = try? await observer.get(["warren", "raft", vhost, queue], query: "local=true", from: node)
+            return answer?["nodes"]?.array?.first?["replica"]?["commit_index"]?.integer
+        }
         for queue in queues {
-            var targetIndex: UInt64?
-            for node in survivors where targetIndex == nil {
-                targetIndex = await observer.commitIndex(of: queue, in: vhost, at: node)
+            var (target, index): (Int64?, Int64?) = (nil, nil)
+            for (node, _) in firstEvents where target == nil { target = await commitIndex(of: queue, at: node) }
+            guard let target else { return false }
+            try await poll(seconds: seconds) {
+                index = await commitIndex(of: queue, at: leader.node)
+                return index ?? .max >= target
             }
-            guard let targetIndex else { return false }
-            while true {
-                guard let index = await observer.commitIndex(of: queue, in: vhost, at: leader), Instant.now() < deadline
-                else { return false }
-                if index >= targetIndex { break }
-                try await pause(seconds: 0.05)
-            }
+            guard let index, index >= target else { return false }
         }
         return !queues.isEmpty
     }
 
     /// The nodes' own record of the failover, from the first survivor that has it.
-    func timeline(of queue: String, in vhost: String, fault: UInt64) async -> TrialTimeline? {
-        for node in survivors {
-            let failovers = await observer.failovers(of: queue, in: vhost, at: node)
-            if let timeline = TrialTimeline(among: failovers, leader: leaderName, fault: fault) { return timeline }
+    func timeline(fault: UInt64) async -> TrialTimeline? {
+        for (node, _) in firstEvents {
+            let failovers = (try? await QueueFailovers(observer.client(node), vhost: vhost, queue: queue))?.all ?? []
+            if let timeline = TrialTimeline(among: failovers, leader: leader.name, fault: fault) { return timeline }
         }
         return nil
-    }
-
-    private func fetchEvents(_ node: Int, after sequence: UInt64) async throws -> NodeEvents {
-        do {
-            return try await observer.events(of: node, after: sequence)
-        } catch let error as CancellationError {
-            throw error
-        } catch {
-            throw BenchError.setupFailed("cannot read the event journal of node \(node): \(error)")
-        }
     }
 }

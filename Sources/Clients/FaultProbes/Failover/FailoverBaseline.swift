@@ -2,107 +2,52 @@ package import Bench
 import ManagementFormat
 import Primitives
 
-/// An earlier run, decoded from its JSON report, with which the current run is compared.
-package struct FailoverBaseline: Decodable, Sendable {
-    /// The percentiles of one metric, in milliseconds.
-    package struct Percentiles: Decodable, Sendable {
-        /// The number of trials.
-        package var n: Int
-        package var p50: Double
-        package var p99: Double
+/// A series of trials as its JSON describes it, with which another series can be compared.
+package struct FailoverBaseline: Sendable {
+    /// Of one figure, in milliseconds.
+    fileprivate struct Percentiles {
+        let count: Double
+        let median: Double
+        let p99: Double
     }
 
-    package struct Summary: Decodable, Sendable {
-        /// Nil if no trial recovered.
-        package var unavailability_ms: Percentiles?
-        /// The time until all queues had leaders; nil without an observer.
-        package var all_led_ms: Percentiles?
+    /// The fault and the target.
+    fileprivate let subject: [String?]
+    fileprivate let conditions: [String: String]
+    /// Nil if no trial recovered.
+    fileprivate let times: Percentiles?
+    /// The time until all queues had leaders; nil without an observer.
+    fileprivate let allLed: Percentiles?
+    fileprivate let isInterrupted: Bool
+
+    /// Returns the series of the cluster under test in a file that `--json` has written.
+    package static func all(in file: SavedValue) -> [FailoverBaseline] {
+        (file["runs"].exists ? file["runs"].items : [file]).filter { $0["compared"].flag != true }.map(
+            FailoverBaseline.init)
     }
 
-    /// How the nodes of a local cluster were connected.
-    package struct Network: Decodable, Sendable {
-        var method: String
-        var latency_ms: UInt32
-    }
-
-    /// A file written by `--json`: a single run, or several under `runs`.
-    package struct File: Decodable, Sendable {
-        package let runs: [FailoverBaseline]
-
-        private enum Key: String, CodingKey { case runs }
-
-        package init(from decoder: any Decoder) throws {
-            let nestedRuns = try decoder.container(keyedBy: Key.self).decodeIfPresent(
-                [FailoverBaseline].self, forKey: .runs)
-            runs = try (nestedRuns ?? [FailoverBaseline(from: decoder)]).filter { $0.compared != true }
+    private init(_ series: SavedValue) {
+        func percentiles(_ name: String) -> Percentiles? {
+            guard case let figure = series["summary"].required[name], figure.exists else { return nil }
+            let values = ["n", "p50", "p99"].map { figure[$0].required.number ?? 0 }
+            return Percentiles(count: values[0], median: values[1], p99: values[2])
         }
+        subject = [series["fault"].required.text, series["target"].text ?? "queue"]
+        let absent = ["--sync-time": Interval.zero.phrase, "--latency": "0 ms"]
+        conditions = Dictionary(
+            uniqueKeysWithValues: RunRecord.conditions(ofTrials: series).map { ($0, $1 ?? absent[$0]) }
+        ).compactMapValues(\.self)
+        (times, allLed, isInterrupted) = (
+            percentiles("unavailability_ms"), percentiles("all_led_ms"), series["interrupted"].flag == true
+        )
     }
 
-    /// The run measured the cluster given by `--compare`. Older files lack this field.
-    package var compared: Bool?
-    package var fault: String
-    /// The value of `--target`. Older files lack this field, and measured a queue.
-    package var target: String?
-    package var clients: String
-    package var interval_ms: Double
-    /// The body size in bytes.
-    package var size: Int
-    /// The number of queues besides the measured one.
-    package var idle_queues: Int
-    /// The values of `--backlog` and `--sync-time`. Older files lack them.
-    package var backlog: Int?
-    package var sync_time_ms: Double?
-    /// The broker's build type. Older files and other brokers lack it.
-    package var server_build: String?
-    package var network: Network?
-    package var summary: Summary
-    /// Older files lack this field.
-    package var interrupted: Bool?
-
-    fileprivate func measures(_ options: FailoverOptions) -> Bool {
-        !options.isCompared && fault == options.fault.rawValue && (target ?? "queue") == options.target.rawValue
-    }
-
-    /// - Throws: `invalidOption` if the conditions differ, or no trial of this run recovered.
-    fileprivate func percentiles(comparableWith options: FailoverOptions) throws(BenchError) -> Percentiles {
-        func rate(_ interval: Double) -> String { (1_000 / interval).fixed(2).replacing(".00", with: "") }
-        let (before, now) = (interval_ms.fixed(3), options.interval.inMilliseconds.fixed(3))
-        let pairs = [
-            ("fault", fault, options.fault.rawValue), ("clients", clients, options.clients.rawValue),
-            ("rate", rate(interval_ms), rate(before == now ? interval_ms : options.interval.inMilliseconds)),
-            ("interval", before, now), ("size", "\(size)", "\(options.bodySize)"),
-            ("queues", "\(idle_queues + 1)", "\(options.idleQueues + 1)"),
-            ("backlog", "\(backlog ?? options.backlogCount)", "\(options.backlogCount)"),
-            ("sync-time", (sync_time_ms ?? 0).fixed(3), options.syncTime.inMilliseconds.fixed(3)),
-            ("latency", "\(network?.latency_ms ?? 0)", "\(options.network?.latency ?? 0)"),
-        ]
-        for (name, before, now) in pairs where before != now {
-            throw .invalidOption(
-                "cannot compare with the baseline: --\(name) was \(before) there and is \(now) here; "
-                    + "'warren compare' shows runs with different conditions")
-        }
-        guard let percentiles = summary.unavailability_ms else { throw FailoverComparison.noRecovery }
-        return percentiles
-    }
+    fileprivate init(_ report: FailoverReport) { self.init(SavedValue(report.document)) }
 }
 
-/// Two runs side by side.
+/// A series beside its baseline.
 package struct FailoverComparison: Sendable {
-    /// The slowdown that does not count as a regression: a percentage of the baseline, plus a floor that absorbs noise
-    /// in short times. The 99th percentile, or the worst of a few trials, gets twice the percentage and four times the
-    /// floor.
-    package struct Tolerance: Hashable, Sendable {
-        package var percent: Double
-        /// Milliseconds.
-        package var floor: Double
-
-        package init(percent: Double = 25, floor: Double = 5) {
-            self.percent = percent
-            self.floor = floor
-        }
-    }
-
-    struct Line: Hashable, Sendable {
+    struct Line: Sendable {
         let name: String
         let before: Double
         let now: Double
@@ -112,86 +57,83 @@ package struct FailoverComparison: Sendable {
 
         var text: String {
             let change = before > 0 ? (now / before - 1) * 100 : 0
-            let sign = change >= 0 ? "+" : ""
-            return "\(name): \(before.fixed(1)) ms before, \(now.fixed(1)) ms now (\(sign)\(change.fixed(0)) %), "
+            return
+                "\(name): \(before.fixed(1)) ms before, \(now.fixed(1)) ms now (\(change >= 0 ? "+" : "")\(change.fixed(0)) %), "
                 + "limit \(limit.fixed(1)) ms" + (isWorse ? ": REGRESSION" : "")
         }
     }
 
-    let lines: [Line]
+    /// The milliseconds that a median may be slower beyond the tolerance, which absorbs the noise in short times.
+    private static let floor = 5.0
+    private static let noRecovery = BenchError.invalidOption(
+        "cannot compare with the baseline: one of the runs has no trial that recovered")
+
+    private(set) var lines: [Line] = []
     let title: String
-    private let tolerance: Tolerance
+    private let tolerance: Double
     /// Differences between the runs that could hide a regression or report a false one.
     private(set) var warnings: [String] = []
 
-    fileprivate static let noRecovery = BenchError.invalidOption(
-        "cannot compare with the baseline: one of the runs has no trial that recovered")
-    private static let noCommonFault = BenchError.invalidOption(
-        "the baseline has none of the faults of this run with the same target")
-
-    /// Rejects a baseline that was measured under other conditions, before any trial runs.
-    static func checkConditions(of series: [FailoverOptions], against baselines: [FailoverBaseline]) throws(BenchError)
-    {
-        let pairs = series.compactMap { options in baselines.first { $0.measures(options) }.map { ($0, options) } }
-        guard !pairs.isEmpty else { throw noCommonFault }
-        for (baseline, options) in pairs { _ = try baseline.percentiles(comparableWith: options) }
-    }
-
-    /// Compares each fault of the cluster under test with the same fault in the baseline, if the baseline has it.
+    /// Pairs each series of the cluster under test with the same fault in the baseline, if the baseline has it.
     ///
-    /// - Throws: `invalidOption` if the runs have no fault in common or are not comparable.
-    package static func all(
-        of report: FailoverSuiteReport, with baselines: [FailoverBaseline]?, tolerance: Tolerance
-    ) throws(BenchError) -> [FailoverComparison] {
-        guard let baselines else { return [] }
-        var comparisons: [FailoverComparison] = []
-        for run in report.runs {
-            guard let baseline = baselines.first(where: { $0.measures(run.options) }) else { continue }
-            comparisons.append(try FailoverComparison(run, with: baseline, tolerance: tolerance))
+    /// - Throws: `invalidOption` if there is no such pair, or if its conditions differ.
+    @discardableResult
+    static func pair(_ series: [FailoverReport], with baselines: [FailoverBaseline]) throws(BenchError) -> [(
+        FailoverReport, FailoverBaseline
+    )] {
+        var pairs: [(FailoverReport, FailoverBaseline)] = []
+        for report in series where !report.options.isCompared {
+            guard case let now = FailoverBaseline(report),
+                let before = baselines.first(where: { $0.subject == now.subject })
+            else { continue }
+            for (name, value) in now.conditions.sorted(by: <) where name.hasPrefix("--") {
+                try require(
+                    before.conditions[name] ?? value == value,
+                    "cannot compare with the baseline: \(name) was \(before.conditions[name] ?? "") there and is \(value) here; "
+                        + "'warren compare' shows runs with different conditions")
+            }
+            guard before.times != nil else { throw noRecovery }
+            pairs.append((report, before))
         }
-        guard !comparisons.isEmpty else { throw noCommonFault }
-        return comparisons
+        try require(!pairs.isEmpty, "the baseline has none of the faults of this run with the same target")
+        return pairs
     }
 
-    /// - Throws: `invalidOption` if the conditions of the runs differ, or if either has no trial that recovered.
-    package init(
-        _ report: FailoverReport, with baseline: FailoverBaseline, tolerance: Tolerance
-    ) throws(BenchError) {
-        self.tolerance = tolerance
-        let options = report.options
-        title = options.title
-        let before = try baseline.percentiles(comparableWith: options)
-        guard let now = report.unavailability else { throw Self.noRecovery }
-        var lines = Self.lines("failover time", before, now, tolerance)
-        if options.idleQueues > 0, let before = baseline.summary.all_led_ms, let now = report.allLed {
-            lines += Self.lines("all elections", before, now, tolerance)
+    /// - Parameter tolerance: the percentage by which a median may exceed the baseline's. The 99th percentile, or the
+    ///   worst of a few trials, gets twice the percentage and four times the floor.
+    /// - Throws: `invalidOption` if the runs are not comparable.
+    package static func all(of series: [FailoverReport], with baselines: [FailoverBaseline], tolerance: Double)
+        throws(BenchError) -> [FailoverComparison]
+    {
+        try pair(series, with: baselines).map { report, before throws(BenchError) in
+            try FailoverComparison(report, before, tolerance)
         }
-        self.lines = lines
-        if baseline.interrupted == true { warnings.append("Warning: the baseline's run was interrupted.") }
-        if let before = baseline.server_build, let now = report.server.build, before != now {
+    }
+
+    private init(_ report: FailoverReport, _ before: FailoverBaseline, _ tolerance: Double) throws(BenchError) {
+        (self.tolerance, title) = (tolerance, report.options.title)
+        let now = FailoverBaseline(report)
+        guard now.times != nil else { throw Self.noRecovery }
+        let figures = [
+            (report.options.figureName, before.times, now.times), ("all elections", before.allLed, now.allLed),
+        ]
+        for case let (name, before?, now?) in figures.prefix(report.options.idleQueues > 0 ? 2 : 1) {
+            // Below 100 trials, the 99th percentile is the worst trial.
+            let tail = (before.count >= 100) != (now.count >= 100) ? "tail" : now.count >= 100 ? "p99" : "worst"
+            for (kind, before, now, times) in [
+                ("median", before.median, now.median, 1.0), (tail, before.p99, now.p99, 2),
+            ] {
+                let limit = before * (1 + tolerance * times / 100) + Self.floor * times * times
+                lines.append(Line(name: "\(name), \(kind)", before: before, now: now, limit: limit))
+            }
+        }
+        if before.isInterrupted { warnings.append("Warning: the baseline's run was interrupted.") }
+        if let before = before.conditions["build"], let now = now.conditions["build"], before != now {
             warnings.append("Warning: the baseline measured a \(before) build, and this run a \(now) build.")
         }
-        if let before = baseline.network, let now = options.network, (before.method == "relay") != now.isRelayed {
-            warnings.append("Warning: only \(now.isRelayed ? "this run" : "the baseline") went through the relay.")
+        if let before = before.conditions["relay"], let now = now.conditions["relay"], before != now {
+            warnings.append("Warning: only \(now == "yes" ? "this run" : "the baseline") went through the relay.")
         }
-    }
-
-    private static func lines(
-        _ name: String, _ before: FailoverBaseline.Percentiles, _ now: DurationSample, _ tolerance: Tolerance
-    ) -> [Line] {
-        func limit(_ value: Double, _ times: Double) -> Double {
-            value * (1 + tolerance.percent * times / 100) + tolerance.floor * times * times
-        }
-        // Below 100 trials, the 99th percentile is the worst trial.
-        let tail = (before.n >= 100) != now.supports(99) ? "tail" : now.supports(99) ? "p99" : "worst"
-        return [
-            Line(
-                name: name + ", median", before: before.p50, now: now.median.inMilliseconds, limit: limit(before.p50, 1)
-            ),
-            Line(
-                name: "\(name), \(tail)", before: before.p99, now: now.percentile(99).inMilliseconds,
-                limit: limit(before.p99, 2)),
-        ]
     }
 
     package var isWithinTolerance: Bool { !lines.contains(where: \.isWorse) }
@@ -217,8 +159,7 @@ package struct FailoverComparison: Sendable {
     /// The tolerance, and a line for each metric.
     package var text: String {
         let head =
-            "Fault \(title) compared with the baseline (tolerance for the median: "
-            + "\(tolerance.percent.fixed(0)) % + \(tolerance.floor.fixed(0)) ms):"
+            "Fault \(title) compared with the baseline (tolerance for the median: \(tolerance.fixed(0)) % + \(Self.floor.fixed(0)) ms):"
         return ([head] + lines.map { "  " + $0.text } + warnings).joined(separator: "\n")
     }
 }

@@ -2,54 +2,6 @@ package import AMQPClient
 package import Bench
 package import Primitives
 
-/// The fault that is injected into the node that leads the queue.
-package enum FailoverFault: String, CaseIterable, Sendable {
-    /// SIGKILL.
-    case kill
-    /// SIGSTOP, later SIGCONT.
-    case pause
-    /// The node is cut off from its peers.
-    case partition
-    /// A graceful stop, by SIGTERM.
-    case stop
-    /// The node's disk stops responding.
-    case stall
-    /// SIGKILL for every node in the leader's zone.
-    case zone
-    /// A power cut: the node stops responding and loses its unsynced writes.
-    case power
-
-    /// The fault as the subordinate clause of a sentence about the queue.
-    var clause: String {
-        switch self {
-        case .kill: "its leader was killed"
-        case .pause: "its leader was paused"
-        case .partition: "its leader was partitioned"
-        case .stop: "its leader was shut down"
-        case .stall: "its leader's disk stalled"
-        case .zone: "its leader's zone was lost"
-        case .power: "its leader lost power"
-        }
-    }
-
-    var explanation: String {
-        switch self {
-        case .kill: "The leader's process is killed with SIGKILL, as in a crash. Its connections close at once."
-        case .pause: "The leader's process is frozen with SIGSTOP, as when a host hangs. Its connections stay open."
-        case .partition: "All packets between the leader and the other nodes are dropped, as in a network failure."
-        case .stop: "The leader is shut down gracefully with SIGTERM, as in a rolling restart."
-        case .stall: "The file system that holds the leader's data is frozen, as when a disk stops responding."
-        case .power: "The leader falls silent and loses what it had not synced, as in a power failure."
-        case .zone: "All nodes in the leader's zone are killed with SIGKILL. Their connections close at once."
-        }
-    }
-
-    var endsProcess: Bool { self == .kill || self == .stop || self == .zone || self == .power }
-
-    /// Whether the fault is injected by a command instead of a signal.
-    var takesCommand: Bool { self == .partition || self == .stall || self == .zone || self == .power }
-}
-
 package enum ClientPlacement: String, CaseIterable, Sendable {
     /// The publisher connects to one surviving node, and the consumer to another.
     case survivor
@@ -68,7 +20,7 @@ package struct FailoverOptions: Sendable {
     /// The nodes' zones, in the same order. Empty unless the cluster is the local one.
     package var zones: [String?] = []
     package var target = FailoverTarget.queue
-    package var fault = FailoverFault.kill
+    package var fault = FaultKind.kill
     package var clients = ClientPlacement.survivor
     /// 1 to 1,000.
     package var trials = 1
@@ -82,9 +34,9 @@ package struct FailoverOptions: Sendable {
     /// prepares, prints `armed`, injects the fault when it reads a line, prints `struck`, and undoes the fault at EOF.
     package var faultCommand: [String] = []
     /// Nil for a broker that does not report its internal events.
-    package var observer: (any ClusterObserver)?
-    /// Finds the leader in place of `leaderCommand`.
-    package var directory: (any ClusterDirectory)?
+    package var observer: ClusterObserver?
+    /// Finds the leader in place of `leaderCommand`, through the management API that RabbitMQ and Warren share.
+    package var directory: ClusterObserver?
     /// Returns the faults that other commands have injected since the last call.
     package var disturbances: @Sendable () -> [String] = { [] }
     /// Nil unless the cluster is the local one.
@@ -101,25 +53,14 @@ package struct FailoverOptions: Sendable {
     package var backlog: Int?
     /// The delay added to each disk sync of the nodes. Used only in the report.
     package var syncTime = Interval.zero
-    /// The confirm window. Messages beyond it are delayed, but their latency counts from their scheduled send time.
-    package var maximumUnconfirmed = 10_000
-    /// The consumer's prefetch count; 0 is no limit.
-    package var prefetch: UInt16 = 500
-    /// How long traffic runs before the fault.
+    /// How long traffic runs before the fault, and after the node's return.
     package var warmup = 2.0
-    /// How long traffic runs after recovery, before the fault is healed.
-    package var tail = 1.0
     /// The minimum duration of the fault. A node with a stalled disk keeps serving until its peers take over.
     package var hold = 0.0
     /// Clients on the leader move to the next address if they receive nothing for this long while messages are due.
     package var silenceTimeout = 1.0
-    package var afterRestart = 2.0
-    /// The trial is abandoned after an outage of this length.
+    /// A longer outage fails the trial.
     package var maximumOutage = 60.0
-    /// After this long without progress in the final drain, missing messages count as lost.
-    package var drainTimeout = 15.0
-    /// The pause between trials.
-    static let settle = 0.5
 
     package init(addresses: [ClientSettings], leaderCommand: [String], restartCommand: [String]) {
         self.addresses = addresses
@@ -133,7 +74,7 @@ package struct FailoverOptions: Sendable {
     /// Only the local cluster's fault command is known to support power cuts, so `all` omits them elsewhere.
     var canCutPower: Bool { network != nil }
 
-    var backlogCount: Int { backlog ?? min(1_000, max(2, (4 << 20) / bodySize)) }
+    var backlogCount: Int { backlog ?? LoadShape.backlog(bodySize: bodySize) }
 
     func faultedNodes(leader: Int) -> [Int] {
         fault == .zone ? zones.indices.filter { zones[$0] == zones[leader - 1] }.map { $0 + 1 } : [leader]
@@ -152,7 +93,12 @@ package struct FailoverOptions: Sendable {
     }
 
     /// The name of this series of trials in reports: the fault, and the target unless it is a queue.
-    var title: String { fault.rawValue + (target == .queue ? "" : " (\(target.rawValue))") }
+    var title: String { fault.trialName + (target == .queue ? "" : " (\(target.rawValue))") }
+
+    /// Clients on the failing node add their own reconnection, so their figure is no failover time.
+    var figureName: String { clients == .leader ? "client wait" : "failover time" }
+    /// The trial is abandoned after an outage of this length.
+    var recoveryTimeout: Double { max(60, maximumOutage) }
 
     var conditions: String {
         let rate = 1 / interval.inSeconds
@@ -183,9 +129,6 @@ package struct FailoverOptions: Sendable {
     }
 
     package func validate() throws(BenchError) {
-        func require(_ condition: Bool, _ message: String) throws(BenchError) {
-            guard condition else { throw .invalidOption(message) }
-        }
         try require(!addresses.isEmpty, "no AMQP address was given")
         try require(clients == .leader || addresses.count >= 2, "--clients survivor needs at least two AMQP addresses")
         try require(fault != .zone || !isCompared, "the fault 'zone' cannot be compared")
@@ -197,13 +140,14 @@ package struct FailoverOptions: Sendable {
             clientAddresses.count == addresses.count,
             "the target '\(target.rawValue)' needs the address of every node in \(flag(target.rawValue))")
         try require(
-            target != .streamProtocol || bodySize <= StreamClient.maximumBodySize,
-            "--size must be at most \(StreamClient.maximumBodySize) bytes for the stream protocol")
+            target != .streamProtocol || bodySize <= WireProtocol.maximumStreamBodySize,
+            "--size must be at most \(WireProtocol.maximumStreamBodySize) bytes for the stream protocol")
         try require(!leaderCommand.isEmpty || directory != nil, "\(flag("leader-command")) is missing")
         try require(
             !restartCommand.isEmpty || isCompared && !fault.endsProcess, "\(flag("restart-command")) is missing")
         try require(
-            !fault.takesCommand || !faultCommand.isEmpty, "the fault '\(fault.rawValue)' needs \(flag("fault-command"))"
+            !fault.takesCommand || !faultCommand.isEmpty,
+            "the fault '\(fault.trialName)' needs \(flag("fault-command"))"
         )
         try require((1...1_000).contains(trials), "--trials must be between 1 and 1000")
         try require((0...100_000).contains(idleQueues), "--queues must be between 1 and 100000")
@@ -212,10 +156,7 @@ package struct FailoverOptions: Sendable {
             (MessageBody.fullSize...16 << 20).contains(bodySize),
             "--size must be between \(MessageBody.fullSize) bytes and 16 MiB")
         try require((0...10_000_000).contains(backlog ?? 0), "--backlog must be between 0 and 10000000")
-        try require((1...1_000_000).contains(maximumUnconfirmed), "the confirm window must be between 1 and 1000000")
-        for duration in [warmup, tail, hold, afterRestart, maximumOutage, drainTimeout] {
-            try require(duration >= 0 && duration <= 86_400, "--hold must be between 0 and 86400 seconds")
-        }
+        try require((0...86_400).contains(hold), "--hold must be between 0 and 86400 seconds")
         try require(
             silenceTimeout >= 0.05 && silenceTimeout <= 3_600, "--patience must be between 0.05 and 3600 seconds")
     }

@@ -1,5 +1,5 @@
 package import Bench
-import ManagementFormat
+package import ManagementFormat
 import Primitives
 
 package struct FailoverReport: Sendable {
@@ -63,7 +63,7 @@ package struct FailoverReport: Sendable {
 
     /// Sentences that reports print below the table of times.
     var remarks: [String] {
-        var remarks = [options.network?.remark(hasCuts: options.fault == .partition)].compactMap(\.self)
+        var remarks = [options.network?.remark(hasCuts: options.fault == .cutNode)].compactMap(\.self)
         let median = trials.count > 1 ? "a median of " : ""
         if let delay = DurationSample(trialsByOutage.map(\.outageBegan))?.median, delay >= .milliseconds(10) {
             remarks.append("Clients were served for \(median)\(delay.phrase) after the fault before the outage began.")
@@ -84,9 +84,7 @@ package struct FailoverReport: Sendable {
         return remarks
     }
 
-    package var json: String { document.description }
-
-    var document: JSON {
+    package var document: JSON {
         let stages = trials.compactMap(\.stages)
         let metrics: [String: [Interval]] = [
             "unavailability_ms": trials.compactMap(\.unavailability),
@@ -111,9 +109,9 @@ package struct FailoverReport: Sendable {
         summary["outage_stages"] = medianStages?.json ?? .null
         return [
             "server": .string(server.name), "server_build": server.build.map { .string($0) } ?? .null,
-            "compared": .bool(options.isCompared), "fault": .string(options.fault.rawValue),
+            "compared": .bool(options.isCompared), "fault": .string(options.fault.trialName),
             "target": .string(options.target.rawValue),
-            "network": options.network?.json(hasCuts: options.fault == .partition) ?? .null,
+            "network": options.network?.json(hasCuts: options.fault == .cutNode) ?? .null,
             "clients": .string(options.clients.rawValue), "interval_ms": options.interval.json,
             "size": .count(options.bodySize), "idle_queues": .count(options.idleQueues),
             "backlog": .count(options.backlogCount), "sync_time_ms": options.syncTime.json,

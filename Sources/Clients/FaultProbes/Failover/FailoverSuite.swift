@@ -1,10 +1,20 @@
 package import Bench
 
-/// Measures several faults in one run, each on one cluster or on two in turn.
+package enum FailoverProgress: Sendable {
+    /// What the probe is doing now. The next step replaces it.
+    case step(String)
+    /// Text to keep: a trial's row, or a warning.
+    case line(String)
+    /// A trial's row in the demo's shorter table.
+    case briefRow(String)
+}
+
+/// Measures failover as clients see it: traffic at a fixed rate, a fault on the node that leads the queue, and the time
+/// until new messages are confirmed and delivered again. A run has several faults, each on one cluster or on two in turn.
 package struct FailoverSuite: Sendable {
-    package var faults: [FailoverFault]
+    package var faults: [FaultKind]
     /// Overrides `cluster.trials` for individual faults.
-    package var trials: [FailoverFault: Int] = [:]
+    package var trials: [FaultKind: Int] = [:]
     package var targets = [FailoverTarget.queue]
     /// The run fails if a stream's median unavailability exceeds the queue's by more than this factor.
     package var maximumRatio: Double?
@@ -18,9 +28,10 @@ package struct FailoverSuite: Sendable {
     /// Whether a fault that cannot be injected is skipped instead of failing the run.
     package var skipsUnavailable = false
     package var baselines: [FailoverBaseline]?
-    package var tolerance = FailoverComparison.Tolerance()
+    /// The percentage by which a median may exceed that of the baseline.
+    package var tolerance = 25.0
 
-    package init(faults: [FailoverFault], cluster: FailoverOptions) {
+    package init(faults: [FaultKind], cluster: FailoverOptions) {
         self.faults = faults
         self.cluster = cluster
     }
@@ -36,7 +47,7 @@ package struct FailoverSuite: Sendable {
                     options.trials = trials[fault] ?? options.trials
                     options.fault = fault
                     options.target = target
-                    options.hold = hold ?? (fault == .stall ? 3 : 0)
+                    options.hold = hold ?? (fault == .stallDisk ? 3 : 0)
                     series.append(options)
                 }
             }
@@ -58,7 +69,7 @@ package struct FailoverSuite: Sendable {
             }
         }
         for options in series where !isSkippedForLackOfCommand(options) { try options.validate() }
-        if let baselines { try FailoverComparison.checkConditions(of: series, against: baselines) }
+        if let baselines { try FailoverComparison.pair(series.map(FailoverReport.init), with: baselines) }
     }
 
     /// Runs all trials. A later error or a cancellation ends the run and is returned in the report, so that the
@@ -77,7 +88,7 @@ package struct FailoverSuite: Sendable {
                     report.skipped.append(skipped)
                     continue
                 }
-                let run = try await FailoverProbe(options: options, progress: progress).run()
+                let run = try await runTrials(options, progress)
                 report.runs.append(run)
                 progress(.line(""))
                 // With a node down, another fault would cost the majority.
@@ -96,10 +107,52 @@ package struct FailoverSuite: Sendable {
             throw BenchError.faultFailed(report.skipped.map(\.text).joined(separator: " "))
         }
         do {
-            report.comparisons = try FailoverComparison.all(of: report, with: baselines, tolerance: tolerance)
+            if let baselines {
+                report.comparisons = try FailoverComparison.all(of: report.runs, with: baselines, tolerance: tolerance)
+            }
         } catch {
             report.failure = report.failure ?? error
         }
+        return report
+    }
+
+    /// Runs a series. If the task is cancelled, returns the finished trials.
+    private func runTrials(_ options: FailoverOptions, _ progress: @escaping @Sendable (FailoverProgress) -> Void)
+        async throws -> FailoverReport
+    {
+        let run = Load.uniqueName("failover-")
+        let idleQueues = QueueSet(
+            names: (0..<options.idleQueues).map { "\(run)-idle-\($0)" }, addresses: options.addresses)
+        var (report, repeats) = (FailoverReport(options: options), 0)
+        do {
+            progress(.step("\(options.fault.trialName): declaring queues"))
+            try await idleQueues.declare()
+            report.failureTimeouts = await options.observer?.failureTimeouts() ?? []
+            // With a node down, another fault would cost the majority.
+            while report.trials.count < options.trials && !report.leftNodeDown {
+                if !report.trials.isEmpty { try await pause(seconds: 0.5) }
+                _ = options.disturbances()
+                let number = report.trials.count + 1
+                let trial = FailoverTrial(number: number, run: run, options: options, progress: progress)
+                var result: FailoverTrialReport
+                do { result = try await trial.run() } catch BenchError.leaderMoved(let why) where repeats < 4 {
+                    progress(.line(TerminalText.wrap("Repeating trial \(number): \(why)")))
+                    repeats += 1
+                    continue
+                }
+                (result.disturbances, report.leftNodeDown, repeats) = (options.disturbances(), trial.downNode != nil, 0)
+                report.trials.append(result)
+                if number == 1 { progress(.line(result.heading)) }
+                progress(.line((options.isInComparison ? result.withoutTakeover : result).text(of: options.trials)))
+                progress(.briefRow(result.briefRow(of: options.trials)))
+            }
+        } catch {
+            await idleQueues.delete()
+            guard Task.isCancelled, !report.trials.isEmpty else { throw error }
+            report.isInterrupted = true
+            return report
+        }
+        await idleQueues.delete()
         return report
     }
 
@@ -107,8 +160,8 @@ package struct FailoverSuite: Sendable {
     private func prepare(_ options: FailoverOptions, _ progress: (FailoverProgress) -> Void) async throws -> String? {
         if isSkippedForLackOfCommand(options) { return "it needs \(options.flag("fault-command"))" }
         guard !options.isCompared, !prepareCommand.isEmpty else { return nil }
-        progress(.step("\(options.fault.rawValue): preparing the cluster"))
-        let commandResult = try await ChildCommand.run(prepareCommand + [options.fault.rawValue], seconds: 600)
+        progress(.step("\(options.fault.trialName): preparing the cluster"))
+        let commandResult = try await ChildCommand.run(prepareCommand + [options.fault.trialName], seconds: 600)
         guard commandResult.status == 0 else {
             guard skipsUnavailable else { throw BenchError.faultFailed(commandResult.lastLine) }
             return commandResult.lastLine

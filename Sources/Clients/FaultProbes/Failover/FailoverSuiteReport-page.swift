@@ -9,7 +9,7 @@ extension FailoverSuiteReport {
 
     /// The report as a self-contained HTML page. Its size does not grow beyond the first 50 trials of each run.
     package func html(_ environment: RunEnvironment) -> String {
-        var page = ReportPage(title: "Failover report", result: result, isClean: hasPassed)
+        var page = ReportPage(title: "Failover report", result: result, isClean: isOk)
         page.metrics(keyMetrics)
         page.charts([outageChart])
         if let overloadWarning { page.warning(overloadWarning) }
@@ -26,11 +26,11 @@ extension FailoverSuiteReport {
                 repetition: a redelivery that carries the redelivered flag, and the copy that arises when a \
                 publisher resends an unconfirmed message. Any other duplicate fails the run.
                 """)
-        var previous: FailoverFault?
+        var previous: FaultKind?
         for run in runs {
             if run.options.fault != previous {
-                page.section("Fault: \(run.options.fault.rawValue)")
-                page.paragraph(run.options.fault.explanation)
+                page.section("Fault: \(run.options.fault.trialName)")
+                page.paragraph(run.options.fault.texts.explanation)
                 previous = run.options.fault
             }
             if runs.contains(where: { $0.options.target != .queue }) {
@@ -98,7 +98,7 @@ extension FailoverSuiteReport {
 
     private func addBaseline(to page: inout ReportPage) {
         guard !comparisons.isEmpty else { return }
-        page.section("Comparison with the baseline", isOpen: !hasPassed)
+        page.section("Comparison with the baseline", isOpen: !isOk)
         let rows = comparisons.flatMap { comparison in
             comparison.lines.map {
                 [comparison.title, $0.name] + [$0.before, $0.now, $0.limit].map { "\($0.fixed(1)) ms" }
@@ -114,15 +114,15 @@ extension FailoverSuiteReport {
             let label = run.options.title + (clusters.count > 1 ? ", " + broker(run) : "")
             return run.unavailability.map { Self.bar(label, $0.median, run.medianStages) }
         }
-        return .bars("Median failover time", bars, unit: "ms")
+        return .bars("Median \(figureName)", bars, unit: "ms")
     }
 
     private func addSummary(to page: inout ReportPage) {
-        page.section("Failover time and its stages")
+        page.section("\(figureName.withCapital) and its stages")
         page.paragraph(
             """
             Each trial publishes to a replicated queue at a fixed rate and injects a fault into the node that leads \
-            the queue. The failover time is the longest time in which clients then receive no confirm or no \
+            the queue. The \(figureName) is the longest time in which clients then receive no confirm or no \
             delivery. The table gives times in milliseconds.
             """)
         page.charts([summaryChart])
@@ -130,7 +130,7 @@ extension FailoverSuiteReport {
         if let timeoutRemark { page.paragraph(timeoutRemark) }
         page.list(skipped.map(\.text))
         if runs.contains(where: { $0.medianStages != nil }) { explainStages(on: &page) }
-        page.section("Longest waits")
+        page.section("Longest client waits")
         page.paragraph(
             """
             These are the longest waits of a client in milliseconds, from the fault until after the node's return, and \
@@ -188,7 +188,7 @@ extension FailoverSuiteReport {
             page.charts([chart], collapsedUnder: number == 0 ? nil : "Timeline of \(name)")
         }
         if ranked.count > 1 { page.charts(distribution(of: run, prefix: "", width: Chart.narrow)) }
-        let header = FailoverTrialReport.columns + ["longest wait"]
+        let header = run.trials[0].columns + ["longest client wait"]
         let rows = run.trials.prefix(Self.tableLimit).map {
             $0.cells(of: run.options.trials) + [
                 $0.waits.after.forMessage.phrase
@@ -216,7 +216,7 @@ extension FailoverSuiteReport {
 
     private func latencyChart(of trial: FailoverTrialReport, _ name: String, width: Int) -> Chart {
         .lines(
-            "Waits in \(name), with a failover time of \((trial.unavailability ?? .zero).phrase)",
+            "Waits in \(name), with a \(figureName) of \((trial.unavailability ?? .zero).phrase)",
             [Chart.Line("", .ink, Chart.ages(of: trial.curves.aroundOutage))], bands: bands(of: trial),
             marks: [(0, "fault")], x: "ms after the fault", y: "wait for a confirm (ms)", width: width)
     }
@@ -245,6 +245,6 @@ extension FailoverSuiteReport {
             width: spread.supports(90) ? width : Chart.wide)
         guard spread.supports(90) else { return [trials] }
         let title = prefix + "Distribution of \(ranked.count.counted("trial"))"
-        return [spread.chart(title, x: "failover time (ms)", width: width), trials]
+        return [spread.chart(title, x: "\(figureName) (ms)", width: width), trials]
     }
 }

@@ -18,7 +18,9 @@ extension FailoverSuiteReport {
         var lines = [keyMetrics.text]
         if runs.count > 1 || hasDetails || trialCount >= 10 {
             let hasStages = runs.contains { $0.medianStages != nil }
-            lines += ["", "Failover time in ms" + (hasStages ? "; the three stages add up to the median:" : ":")]
+            lines += [
+                "", "\(figureName.withCapital) in ms" + (hasStages ? "; the three stages add up to the median:" : ":"),
+            ]
             lines.append(TerminalText.table(summaryRows, labels: 2))
         }
         for run in runs where runs.count == 1 || hasDetails {
@@ -37,10 +39,10 @@ extension FailoverSuiteReport {
     }
 
     private var details: [String] {
-        var lines = ["", "Longest wait of a client in ms, after the fault and before it:"]
+        var lines = ["", "Longest client wait in ms, after the fault and before it:"]
         lines += [TerminalText.table(waitRows, labels: 3), TerminalText.wrap(runs[0].options.conditions, indent: 2)]
         if runs.count == 1, let spread = runs[0].unavailability, spread.supports(90) {
-            lines += ["", "Trials by failover time:", spread.terminalHistogram]
+            lines += ["", "Trials by \(figureName):", spread.terminalHistogram]
         }
         for cluster in clusters {
             let counts = cluster.reduce(Integrity()) { $0 + $1.integrity }

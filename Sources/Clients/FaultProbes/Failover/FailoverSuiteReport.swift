@@ -4,17 +4,17 @@ import Primitives
 
 /// A fault that was requested but not measured.
 package struct SkippedFault: Sendable {
-    let fault: FailoverFault
+    let fault: FaultKind
     let isCompared: Bool
     let reason: String
 
-    package init(_ fault: FailoverFault, isCompared: Bool = false, reason: String) {
+    package init(_ fault: FaultKind, isCompared: Bool = false, reason: String) {
         self.fault = fault
         self.isCompared = isCompared
         self.reason = reason
     }
 
-    var text: String { "Skipped \(fault.rawValue)\(isCompared ? " on the compared cluster" : ""): \(reason)." }
+    var text: String { "Skipped \(fault.trialName)\(isCompared ? " on the compared cluster" : ""): \(reason)." }
 }
 
 /// The results of every fault on every cluster of a run.
@@ -33,11 +33,14 @@ package struct FailoverSuiteReport: Sendable {
 
     package init(runs: [FailoverReport]) { self.runs = runs }
 
-    /// Whether every trial passed and the run did not end early.
-    package var isClean: Bool { failure == nil && !isInterrupted && runs.allSatisfy(\.isClean) && slowStreams.isEmpty }
+    /// Whether every trial passed, the run did not end early, and it is no slower than its limits allow.
+    package var isOk: Bool {
+        failure == nil && !isInterrupted && runs.allSatisfy(\.isClean) && slowStreams.isEmpty
+            && comparisons.allSatisfy(\.isWithinTolerance)
+    }
 
-    /// Whether the run is clean and no slower than its baseline.
-    package var hasPassed: Bool { isClean && comparisons.allSatisfy(\.isWithinTolerance) }
+    /// `failover time` or `client wait`.
+    var figureName: String { runs[0].options.figureName }
 
     /// Returns a stream's median unavailability divided by the queue's, for the same fault on the same cluster.
     func ratioToQueue(_ run: FailoverReport) -> Double? {
@@ -94,13 +97,16 @@ package struct FailoverSuiteReport: Sendable {
         guard failures.isEmpty else { return "FAILED: " + failures.joined(separator: "; ") + "." }
         if let failure { return "INCOMPLETE: the run ended early (\(failure))." }
         let faults = Set(runs.map(\.options.fault))
-        let cause = faults.count == 1 ? runs[0].options.fault.clause : "its leader failed"
+        let cause = faults.count == 1 ? runs[0].options.fault.texts.clause : "its leader failed"
         let median = runs.contains { $0.trials.count > 1 } ? "a median of " : ""
         let outages = FailoverTarget.allCases.compactMap { target -> String? in
             let times = clusters.map { $0.filter { $0.options.target == target } }.filter { !$0.isEmpty }
                 .map { "\(range(of: $0, includesFaultNames: faults.count > 1)) on \(broker($0[0]))" }
             guard !times.isEmpty else { return nil }
-            return "\(target.phrase) failed over in \(median)\(times.joined(separator: " against "))"
+            let subject =
+                runs[0].options.clients == .leader
+                ? "the clients of \(target.phrase) on that node waited" : "\(target.phrase) failed over in"
+            return "\(subject) \(median)\(times.joined(separator: " against "))"
         }
         let disturbedCount = runs.reduce(0) { $0 + $1.disturbedTrials }
         let caveat = disturbedCount > 0 ? ", but another command disturbed \(disturbedCount.withCommas) of them" : ""
@@ -135,13 +141,14 @@ package struct FailoverSuiteReport: Sendable {
             ($0.0 + $1.integrity.confirmed, $0.1 + $1.atRisk)
         }
         let counts = "\(confirmed.withCommas) confirmed; \(atRisk.withCommas) at risk"
+        let isBad =
+            !slowStreams.isEmpty || !comparisons.allSatisfy(\.isWithinTolerance)
+            || tested.contains { $0.unavailability == nil }
+        let isUnchecked = lost(tested) == 0 && tested.contains { $0.integrity.unchecked > 0 }
         return [
-            .failoverTime(
-                times(tested), note: note(basis + (baseline ?? ""), times),
-                isBad: !slowStreams.isEmpty || !comparisons.allSatisfy(\.isWithinTolerance)
-                    || tested.contains { $0.unavailability == nil }),
-            .longestWait(wait(tested), note: note("of a client on \(placement)", wait)),
-            .messagesLost(lost(tested), note: note(counts) { lost($0).withCommas }),
+            KeyMetric(figureName.withCapital, times(tested), note: note(basis + (baseline ?? ""), times), isBad: isBad),
+            .longestWait(wait(tested), note: note("on \(placement)", wait)),
+            .messagesLost(isUnchecked ? nil : lost(tested), note: note(counts) { lost($0).withCommas }),
         ]
     }
 
@@ -149,21 +156,12 @@ package struct FailoverSuiteReport: Sendable {
         let medians = runs.compactMap { run in run.unavailability.map { (time: $0.median, fault: run.options.fault) } }
             .sorted { $0.time < $1.time }
         let extremes = medians.count > 1 ? [medians[0], medians[medians.count - 1]] : medians
-        return extremes.map { $0.time.phrase + (includesFaultNames ? " (\($0.fault.rawValue))" : "") }.joined(
+        return extremes.map { $0.time.phrase + (includesFaultNames ? " (\($0.fault.trialName))" : "") }.joined(
             separator: " to ")
     }
 
     /// A warning if other work kept every processor busy before a trial.
-    var overloadWarning: String? {
-        let trials = runs.flatMap(\.trials)
-        let loads = trials.compactMap(\.load).filter(\.isOverloaded)
-        guard let worst = loads.max(by: { $0.runnable < $1.runnable }) else { return nil }
-        return """
-            Warning: the machine was overloaded before \(loads.count.withCommas) of \(trials.count.counted("trial")), \
-            with up to \(worst.runnable.counted("busy thread")) on \(worst.processors.counted("CPU")). The times may \
-            be much longer than on an idle machine.
-            """
-    }
+    var overloadWarning: String? { MachineLoad.warning(runs.flatMap(\.trials).map(\.load), noun: "trial") }
 
     /// A sentence about the build type of the cluster under test.
     var buildRemark: String? { runs.first { !$0.options.isCompared }?.server.buildRemark }
@@ -216,27 +214,32 @@ package struct FailoverSuiteReport: Sendable {
     }
 
     package var json: String {
+        guard case .object(var members) = isSingle ? runs[0].document : document else { return "{}" }
         let extras: [String: JSON] = [
-            "interrupted": .bool(isInterrupted), "verdict": .string(result),
+            "command": "failover", "ok": .bool(isOk), "interrupted": .bool(isInterrupted), "verdict": .string(result),
             "baseline": .array(comparisons.flatMap(\.json)),
         ]
-        guard case .object(let members) = isSingle ? runs[0].document : document else { return "{}" }
-        return JSON.object(members.merging(extras) { $1 }).description
+        members.merge(extras) { $1 }
+        // In the file of a single series, scripts read this member.
+        if case .object(let summary)? = members["summary"] {
+            members["summary"] = .object(summary.merging(["ok": .bool(isOk)]) { $1 })
+        }
+        return JSON.object(members).description
     }
 
     private var document: JSON {
         let skippedFaults: [JSON] = skipped.map {
-            ["fault": .string($0.fault.rawValue), "compared": .bool($0.isCompared), "reason": .string($0.reason)]
+            ["fault": .string($0.fault.trialName), "compared": .bool($0.isCompared), "reason": .string($0.reason)]
         }
         let ratios: [JSON] = runs.compactMap { run in
             guard let ratio = ratioToQueue(run) else { return nil }
             return [
-                "fault": .string(run.options.fault.rawValue), "target": .string(run.options.target.rawValue),
+                "fault": .string(run.options.fault.trialName), "target": .string(run.options.target.rawValue),
                 "compared": .bool(run.options.isCompared), "ratio": .rounded(ratio),
             ]
         }
         return [
-            "ok": .bool(isClean), "runs": .array(runs.map(\.document)), "skipped": .array(skippedFaults),
+            "runs": .array(runs.map(\.document)), "skipped": .array(skippedFaults),
             "ratios_to_queue": .array(ratios),
         ]
     }

@@ -10,8 +10,6 @@ package enum FailoverTarget: String, CaseIterable, Sendable {
     case mqtt
 
     var isStream: Bool { self == .stream || self == .streamProtocol }
-    /// Whether the broker deduplicates resent messages, so that any duplicate is a violation.
-    var isExactlyOnce: Bool { self == .streamProtocol || self == .mqtt }
     var queueType: String { isStream ? "stream" : "quorum" }
 
     /// The target as the subject of a sentence.

@@ -31,7 +31,7 @@ package struct FailoverTrialReport: Sendable {
         var length: Interval?
     }
 
-    /// The confirm latency over time, as `TrialLedger` returns it.
+    /// The confirm latency over time, as `TrialTiming` returns it.
     package struct Curves: Sendable {
         package var aroundOutage: [(x: Double, y: Double)] = []
         package var wholeTrial: [(x: Double, y: Double)] = []
@@ -42,7 +42,8 @@ package struct FailoverTrialReport: Sendable {
     package var queue: String
     package var target = FailoverTarget.queue
     package var server = ServerIdentity()
-    package var fault = FailoverFault.kill
+    package var fault = FaultKind.kill
+    package var figureName = "failover time"
     package var leader = 0
     package var process: Int32 = 0
     /// From the fault until the first confirm of a message sent after it; nil if there was none.
@@ -83,6 +84,8 @@ package struct FailoverTrialReport: Sendable {
     package var nacks: UInt64 = 0
     package var connections = Connections()
     package var problems: [String] = []
+    /// The first violations, one line each.
+    var notes: [String] = []
     /// Faults that other commands injected during the trial. They invalidate its times.
     package var disturbances: [String] = []
 
@@ -91,45 +94,31 @@ package struct FailoverTrialReport: Sendable {
         self.queue = queue
     }
 
-    package mutating func record(_ ledger: TrialLedger) {
-        if let fault = ledger.faultAt {
-            firstConfirm = ledger.firstConfirm.map { $0 - fault }
-            firstDelivery = ledger.firstDelivery.map { $0 - fault }
+    package mutating func record(_ timing: TrialTiming) {
+        if let fault = timing.faultAt {
+            firstConfirm = timing.firstConfirm.map { $0 - fault }
+            firstDelivery = timing.firstDelivery.map { $0 - fault }
         }
-        let takenOver = ledger.faultAt.flatMap { fault in stages?.committed.map { fault + $0 } }
-        let outage = ledger.outage(takenOver: takenOver)
+        let takenOver = timing.faultAt.flatMap { fault in stages?.committed.map { fault + $0 } }
+        let outage = timing.outage(takenOver: takenOver)
         unavailability = outage?.length
-        if let outage, let fault = ledger.faultAt {
+        if let outage, let fault = timing.faultAt {
             outageBegan = outage.began - fault
-            curves.aroundOutage = ledger.timeline(around: outage)
+            curves.aroundOutage = timing.timeline(around: outage)
         }
-        if let longest = ledger.outage(takenOver: nil), let fault = ledger.faultAt {
+        if let longest = timing.outage(takenOver: nil), let fault = timing.faultAt {
             longestOutage = Outage(began: longest.began - fault, length: longest.length)
         }
-        curves.wholeTrial = ledger.wholeTrialTimeline
-        waits = ledger.waits
-        atRisk = ledger.atRisk
+        curves.wholeTrial = timing.wholeTrialTimeline
+        waits = timing.waits
         if let outage, let takenOver { clients = outage.began + outage.length - takenOver }
-        longestConfirmGap = ledger.confirmGaps[TrialLedger.Phase.outage.rawValue].length
-        longestDeliveryGap = ledger.deliveryGaps[TrialLedger.Phase.outage.rawValue].length
-        restart.confirmGap = ledger.confirmGaps[TrialLedger.Phase.restored.rawValue].length
-        restart.deliveryGap = ledger.deliveryGaps[TrialLedger.Phase.restored.rawValue].length
-        confirmGapBefore = ledger.confirmGaps[TrialLedger.Phase.before.rawValue].length
-        latenciesBefore = ledger.latenciesBefore
-        worstConfirm = ledger.worstConfirm
-        integrity = ledger.integrity
-        nacks = ledger.nacks
-    }
-
-    /// Adds only the backlog's violations, because scripts expect the other counts to cover just the measured queue.
-    package mutating func add(backlog: TrialLedger) {
-        var counts = backlog.integrity
-        (counts.sent, counts.confirmed) = (counts.lost + counts.unconfirmed, counts.lost)
-        (counts.deliveries, counts.duplicatesUnflagged) = (counts.duplicatesUnexplained, counts.duplicatesUnexplained)
-        (counts.resent, counts.duplicatesFlagged, counts.reorderedFlagged) = (0, 0, 0)
-        integrity = integrity + counts
-        atRisk += backlog.atRisk
-        nacks += backlog.nacks
+        longestConfirmGap = timing.confirmGaps[TrialTiming.Phase.outage.rawValue].length
+        longestDeliveryGap = timing.deliveryGaps[TrialTiming.Phase.outage.rawValue].length
+        restart.confirmGap = timing.confirmGaps[TrialTiming.Phase.restored.rawValue].length
+        restart.deliveryGap = timing.deliveryGaps[TrialTiming.Phase.restored.rawValue].length
+        confirmGapBefore = timing.confirmGaps[TrialTiming.Phase.before.rawValue].length
+        latenciesBefore = timing.latenciesBefore
+        worstConfirm = timing.worstConfirm
     }
 
     /// The trial as a comparison shows it, without the time of the takeover, which only Warren's nodes report.
@@ -167,25 +156,25 @@ package struct FailoverTrialReport: Sendable {
 
     // MARK: The table of trials
 
-    static let columns = [
-        "trial", "leader", "failover time", "detection", "election", "recovery", "published", "lost", "result",
-    ]
+    var columns: [String] {
+        ["trial", "leader", figureName, "detection", "election", "recovery", "published", "lost", "result"]
+    }
     private static let widths = [9, 7, 13, 9, 9, 9, 10, 7, 9]
 
     func cells(of total: Int) -> [String] {
         let stages = outageStages?.all.map(\.length.phrase) ?? ["–", "–", "–"]
         let start = ["\(number)/\(total)", "node \(leader)", unavailability?.phrase ?? "throughout"]
         let result = !isClean ? "FAILED" : disturbances.isEmpty ? "ok" : "disturbed"
-        return start + stages + [integrity.sent.withCommas, integrity.lost.withCommas, result]
+        return start + stages + [integrity.sent.withCommas, integrity.knownLosses?.withCommas ?? "unknown", result]
     }
 
-    private static let briefWidths = [21, 5, 13, 12, 7, 4]
+    private static let briefWidths = [21, 5, 13, 19, 7, 4]
     package static let briefHeading = TerminalText.row(
-        ["", "trial", "failover time", "longest wait", "at risk", "lost"], widths: briefWidths, labels: 1)
+        ["", "trial", "failover time", "longest client wait", "at risk", "lost"], widths: briefWidths, labels: 1)
 
     func briefRow(of total: Int) -> String {
         let cells = [
-            "The" + fault.clause.dropFirst(3), "\(number)/\(total)", unavailability?.phrase ?? "throughout",
+            "The" + fault.texts.clause.dropFirst(3), "\(number)/\(total)", unavailability?.phrase ?? "throughout",
             waits.after.forMessage.phrase, atRisk.withCommas, integrity.lost.withCommas,
         ]
         return TerminalText.row(cells, widths: Self.briefWidths, labels: 1)
@@ -193,14 +182,14 @@ package struct FailoverTrialReport: Sendable {
 
     package var heading: String {
         TerminalText.wrap(
-            "Fault \(fault.rawValue) on \(server.text)" + (target == .queue ? "" : ", target \(target.rawValue)"))
+            "Fault \(fault.trialName) on \(server.text)" + (target == .queue ? "" : ", target \(target.rawValue)"))
             + "\n"
-            + TerminalText.row(Self.columns, widths: Self.widths)
+            + TerminalText.row(columns, widths: Self.widths)
     }
 
     /// The trial's row in a terminal, followed by anything that went wrong.
     package func text(of total: Int) -> String {
-        var notes = isClean ? [] : ["The trial ended with \(violations.listed())."]
+        var notes = isClean ? [] : ["The trial ended with \(violations.listed())."] + self.notes.prefix(3)
         if !disturbances.isEmpty { notes.append("Another command disturbed it: \(disturbances.listed()).") }
         if let violation = integrity.offsets?.firstViolation { notes.append("First offset violation: \(violation).") }
         if stages?.isIncomplete == true { notes.append("The nodes' event journals had dropped some events.") }
@@ -212,23 +201,22 @@ package struct FailoverTrialReport: Sendable {
     }
 
     var json: JSON {
-        func optional(_ interval: Interval?) -> JSON { interval?.json ?? .null }
-        return [
+        [
             "trial": .count(number), "ok": .bool(isClean), "queue": .string(queue),
             "leader": .count(leader), "leader_pid": .count(max(0, process)),
-            "unavailability_ms": optional(unavailability), "stages": stages?.json ?? .null,
+            "unavailability_ms": .milliseconds(unavailability), "stages": stages?.json ?? .null,
             "outage_began_ms": unavailability == nil ? .null : outageBegan.json,
             "outage_stages": outageStages?.json ?? .null, "timeline": timeline?.json ?? .null,
             "overloaded": .bool(load?.isOverloaded ?? false), "disturbed_by": .array(disturbances.map(JSON.string)),
-            "clients_ms": optional(clients), "first_new_confirm_ms": optional(firstConfirm),
-            "first_new_delivery_ms": optional(firstDelivery), "longest_confirm_gap_ms": longestConfirmGap.json,
+            "clients_ms": .milliseconds(clients), "first_new_confirm_ms": .milliseconds(firstConfirm),
+            "first_new_delivery_ms": .milliseconds(firstDelivery), "longest_confirm_gap_ms": longestConfirmGap.json,
             "longest_delivery_gap_ms": longestDeliveryGap.json,
             "after_restart": [
                 "longest_confirm_gap_ms": restart.confirmGap.json,
                 "longest_delivery_gap_ms": restart.deliveryGap.json, "restart_ms": restart.duration.json,
-                "began_ms": restart.began.json, "caught_up_ms": optional(restart.caughtUp),
+                "began_ms": restart.began.json, "caught_up_ms": .milliseconds(restart.caughtUp),
             ],
-            "at_risk": .count(atRisk), "longest_outage_ms": optional(longestOutage.length),
+            "at_risk": .count(atRisk), "longest_outage_ms": .milliseconds(longestOutage.length),
             "longest_waits": waits.after.json, "held_until_return": .bool(wereRedeliveredAfterHealing),
             "before_fault": [
                 "latency": latenciesBefore.json, "longest_confirm_gap_ms": confirmGapBefore.json,

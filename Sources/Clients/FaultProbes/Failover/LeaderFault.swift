@@ -5,7 +5,7 @@ import Primitives
 /// A trial's fault, from preparation to healing. The probe sends signals itself. Other faults use a command that is
 /// started in advance, so that the time of the fault is known to a fraction of a millisecond.
 final class LeaderFault: @unchecked Sendable {
-    private let fault: FailoverFault
+    private let fault: FaultKind
     private let node: Int
     private let process: Int32
     private let command: [String]
@@ -18,7 +18,7 @@ final class LeaderFault: @unchecked Sendable {
     /// - Parameters:
     ///   - node: the leader's number, from 1.
     ///   - command: injects faults other than signals. The fault's name and the node's number are appended.
-    init(_ fault: FailoverFault, node: Int, process: Int32, command: [String]) {
+    init(_ fault: FaultKind, node: Int, process: Int32, command: [String]) {
         self.fault = fault
         self.node = node
         self.process = process
@@ -30,7 +30,7 @@ final class LeaderFault: @unchecked Sendable {
         case .kill: SIGKILL
         case .pause: SIGSTOP
         case .stop: SIGTERM
-        case .partition, .stall, .zone, .power: nil
+        default: nil
         }
     }
 
@@ -39,7 +39,7 @@ final class LeaderFault: @unchecked Sendable {
     /// - Throws: `commandFailed`, `faultFailed`.
     func arm() async throws {
         guard signal == nil else { return }
-        armedCommand = try await ArmedCommand.arm(command + [fault.rawValue, String(node)])
+        armedCommand = try await ArmedCommand.arm(command + [fault.trialName, String(node)])
     }
 
     /// Injects the fault, which takes microseconds.
@@ -65,13 +65,8 @@ final class LeaderFault: @unchecked Sendable {
     }
 
     private func awaitExit() async throws {
-        let deadline = Instant.now() + Interval(inSeconds: Self.stopTimeout)
-        while isRunning {
-            guard Instant.now() < deadline else {
-                throw BenchError.faultFailed("process \(process) has not stopped after \(Self.stopTimeout.fixed(0)) s")
-            }
-            try await pause(seconds: 0.01)
-        }
+        if try await poll(seconds: Self.stopTimeout, until: { !isRunning }) { return }
+        throw BenchError.faultFailed("process \(process) has not stopped after \(Self.stopTimeout.fixed(0)) s")
     }
 
     /// Whether the process exists and is not a zombie.

@@ -22,6 +22,17 @@ package struct MachineLoad: Hashable, Sendable {
 
     package var isOverloaded: Bool { runnable >= processors }
 
+    /// A sentence if other work kept every processor busy before any of these trials or runs.
+    static func warning(_ loads: [MachineLoad?], noun: String) -> String? {
+        let overloads = loads.compactMap(\.self).filter(\.isOverloaded)
+        guard let worst = overloads.max(by: { $0.runnable < $1.runnable }) else { return nil }
+        let which = loads.count == 1 ? "the \(noun)" : "\(overloads.count.withCommas) of \(loads.count.counted(noun))"
+        return """
+            Warning: the machine was overloaded before \(which), with up to \(worst.runnable.counted("busy thread")) \
+            on \(worst.processors.counted("CPU")). The times may be much longer than on an idle machine.
+            """
+    }
+
     /// Waits until no other work keeps a processor busy, but not longer than `seconds`.
     package static func awaitQuiet(seconds: Int) async throws {
         for _ in 0..<2 * seconds where try await measure(seconds: 0.5)?.runnable ?? 0 == 0 { return }

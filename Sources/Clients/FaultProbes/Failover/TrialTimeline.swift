@@ -1,5 +1,6 @@
 import Bench
 package import ManagementFormat
+import Primitives
 
 /// What each node did during a trial's failover, with times counted from the fault.
 ///
@@ -23,6 +24,14 @@ package struct TrialTimeline: Sendable {
         guard let found else { return nil }
         (timeline, json) = found
         self.fault = Double(fault)
+    }
+
+    /// The time from the fault until the end of one of the nodes' stages. One that did not take place has no length.
+    func end(of stage: String) -> Interval {
+        let order = ["detection", "pre_vote", "vote", "commit"]
+        let names = order.prefix(through: order.firstIndex(of: stage) ?? 0)
+        let length = timeline.stages.filter { names.contains($0.name) }.reduce(0) { $0 + Double($1.microseconds) }
+        return Interval(inSeconds: (Double(timeline.began_microseconds) + length - fault) / 1e6)
     }
 
     private func time(of event: RaftEvent) -> Double { (Double(event.microseconds) - fault) / 1_000 }

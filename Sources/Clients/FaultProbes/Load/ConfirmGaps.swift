@@ -15,6 +15,12 @@ package struct ConfirmGaps: Codable, Equatable, Sendable {
 
     var current: Range<UInt64>? { waitingSince.map { $0..<max($0, measuredAt) } }
 
+    /// The longest gap that has not ended, or has ended within this time.
+    func longest(within time: UInt64) -> UInt64 {
+        (ended + [current].compactMap(\.self)).filter { $0.upperBound + time > measuredAt }.map { UInt64($0.count) }
+            .max() ?? 0
+    }
+
     package mutating func sent(at now: UInt64) { waitingSince = waitingSince ?? now }
 
     /// - Parameter isWaiting: whether other messages are still unconfirmed.

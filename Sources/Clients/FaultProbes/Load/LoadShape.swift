@@ -1,35 +1,34 @@
+import Bench
 import Primitives
 
-/// The rate of a ``CheckedLoad``, and how far its consumer lags behind.
+/// The rate of a ``CheckedQueue``, and how far its consumers lag behind.
 package struct LoadShape: Sendable {
-    /// Messages per second.
+    /// Messages per second, over all lanes.
     package let rate: Double
     /// The number of confirmed messages that stay in the queue.
     package let backlog: Int
-    /// How many of those messages the consumer keeps unacknowledged.
+    /// How many of those messages each consumer keeps unacknowledged.
     let prefetch: Int
-    /// The padded body size. A body is never shorter than its prefix and number.
-    var bodySize = 0
+    var lanes = 1
     /// How long a client waits for a confirm or a delivery before it tries the next address.
-    var silenceTimeout = Interval.seconds(2)
-    var retryMilliseconds: Int64 = 50
+    var patience = Interval.seconds(2)
 
-    /// The load of the demo and of `warren local load`.
-    package static let light = steadyFlow(at: 200)
+    /// The load of the demo and of `warren local load`, and the default of each lane.
+    package static let light = steadyFlow(at: 200, lanes: 1)
 
-    /// A steady flow whose consumer lags one second behind.
-    static func steadyFlow(at rate: Double) -> LoadShape {
-        let backlog = max(2, Int(rate))
-        return LoadShape(rate: rate, backlog: backlog, prefetch: min(backlog / 2, 1_000))
+    /// A steady flow whose consumers lag one second behind.
+    static func steadyFlow(at rate: Double, lanes: Int) -> LoadShape {
+        let backlog = max(2 * lanes, Int(rate))
+        return LoadShape(rate: rate, backlog: backlog, prefetch: min(backlog / 2 / lanes, 1_000), lanes: lanes)
     }
 
     /// A backlog that stays until the end. A consumer keeps the queue from expiring, and acknowledges one message a
     /// minute to avoid the consumer timeout.
-    static func fixedBacklog(_ count: Int) -> LoadShape {
-        LoadShape(rate: 1.0 / 60, backlog: count, prefetch: 1, retryMilliseconds: 500)
-    }
+    static func fixedBacklog(_ count: Int) -> LoadShape { LoadShape(rate: 1.0 / 60, backlog: count, prefetch: 1) }
 
-    var interval: Interval { Interval(nanoseconds: UInt64(1e9 / rate)) }
-    /// The confirm window. All unconfirmed messages are resent after a failure, so their total size is bounded too.
-    var window: Int { min(max(1_000, Int(rate)), (16 << 20) / max(1, bodySize)) }
+    /// The default size of that backlog.
+    static func backlog(bodySize: Int) -> Int { min(1_000, max(2, (4 << 20) / bodySize)) }
+
+    /// The time between two messages of a lane.
+    var interval: Interval { Interval(inSeconds: Double(lanes) / rate) }
 }

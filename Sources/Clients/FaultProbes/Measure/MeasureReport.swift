@@ -1,123 +1,197 @@
 import AMQPClient
 package import Bench
-import Glibc
 import LocalCluster
 import ManagementFormat
-package import Primitives
+import Primitives
 
-/// The result of `warren measure`.
+/// The result of `warren measure`: one run of a script, or several.
 package struct MeasureReport: Sendable {
-    package let options: MeasureOptions
-    let start: Instant
-    package var end: Instant
-    package var server = ServerIdentity()
-    package var log: OutageLog
-    package var confirms: ConfirmTimeline
-    /// The messages of both queues. Those that could not be checked count as neither delivered nor lost.
-    package private(set) var integrity = Integrity()
-    /// Confirmed messages that the final drain could not check.
-    package private(set) var unchecked: UInt64 = 0
-    /// Why the load made no progress at the end.
-    var blockingReason: String?
-    /// Queues that could not be deleted, and will expire.
-    var leftQueues: [String] = []
-    /// The exit status of the user's command; nil if there was none, or if the measurement ended it.
-    package var commandStatus: Int32?
-    package var isCommandCutShort = false
-    /// The longest time for which this process was not scheduled, and so could not measure.
-    var longestStall = Interval.zero
-    /// Anything else that fails the run, as clauses.
-    package var problems: [String] = []
+    private static let rowLimit = 200
+
+    /// At least one.
+    package let runs: [MeasuredRun]
+    package var label: String?
+    /// The name of the user's program, and the text of a file that the user has attached.
+    package var program: String?
+    package var attachment: (name: String, text: String)?
+    /// Why the script or the series did not reach its end.
+    package var interruption: String?
     /// Known only for the local cluster.
     package var failureTimeout: Int64?
     package var network: ProbeNetwork?
-    private let clock = WallClock()
 
-    package init(options: MeasureOptions, start: Instant) {
-        self.options = options
-        self.start = start
-        end = start
-        log = OutageLog(minimum: min(options.minimumOutage, options.maximumOutage ?? options.minimumOutage))
-        confirms = ConfirmTimeline(start: start)
+    package init(runs: [MeasuredRun]) { self.runs = runs }
+
+    package var isOk: Bool { interruption == nil && runs.allSatisfy(\.isOk) }
+
+    private var integrity: Integrity { runs.reduce(Integrity()) { $0 + $1.integrity } }
+    private var options: MeasureOptions { runs[0].options }
+    private var server: ServerIdentity { runs[0].server }
+    var record: RunRecord { RunRecord(measurement: SavedValue(document(verdict: "")), name: label ?? server.name) }
+
+    /// The run in which a figure was highest.
+    private func worst(_ figure: (MeasuredRun) -> OutageLog.Outage?) -> MeasuredRun {
+        runs.max { figure($0)?.length ?? .zero < figure($1)?.length ?? .zero } ?? runs[0]
     }
 
-    package mutating func add(_ totals: LoadTotals, sent: UInt64) {
-        var counts = Integrity()
-        (counts.sent, counts.confirmed, counts.unconfirmed) = (sent, totals.confirmed, sent - totals.confirmed)
-        (counts.deliveries, counts.duplicatesFlagged) = (totals.delivered + totals.repeated, totals.repeated)
-        // The queue may have expired during so long an outage, in which case its messages do not count as lost.
-        let mayHaveExpired = longestOutage?.length ?? .zero >= LoadQueue.expiry
-        counts.lost = mayHaveExpired ? 0 : totals.lost
-        integrity = integrity + counts
-        unchecked += totals.pending + totals.lost - counts.lost
-    }
-
-    var longestOutage: OutageLog.Outage? { log.outages.max { $0.length < $1.length } }
-    var longestWait: Interval { max(confirms.summary.maximum, longestOutage?.length ?? .zero) }
-
-    /// Nil if no loss was seen, but not all messages could be checked.
-    package var lost: UInt64? { integrity.lost == 0 && unchecked > 0 ? nil : integrity.lost }
-
-    var exceedsMaximum: Bool { options.maximumOutage.map { longestOutage?.length ?? .zero > $0 } ?? false }
-
-    package var isClean: Bool { lost == 0 && !exceedsMaximum && commandStatus ?? 0 == 0 && problems.isEmpty }
-
-    /// The local time, to the millisecond.
-    func timeOfDay(_ time: Instant) -> String { format(time, "%H:%M:%S", localtime_r) }
-
-    private func timestamp(_ time: Instant) -> JSON { .string(format(time, "%Y-%m-%dT%H:%M:%S", gmtime_r) + "Z") }
-
-    private func format(
-        _ time: Instant, _ pattern: String,
-        _ split: (UnsafePointer<time_t>, UnsafeMutablePointer<tm>) -> UnsafeMutablePointer<tm>?
-    ) -> String {
-        let milliseconds = clock.microseconds(at: time) / 1_000
-        var (seconds, parts) = (time_t(milliseconds / 1_000), tm())
-        _ = split(&seconds, &parts)
-        var text = [CChar](repeating: 0, count: 32)
-        let length = strftime(&text, text.count, pattern, &parts)
-        return String(decoding: text[..<length].map(UInt8.init(bitPattern:)), as: UTF8.self) + "."
-            + String(1_000 + milliseconds % 1_000).dropFirst()
-    }
-
-    package var json: String {
-        func optional(_ interval: Interval?) -> JSON { interval?.json ?? .null }
-        let outages = log.outages.map { outage -> JSON in
-            [
-                "began": timestamp(outage.began), "at_ms": (outage.began - start).json,
-                "duration_ms": outage.length.json, "cause": outage.cause.map(JSON.string) ?? .null,
-                "confirm_ms": optional(outage.lengths[.confirm]), "delivery_ms": optional(outage.lengths[.delivery]),
-                "lost_connection": .bool(outage.hasLostConnection), "ended": .bool(outage.hasEnded),
-            ]
+    package var result: String {
+        let (counts, down) = (integrity, Set(runs.flatMap(\.downAtStart)).sorted())
+        let confirmed = counts.confirmed.counted("confirmed message")
+        let failures = runs.enumerated().flatMap { index, run in
+            run.failures.map { runs.count > 1 ? "in run \(index + 1), \($0)" : $0 }
         }
-        let faults = log.events.filter { $0.announcement.kind != .end }.map { event -> JSON in
-            let announcement = event.announcement
-            return [
-                "text": .string(announcement.text), "kind": .string(announcement.kind.rawValue),
-                "at_ms": (announcement.time - start).json,
-                "duration_ms": (event.until(end) - announcement.time).json,
-            ]
+        var problems = [interruption].compactMap(\.self) + failures.prefix(5)
+        if counts.unchecked > 0 {
+            problems.append(
+                "whether \(counts.unchecked.withCommas) of \(confirmed) were lost is unknown, because the broker may "
+                    + "still hold them")
         }
-        let document: JSON = [
-            "ok": .bool(isClean), "verdict": .string(result), "began": timestamp(start),
-            "duration_ms": (end - start).json, "server": .string(server.name),
-            "server_build": server.build.map(JSON.string) ?? .null,
-            "addresses": .array(options.addresses.map { .string("\($0)") }),
-            "tls": .bool(options.addresses.contains { $0.tls != nil }), "rate": .rounded(options.rate),
-            "size": .count(options.bodySize), "backlog": .count(options.backlogCount),
-            "patience_ms": options.patience.json, "min_outage_ms": options.minimumOutage.json,
-            "max_outage_ms": optional(options.maximumOutage),
-            "failure_timeout_ms": failureTimeout.map(JSON.integer) ?? .null,
-            "network": network?.json(hasCuts: false) ?? .null,
-            "command_exit_code": commandStatus.map { .count($0) } ?? .null,
-            "published": .count(integrity.sent), "confirmed": .count(integrity.confirmed),
-            "delivered": .count(integrity.firstDeliveries), "duplicates": .count(integrity.duplicatesFlagged),
-            "lost": lost.map { .count($0) } ?? .null, "unchecked": .count(unchecked),
-            "longest_outage_ms": optional(longestOutage?.length), "longest_wait_ms": longestWait.json,
-            "confirm_latency": confirms.summary.json, "outage_count": .count(log.count), "outages": .array(outages),
-            "faults": .array(faults), "problems": .array(problems.map(JSON.string)),
-            "waits": .array(timeline.waits.map { [.rounded($0.x * 1_000), .rounded($0.y)] }),
+        let prefix = !failures.isEmpty ? "FAILED" : interruption != nil ? "INTERRUPTED" : "UNKNOWN"
+        guard isOk else { return "\(prefix): \((problems + down).joined(separator: "; "))." }
+        let seconds = runs.reduce(0) { $0 + ($1.end - $1.start).inSeconds }
+        let time = seconds < 600 ? "\(seconds.fixed(0)) s" : "\((seconds / 60).fixed(0)) min"
+        let (slowest, longest) = (worst(\.longestOutage), worst(\.longestClientWait))
+        func within(_ limit: Interval?) -> String { limit.map { ", within the limit of \($0.phrase)" } ?? "" }
+        return "\(server.name) lost none of \(confirmed) in \(runs.count > 1 ? "\(runs.count) runs" : time). "
+            + "Its \(runs.count > 1 ? "worst " : "")failover time was \(slowest.explanation(of: slowest.longestOutage))"
+            + within(options.maximumOutage) + ". The longest client wait was "
+            + longest.explanation(of: longest.longestClientWait) + within(options.maximumClientWait)
+            + down.map { "; " + $0 }.joined() + "."
+    }
+
+    /// - Parameter counts: replaces those of the runs.
+    func keyMetrics(_ counts: Integrity? = nil) -> [KeyMetric] {
+        let (counts, run) = (counts ?? integrity, runs[0])
+        var time = (run.phrase(run.longestOutage), run.log.count == 0 ? "no outage" : "one outage")
+        if let spread = DurationSample(run.log.outages.map(\.length)), run.log.count > 1 {
+            time.1 = "worst of \(run.log.count.withCommas) outages; median \(spread.median.phrase)"
+        }
+        if let reason = run.longestOutage?.wait.reason { time.1 += "; \(reason)" }
+        let node = run.longestClientWait.flatMap(run.node).map { "on \($0)" } ?? "on every node"
+        let isCutShort = run.longestClientWait?.wait.hasGivenUp == true
+        var wait = (run.phrase(run.longestClientWait), node + (isCutShort ? "; ended by --patience" : ""))
+        if runs.count > 1, case let figures = record.figures {
+            (time, wait) = (figures[0].headline, figures[1].headline)
+        }
+        let atRisk = options.shapes.reduce(0) { $0 + $1.backlog }
+        let rest =
+            counts.unchecked > 0
+            ? "\(counts.unchecked.withCommas) not checked" : "\(atRisk.withCommas) at risk throughout"
+        let hold = runs.map(\.longestHold).max() ?? .zero
+        let held = KeyMetric("Held messages", hold.phrase, note: "until a failed node's consumer gave them up")
+        return [
+            .failoverTime(time.0, note: time.1, isBad: runs.contains(where: \.exceedsOutageLimit)),
+            .longestWait(wait.0, note: wait.1, isBad: runs.contains(where: \.exceedsWaitLimit)),
+            .messagesLost(counts.knownLosses, note: "\(counts.confirmed.withCommas) confirmed; \(rest)"),
+        ] + (hold >= options.minimumOutage ? [held] : [])
+    }
+
+    private var remarks: [String] {
+        var seen: Set<String> = []
+        return (runs.flatMap(\.remarks).prefix(8) + [network?.remark(hasCuts: false)].compactMap(\.self))
+            .filter { seen.insert($0).inserted }
+    }
+
+    /// A row for each kind of fault, unless there is only one and the key metrics say the same.
+    private var faultRows: [[String]] {
+        let rows = RunComparison([record]).faultRows
+        return rows.count > 2 || rows.count == 2 && runs.count > 1 ? rows : []
+    }
+
+    /// The summary for a terminal. The caller prints `verdictText` after it.
+    package var text: String {
+        let lines = remarks + [server.buildRemark].compactMap(\.self) + runs.flatMap(\.notes).prefix(5)
+        return [
+            keyMetrics().text, TerminalText.table(faultRows),
+            lines.map { TerminalText.wrap($0) }.joined(separator: "\n"),
         ]
-        return document.description
+        .filter { !$0.isEmpty }.joined(separator: "\n\n")
+    }
+
+    package var verdictText: String {
+        let (counts, outages) = (integrity, runs.reduce(0) { $0 + $1.log.count })
+        return TerminalText.wrap(result)
+            + "\nlost \(counts.knownLosses.map(String.init) ?? "unknown"), confirmed \(counts.confirmed), outages \(outages)"
+    }
+
+    package var json: String { document(verdict: result).description }
+
+    /// The members of a single run are at the top, and those of several under `runs`.
+    func document(verdict: String) -> JSON {
+        var members = runs.count == 1 ? runs[0].members : ["runs": .array(runs.map { .object($0.members) })]
+        let common: [String: JSON] = [
+            "command": "measure", "ok": .bool(isOk), "verdict": .string(verdict), "label": .optional(label),
+            "program": .optional(program), "interrupted": .bool(interruption != nil),
+            "failure_timeout_ms": .count(failureTimeout), "network": network?.json(hasCuts: false) ?? .null,
+            "confirmed": .count(integrity.confirmed), "lost": .count(integrity.knownLosses),
+        ]
+        members.merge(common) { $1 }
+        return .object(members)
+    }
+
+    package func html(_ environment: RunEnvironment) -> String {
+        var page = ReportPage(title: label.map { "Measurement: \($0)" } ?? "Measurement", result: result, isClean: isOk)
+        page.metrics(keyMetrics())
+        if runs.count > 1 { page.table(faultRows) }
+        addTimeline(to: &page)
+        if runs.count == 1 { page.table(faultRows) }
+        for remark in remarks + [server.isSlowBuild ? server.buildRemark : nil].compactMap(\.self) {
+            page.paragraph(remark)
+        }
+        page.list(runs.flatMap(\.notes), isWarning: true)
+        addOutages(to: &page)
+        page.accounts(
+            [(server.name, MessageAccount(integrity))],
+            explanation: "A message is lost if the broker confirmed it, and has delivered later ones while no failed "
+                + "connection could hold it any more.")
+        if let attachment {
+            page.section(attachment.name)
+            page.code(attachment.text)
+        }
+        var runInfo = [
+            ("Broker", "\(server.text) at \(options.addresses.map(\.description).joined(separator: ", "))"),
+            (
+                "Load",
+                "\(options.loadDescription). A lane is a publisher with confirms and a consumer on one quorum queue."
+            ),
+            ("Patience", "A client tries the next address after \(options.patience.phrase) without an answer."),
+        ]
+        if let program { runInfo.append(("Faults by", program)) }
+        if let failureTimeout { runInfo.append(("cluster.failure_timeout", "\(failureTimeout.withCommas) ms")) }
+        return page.html(runInfo: runInfo, environment: environment)
+    }
+
+    func addTimeline(to page: inout ReportPage) {
+        let run = worst(\.longestOutage)
+        let caption =
+            "Faults and outages\(runs.count > 1 ? " of the worst run" : "") from \(run.timeOfDay(run.start).dropLast(4))"
+        page.charts([.timeline(caption, Timeline(measurement: SavedValue(.object(run.members))))])
+    }
+
+    func addOutages(to page: inout ReportPage) {
+        page.section("Every fault and outage")
+        page.paragraph(
+            """
+            In an outage, the queue delivered nothing although messages were ready, or more than half of the lanes got \
+            no confirm. The longest one is the failover time. A client wait is that of one lane. Both count from \
+            \(options.minimumOutage.phrase), or right after a fault or a lost connection. Each run shows at most its \
+            longest \(Self.rowLimit / runs.count) waits and as many faults.
+            """)
+        let rows = runs.flatMap { run in
+            let outages = (run.log.outages + run.log.clientWaits).sorted { $0.length > $1.length }
+                .prefix(Self.rowLimit / runs.count).filter(run.isWorthALine)
+            let rows =
+                run.log.events.suffix(Self.rowLimit / runs.count).map {
+                    ($0.announcement.time, [$0.announcement.description, "", ""])
+                }
+                + outages.map { outage in
+                    (
+                        outage.began,
+                        [run.text(of: outage)] + [.confirm, .delivery].map { outage.lengths[$0]?.phrase ?? "–" }
+                    )
+                }
+            return rows.sorted { $0.0 < $1.0 }.map { [run.timeOfDay($0.0)] + $0.1 }
+        }
+        page.table([["time", "event", "no confirm for", "no delivery for"]] + rows, labels: 2)
     }
 }

@@ -4,222 +4,269 @@ package import LocalCluster
 import NIOCore
 import Primitives
 
-/// Runs a ``CheckedLoad`` against any broker while another program injects faults. Its state lives on its event loop.
+/// Runs a ``CheckedQueue`` and a backlog on any broker while someone else injects faults. Its state lives on the load's
+/// event loop.
 package final class Measurement: @unchecked Sendable {
     /// Callbacks into the command that runs the measurement.
     package struct Host: Sendable {
         /// Returns the faults and repairs that were announced since the last call.
-        let announcements: @Sendable () -> [Announcement]
+        package var announcements: @Sendable () -> [Announcement] = { [] }
         /// Returns true once for each interrupt from the user.
-        let isInterrupted: @Sendable () -> Bool
-        let print: @Sendable (String) -> Void
+        package var isInterrupted: @Sendable () -> Bool = { false }
+        package var print: @Sendable (String) -> Void = { _ in }
         /// Shows a line that the next one replaces.
-        let status: @Sendable (String) -> Void
+        package var status: @Sendable (String) -> Void = { _ in }
 
-        package init(
-            announcements: @escaping @Sendable () -> [Announcement], isInterrupted: @escaping @Sendable () -> Bool,
-            print: @escaping @Sendable (String) -> Void, status: @escaping @Sendable (String) -> Void
-        ) {
-            self.announcements = announcements
-            self.isInterrupted = isInterrupted
-            self.print = print
-            self.status = status
-        }
+        package init() {}
     }
 
     private static let setupTimeout = Interval.seconds(15)
+    private static let tick = Interval.milliseconds(10)
 
     private let options: MeasureOptions
     private let host: Host
-    private let eventLoop: any EventLoop
-    private let queues: [LoadQueue]
-    /// The first load is that of the measured queue.
-    private let loads: [CheckedLoad]
-    private var report: MeasureReport
+    private let load: Load
+    /// The first one is timed.
+    private let queues: [CheckedQueue]
+    private let deadLetters: Consumer
+    private var run: MeasuredRun
+    private var tasks: [Task<Void, any Error>] = []
+    private var ticks: RepeatedTask?
+    private var lastTick = Instant.distantFuture
+    /// When this process was last held up, and when the cluster was last seen without a majority.
+    private var lastPause = Instant.zero
+    private var lastWithoutMajority = Instant.zero
+    private var isTiming = false
 
-    private init(options: MeasureOptions, host: Host, eventLoop: any EventLoop) throws {
-        self.options = options
-        self.host = host
-        self.eventLoop = eventLoop
-        queues = options.loads.map(\.queue)
-        loads = try options.loads.map { try CheckedLoad(queue: $0.queue, shape: $0.shape, eventLoop: eventLoop) }
-        report = MeasureReport(options: options, start: .now())
+    /// - Parameter names: the measured queue, that of the backlog, and the one that takes their dead letters.
+    package init(_ options: MeasureOptions, queues names: [String], host: Host = Host()) {
+        (self.options, self.host, run) = (options, host, MeasuredRun(options: options, start: .now()))
+        let load = Load(queues: names, sizes: [options.bodySize])
+        (self.load, load.ignoresStrangers) = (load, true)
+        queues = options.shapes.enumerated().map { CheckedQueue($0, of: load, at: options.addresses, shape: $1) }
+        for queue in queues { queue.holdTime = max(options.holdTime, options.drainTimeout) }
+        let plan = ClientPlan("\(names[2]) consumer", options.addresses, first: 1, patience: options.patience)
+        deadLetters = Consumer(plan, deadLettersIn: 2, of: load)
+        deadLetters.onDeadLetter = { [self] _, _, reason, isNew in if isNew { run.removals[reason, default: 0] += 1 } }
     }
 
-    /// Measures for as long as `faults` runs, and then accounts for every message and deletes the queues.
+    /// Returns once every lane is served and the backlogs are confirmed, so that they are in place at the first fault.
     ///
+    /// - Parameter unreachable: why each of these addresses does not answer.
     /// - Throws: `setupFailed`, or `CancellationError` if the user interrupts the set-up.
-    package static func run(_ options: MeasureOptions, host: Host, faults: () async -> Void) async throws
-        -> MeasureReport
-    {
-        try await withEventLoop { eventLoop in
-            let measurement = try Measurement(options: options, host: host, eventLoop: eventLoop)
-            try await measurement.begin()
-            let tasks = [
-                Task { try await measurement.pollPeriodically() },
-                Task { try await measurement.replaceMissingQueues() },
-            ]
-            await faults()
-            try await measurement.drain()
-            for task in tasks { task.cancel() }
-            for task in tasks { _ = await task.result }
-            try await measurement.poll(isLast: true)
-            var report = try await eventLoop.submit { measurement.finishReport() }.get()
-            report.leftQueues = await measurement.cleanUp()
-            return report
-        }
-    }
-
-    private func begin() async throws {
-        var declared: [LoadQueue] = []
+    package func begin(unreachable: [String: String] = [:]) async throws {
+        var set = options.queueSet(load.queues)
+        set.addresses.removeAll { unreachable["\($0)"] != nil }
         do {
-            for queue in queues {
-                do { try await queue.declare() } catch {
-                    let addresses = options.addresses.map { "\($0)" }.listed("or")
-                    throw BenchError.setupFailed("cannot declare the queue '\(queue.name)' at \(addresses): \(error)")
-                }
-                declared.append(queue)
-            }
+            let (machineLoad, server) = (try await MachineLoad.measure(seconds: 0.1), try await set.declareInTurn())
             try await fill()
+            try await load.ask { [self] in
+                run = MeasuredRun(options: options, start: .now(), removals: run.removals)
+                (run.server, run.machineLoad, isTiming) = (server, machineLoad, true)
+                run.downAtStart = unreachable.map { "\(options.name(of: $0)) was already down (\($1))" }.sorted()
+                queues[0].onWait = { [self] in record($0) }
+                queues[0].onConfirm = { [self] in if isTiming { run.confirms.record($0, at: $1) } }
+            }
         } catch {
-            await cleanUp(declared)
+            await cleanUp()
             throw error
         }
-        let line = try await eventLoop.submit { [self] in
-            report = MeasureReport(options: options, start: .now())
-            report.server = loads[0].server ?? ServerIdentity()
-            loads[0].onWait = { [self] in report.log.record($0) }
-            loads[0].onConfirm = { [self] in report.confirms.record($0, at: $1) }
-            return "Measuring \(report.server.text) with \(options.loadDescription).\(loads[0].placement)"
-        }.get()
-        host.print(TerminalText.wrap(line))
+        host.print(TerminalText.wrap("Measuring \(run.server.text) with \(options.loadDescription)."))
+        let delay = TimeAmount.nanoseconds(Int64(Self.tick.nanoseconds))
+        ticks = Load.eventLoop.scheduleRepeatedTask(initialDelay: .zero, delay: delay) { _ in self.detectPause() }
+        tasks = [
+            Task { try await watch() }, Task { try await watchLeader() }, Task { try await replaceMissingQueues() },
+        ]
     }
 
-    /// Waits until the backlogs are confirmed, so that they are in place at the first fault.
     private func fill() async throws {
-        try await eventLoop.submit { [self] in for load in loads { load.start() } }.get()
+        deadLetters.client.start()
+        try await load.ask { [self] in for queue in queues { queue.start() } }
         let began = Instant.now()
-        while true {
-            let (isFilled, blockingReason) = try await eventLoop.submit { [self] () -> (Bool, String?) in
-                let now = Instant.now()
-                // Time the measured queue from the start: it gets confirms even if its consumer is refused.
-                let stalledLoad = loads.first {
-                    !$0.isFilled && now - ($0 === loads[0] ? began : $0.lastConfirm) > Self.setupTimeout
+        while try await !load.wait(seconds: 0.05, until: { self.queues.allSatisfy(\.isFilled) }) {
+            try await load.ask { [self] in
+                // Time the measured queue from the start: it gets confirms even if its consumers are refused.
+                for queue in queues where !queue.isFilled {
+                    guard .now() - (queue.index == 0 ? began : queue.lastConfirm) > Self.setupTimeout else { continue }
+                    throw BenchError.setupFailed(
+                        "the load got no messages through: \(queue.obstacle ?? "the broker does not confirm")")
                 }
-                return (
-                    loads.allSatisfy(\.isFilled), stalledLoad.map { $0.blockingReason ?? "the broker does not confirm" }
-                )
-            }.get()
-            if isFilled { return }
-            if let blockingReason {
-                throw BenchError.setupFailed("the load got no messages through: \(blockingReason)")
             }
             if host.isInterrupted() { throw CancellationError() }
-            try await pause(seconds: 0.01)
         }
     }
 
-    private func pollPeriodically() async throws {
+    // MARK: Timing
+
+    private func detectPause() {
+        let now = Instant.now()
+        let pause = now - exchange(&lastTick, with: now)
+        guard pause > Self.tick * 3 else { return }
+        (lastPause, run.longestPause) = (now, max(run.longestPause, pause))
+    }
+
+    private func record(_ wait: OutageLog.Wait) {
+        guard isTiming else { return }
+        detectPause()
+        var wait = wait
+        wait.isUpperBound = lastPause > wait.from
+        if lastWithoutMajority > wait.from { wait.reason = "no majority" }
+        run.log.record(wait)
+    }
+
+    private func watch() async throws {
         for round in 0... {
             try await poll()
-            if round % 10 == 0 { host.status(try await eventLoop.submit { self.status() }.get()) }
+            if round % 10 == 0 { host.status(try await load.ask { self.status() }) }
             try await pause(seconds: 0.05)
         }
     }
 
     private func status() -> String {
         let now = Instant.now()
-        let totals = loads[0].totals()
-        let wait = loads[0].currentWaits(at: now).map(\.length).max() ?? .zero
-        let state = wait >= options.minimumOutage ? "; OUTAGE for \(wait.phrase) so far" : ""
-        return "\((now - report.start).inSeconds.fixed(0)) s: \(totals.confirmed.withCommas) confirmed, "
-            + report.log.count.counted("outage") + (totals.lost > 0 ? ", \(totals.lost.withCommas) missing" : "")
-            + state
+        let wait = queues[0].waits(at: now).filter { $0.lane == nil }.map(\.length).max() ?? .zero
+        let lost = queues[0].lostCount
+        return "\((now - run.start).inSeconds.fixed(0)) s: \(load.ledger.confirmed.withCommas) confirmed, "
+            + run.log.count.counted("outage") + (lost > 0 ? ", \(lost.withCommas) missing" : "")
+            + (wait >= options.minimumOutage ? "; OUTAGE for \(wait.phrase) so far" : "")
     }
 
     private func poll(isLast: Bool = false) async throws {
-        let readAt = Instant.now()
-        let announcements = host.announcements()
-        let lines = try await eventLoop.submit { [self] in
-            let waits = loads[0].currentWaits(at: .now())
-            if isLast { for wait in waits { report.log.record(wait, hasEnded: false) } }
-            for announcement in announcements { report.log.add(announcement) }
-            let horizon = isLast ? .distantFuture : waits.map(\.from).reduce(readAt, min)
-            let outages = report.log.settle(before: horizon).map { ($0.began, MeasureReport.text(of: $0)) }
-            return (announcements.map { ($0.time, $0.description) } + outages).sorted { $0.0 < $1.0 }
-                .map { "\(report.timeOfDay($0.0))  \($0.1)" }
-        }.get()
+        let (readAt, announcements) = (Instant.now(), host.announcements())
+        let nodes = options.cluster?.members.map { ("node \($0.number)", $0.state != .running) }
+        let lines = try await load.ask { [self] () -> [String] in
+            guard isTiming else { return [] }
+            let now = Instant.now()
+            // Only the local cluster's processes can be seen. Elsewhere, a node is down while its lane has left it.
+            let lanes =
+                options.addresses.count > 1 ? zip(options.addresses, queues[0].lanes).map { ("\($0)", $1.isAway) } : []
+            for (name, isDown) in nodes ?? lanes { run.downTimes[name, default: Spans()].set(isDown, at: now) }
+            if let nodes, 2 * nodes.count(where: \.1) >= nodes.count { lastWithoutMajority = now }
+            let waits = queues[0].waits(at: now)
+            for var wait in waits where isLast && wait.length >= options.minimumOutage {
+                (wait.hasEnded, wait.reason) = (false, wait.reason ?? queues[0].obstacle)
+                record(wait)
+            }
+            for announcement in announcements { run.log.add(announcement) }
+            let outages = run.log.settle(before: isLast ? .distantFuture : readAt, ongoing: isLast ? [] : waits)
+            if isLast { (isTiming, run.end, run.longestHold) = (false, now, queues[0].longestHold) }
+            let lines = outages.filter(run.isWorthALine).map { ($0.began, run.text(of: $0)) }
+            return (announcements.map { ($0.time, $0.description) } + lines).sorted { $0.0 < $1.0 }
+                .map { "\(run.timeOfDay($0.0))  \($0.1)" }
+        }
         lines.forEach(host.print)
+    }
+
+    /// Asks the local cluster for the queue's leader after each outage, and otherwise every two seconds.
+    private func watchLeader() async throws {
+        while let cluster = options.cluster {
+            let (askedAt, outageCount) = (Instant.now(), try await load.ask { self.run.log.count })
+            let leader = try? await cluster.leader(of: load.queues[0], vhost: options.addresses[0].virtualHost)
+            try await load.ask { [self] in
+                if let leader, isTiming { run.noteLeader("node \(leader.number)", at: askedAt) }
+            }
+            for _ in 0..<20 where try await load.ask({ self.run.log.count }) == outageCount {
+                try await pause(seconds: 0.1)
+            }
+        }
     }
 
     /// Declares lost queues again. The loss of their messages is detected only when a later message is delivered.
     private func replaceMissingQueues() async throws {
         while true {
             try await pause(seconds: 0.5)
-            for (load, queue) in zip(loads, queues) {
-                guard try await eventLoop.submit({ exchange(&load.lacksQueue, with: false) }).get() else { continue }
-                try? await queue.declare()
-            }
+            let isMissing = try await load.ask { self.load.clients.count { exchange(&$0.lacksQueue, with: false) } > 0 }
+            if isMissing { _ = try? await options.queueSet(load.queues).declareInTurn() }
         }
+    }
+
+    func announce(_ kind: Announcement.Kind, _ text: String) {
+        let announcement = Announcement(kind, text, at: .now())
+        Load.eventLoop.execute { self.run.log.add(announcement) }
+    }
+
+    /// The run so far.
+    func currentRun() async throws -> MeasuredRun { try await load.ask { self.run } }
+
+    func messagesAtRisk() async throws -> UInt64 { try await load.ask { self.load.ledger.pending } }
+
+    /// Waits until every lane has been served again, so that an ongoing outage is measured in full, and times nothing
+    /// after that.
+    func endTiming(within seconds: Double) async throws {
+        let now = Instant.now()
+        try await load.wait(seconds: seconds) { self.queues[0].waits(at: now).allSatisfy { $0.from > now } }
+        try await poll(isLast: true)
+    }
+
+    // MARK: The end
+
+    /// Accounts for every message, and deletes the queues.
+    package func finish() async throws -> MeasuredRun {
+        try await drain()
+        try await poll(isLast: true)
+        var result = try await load.ask { [self] in
+            var (counts, result) = (load.ledger.integrity, run)
+            // The probes of a node that is down are no messages of the load.
+            counts.unconfirmed = UInt64(queues.reduce(0) { $0 + $1.unconfirmedCount })
+            (counts.sent, counts.removed) = (counts.confirmed + counts.unconfirmed, run.removals.values.reduce(0, +))
+            // A queue may expire during a long outage, and RabbitMQ may lose a dead letter in a failover.
+            let isExplained =
+                run.longestOutage?.length ?? .zero >= MeasureOptions.expiry
+                || counts.removed > 0 && load.clients.contains { $0.losses > 0 }
+            counts.lost = isExplained ? 0 : queues.reduce(0) { $0 + $1.lostCount }
+            counts.unchecked = load.ledger.pending - counts.lost
+            (result.integrity, result.obstacle) = (counts, queues.compactMap(\.obstacle).first)
+            result.notes = counts.lost > 0 ? load.ledger.findings : load.ledger.notes
+            result.problems = load.clients.compactMap(\.violation)
+            result.confirms.extend(to: result.end)
+            return result
+        }
+        if await !cleanUp() { result.leftQueues = options.queueSet(load.queues).names }
+        return result
     }
 
     /// Stops the load, and waits for the messages in flight.
     private func drain() async throws {
-        try await eventLoop.submit { [self] in for load in loads { load.order = .stop } }.get()
+        try await load.ask { [self] in for queue in queues { queue.beginDrain() } }
         let began = Instant.now()
         var (lowestPending, lastProgress, hasExplained) = (UInt64.max, began, false)
-        var lossSeenAt: Instant?
+        var (lossSeenAt, holdEnd) = (Instant?.none, began)
         for round in 1... {
-            try await pause(seconds: 0.05)
-            let (pending, lost, isOpen, heldUntil) = try await eventLoop.submit { [self] in
-                let totals = loads.map { $0.totals() }
-                let open = zip(loads, totals).filter { $0.hasUnconfirmed || $1.pending > 0 }.map(\.0)
-                if round % 5 == 0 { for load in open { load.sendEndMarker() } }
-                let isServed = open.allSatisfy { Instant.now() - $0.lastConfirm < .seconds(2) }
-                return (
-                    totals.reduce(0) { $0 + $1.pending }, totals.reduce(0) { $0 + $1.lost }, !open.isEmpty,
-                    isServed ? open.compactMap(\.heldUntil).max() : nil
-                )
-            }.get()
+            try await pause(seconds: 0.02)
+            let (pending, isOpen, hold) = try await load.ask { [self] in
+                let open = queues.filter { $0.unconfirmedCount > 0 || load.ledger.pending(in: $0.index) > $0.lostCount }
+                if round % 10 == 0 { for queue in open { queue.sendMarkers() } }
+                let serving = open.filter { .now() - $0.lastConfirm < .seconds(2) }
+                return (load.ledger.pending, !open.isEmpty, serving.map(\.remainingHold).max() ?? .zero)
+            }
             let now = Instant.now()
             if !isOpen {
                 // Give missing messages one more second to arrive.
-                if lost == 0 || now - (lossSeenAt ?? now) > .seconds(1) { return }
                 lossSeenAt = lossSeenAt ?? now
+                if pending == 0 || now - (lossSeenAt ?? now) > .seconds(1) { return }
             }
             if pending < lowestPending { (lowestPending, lastProgress) = (pending, now) }
-            let deadline = max(
-                lastProgress + options.drainTimeout, min(heldUntil ?? .zero, began + LoadLedger.holdTime) + .seconds(2))
+            // The verdict needs a moment after the end of the hold.
+            if hold > .zero {
+                holdEnd = min(now + hold + .seconds(2), began + queues[0].holdTime + options.drainTimeout)
+            }
+            let deadline = max(lastProgress + options.drainTimeout, holdEnd)
             guard now < deadline, !host.isInterrupted() else { return }
-            if isOpen, !hasExplained, now - lastProgress > .seconds(2) {
-                hasExplained = true
-                let reason = heldUntil == nil ? "" : ", which a lost connection may still hold"
+            if isOpen, now - lastProgress > .seconds(2), !exchange(&hasExplained, with: true) {
+                let reason = hold > .zero ? ", which a lost connection may still hold" : ""
                 let time = (deadline - now).inSeconds.fixed(0)
                 host.print("Waiting up to \(time) s for \(pending.counted("message"))\(reason). Ctrl-C gives up.")
             }
         }
     }
 
-    private func finishReport() -> MeasureReport {
-        (report.end, report.longestStall) = (.now(), loads[0].longestPause)
-        report.confirms.extend(to: report.end)
-        (loads[0].onWait, loads[0].onConfirm) = ({ _ in }, { _, _ in })
-        for load in loads {
-            report.add(load.finish().totals, sent: load.sent)
-            report.blockingReason = report.blockingReason ?? load.blockingReason
-        }
-        return report
-    }
-
-    /// - Returns: the names of the queues that could not be deleted.
+    /// Returns whether the queues were deleted.
     @discardableResult
-    private func cleanUp(_ declared: [LoadQueue]? = nil) async -> [String] {
-        for load in loads { await load.close() }
-        var undeletedQueues: [String] = []
-        for queue in declared ?? queues {
-            if undeletedQueues.isEmpty, (try? await queue.delete()) != nil { continue }
-            undeletedQueues.append(queue.name)
-        }
-        return undeletedQueues
+    func cleanUp() async -> Bool {
+        for task in tasks { task.cancel() }
+        ticks?.cancel()
+        _ = try? await load.ask { [self] in for queue in queues { queue.stop() } }
+        await load.close()
+        return await options.queueSet(load.queues).delete()
     }
 }

@@ -2,7 +2,7 @@ import Bench
 package import LocalCluster
 package import Primitives
 
-/// Merges the waits of a load's clients into outages, and attributes each to an announced fault. Its size is bounded.
+/// Merges the waits of a queue, and those of each of its lanes, into outages, and attributes each to an announced fault. Its size is bounded.
 package struct OutageLog: Sendable {
     /// A period in which a client waited for a confirm or a delivery.
     package struct Wait: Sendable {
@@ -11,35 +11,50 @@ package struct OutageLog: Sendable {
         let kind: Kind
         let from: Instant
         let to: Instant
-        let hasLostConnection: Bool
+        /// The lane and where it was; nil if the whole queue was not served.
+        package var lane: (number: Int, address: String)?
+        var hasLostConnection = false
+        /// Whether the client's patience ended the wait at one address.
+        var hasGivenUp = false
+        /// Whether this program was itself held up meanwhile, so that the wait may have been shorter.
+        var isUpperBound = false
+        /// False if the measurement ended first.
+        var hasEnded = true
+        /// What is known to have kept the broker from serving.
+        var reason: String?
 
-        package init(_ kind: Kind, from: Instant, to: Instant, hasLostConnection: Bool = false) {
-            self.kind = kind
-            self.from = from
-            self.to = max(from, to)
-            self.hasLostConnection = hasLostConnection
+        package init(_ kind: Kind, from: Instant, to: Instant) {
+            (self.kind, self.from, self.to) = (kind, from, max(from, to))
         }
 
         var length: Interval { to - from }
 
         /// Whether the waits overlap by more than half of the shorter one. Merging adjacent waits too would turn slow
         /// service into one long outage.
-        fileprivate func coincides(with other: Wait) -> Bool {
+        func coincides(with other: Wait) -> Bool {
             (min(to, other.to) - max(from, other.from)) * 2 > min(length, other.length)
         }
     }
 
-    /// Coinciding waits of the publisher and the consumer. The longest wait is the length of the outage.
+    /// Coinciding waits for confirms and deliveries. The longest wait is the length of the outage.
     package struct Outage: Sendable {
-        fileprivate(set) var longest: Wait
+        /// It has the marks of the other waits too.
+        fileprivate(set) var wait: Wait
         fileprivate(set) var lengths: [Wait.Kind: Interval]
-        package fileprivate(set) var hasLostConnection: Bool
         package fileprivate(set) var cause: String?
-        /// False if the measurement ended first.
-        package fileprivate(set) var hasEnded = true
+        /// The fault with which the outage began, if `cause` is a later one.
+        fileprivate(set) var firstCause: String?
 
-        package var began: Instant { longest.from }
-        package var length: Interval { longest.length }
+        package var length: Interval { wait.length }
+        var began: Instant { wait.from }
+
+        fileprivate mutating func merge(_ other: Outage) {
+            let marks = other.length > length ? exchange(&wait, with: other.wait) : other.wait
+            lengths.merge(other.lengths, uniquingKeysWith: max)
+            wait.hasLostConnection = wait.hasLostConnection || marks.hasLostConnection
+            wait.hasGivenUp = wait.hasGivenUp || marks.hasGivenUp
+            (wait.hasEnded, wait.reason) = (wait.hasEnded && marks.hasEnded, wait.reason ?? marks.reason)
+        }
     }
 
     struct Event: Sendable {
@@ -48,7 +63,8 @@ package struct OutageLog: Sendable {
         fileprivate(set) var ended: Instant?
         /// When the node that the fault stopped was started again.
         fileprivate(set) var restarted: Instant?
-        fileprivate var hasOutage = false
+        /// The longest outage of the queue, and of any lane, that the event has caused.
+        fileprivate var longest = [Interval.zero, .zero]
 
         /// The end of the fault's effect, in a run that ends at `end`.
         func until(_ end: Instant) -> Instant {
@@ -67,7 +83,8 @@ package struct OutageLog: Sendable {
     /// Outages that a wait of the other client may still extend.
     private var open: [Outage] = []
     /// Ordered by end time. Beyond `limit`, the shortest are dropped.
-    package private(set) var outages: [Outage] = []
+    private var all: [Outage] = []
+    /// The number of the queue's outages, including those that were dropped.
     package private(set) var count = 0
     /// Beyond `limit`, the oldest are dropped.
     private(set) var events: [Event] = []
@@ -89,57 +106,76 @@ package struct OutageLog: Sendable {
         if events.count > Self.limit { events.removeFirst(Self.limit / 10) }
     }
 
-    package mutating func record(_ wait: Wait, hasEnded: Bool = true) {
-        let isLongEnough = wait.length >= min(minimum, max(.milliseconds(5), averageWait * 4))
+    package var outages: [Outage] { all.filter { $0.wait.lane == nil } }
+    package var clientWaits: [Outage] { all.filter { $0.wait.lane != nil } }
+    /// Shorter waits are normal on this cluster.
+    var noise: Interval { min(minimum, max(.milliseconds(5), averageWait * 4)) }
+
+    package mutating func record(_ wait: Wait) {
+        let isLongEnough = wait.length >= noise
         if wait.length < minimum { averageWait = (averageWait * 63 + wait.length) / 64 }
-        guard isLongEnough || wait.hasLostConnection else { return }
-        var outage = Outage(longest: wait, lengths: [wait.kind: wait.length], hasLostConnection: wait.hasLostConnection)
-        outage.hasEnded = hasEnded
-        for other in open where other.longest.coincides(with: wait) {
-            if other.length > outage.length { outage.longest = other.longest }
-            outage.lengths.merge(other.lengths, uniquingKeysWith: max)
-            outage.hasLostConnection = outage.hasLostConnection || other.hasLostConnection
-            outage.hasEnded = outage.hasEnded && other.hasEnded
+        guard isLongEnough || wait.hasLostConnection && wait.lane != nil else { return }
+        var outage = Outage(wait: wait, lengths: [wait.kind: wait.length])
+        open.removeAll { other in
+            let isSame = other.wait.lane?.number == wait.lane?.number && other.wait.coincides(with: wait)
+            if isSame { outage.merge(other) }
+            return isSame
         }
-        open = open.filter { !$0.longest.coincides(with: wait) } + [outage]
+        open.append(outage)
     }
 
     /// Returns the outages that have become final.
     ///
-    /// - Parameter horizon: all waits that began before this time, and all announcements, have been recorded.
-    package mutating func settle(before horizon: Instant) -> [Outage] {
-        let endedOutages = open.filter { $0.longest.to <= horizon }.sorted { $0.began < $1.began }
-        open.removeAll { $0.longest.to <= horizon }
+    /// - Parameters:
+    ///   - horizon: all announcements before this time have been added.
+    ///   - ongoing: the waits that have not ended.
+    package mutating func settle(before horizon: Instant, ongoing: [Wait] = []) -> [Outage] {
+        func isFinal(_ outage: Outage) -> Bool {
+            outage.wait.to <= horizon
+                && !ongoing.contains { $0.lane?.number == outage.wait.lane?.number && $0.from < outage.wait.to }
+        }
+        let ended = open.filter(isFinal).sorted { $0.began < $1.began }
+        open.removeAll(where: isFinal)
         var finalOutages: [Outage] = []
-        for var outage in endedOutages {
-            let cause = events.lastIndex { explains($0, outage) }
+        for var outage in ended {
+            let (first, side) = (events.lastIndex { explains($0, outage) }, outage.wait.lane == nil ? 0 : 1)
+            let inside = events.lastIndex {
+                !$0.announcement.isRepair && (outage.began..<outage.wait.to).contains($0.announcement.time)
+            }
+            let cause = outage.length >= minimum ? inside ?? first : first
             // A failover after a crash takes milliseconds, so only the preceding fault distinguishes it from noise.
-            let isFailover = cause.map { !events[$0].hasOutage && isDirectEffect(outage, of: events[$0]) } ?? false
-            guard outage.length >= minimum || outage.hasLostConnection || isFailover else { continue }
-            if let cause { (outage.cause, events[cause].hasOutage) = (events[cause].announcement.description, true) }
+            let isFailover = cause.map {
+                outage.length > events[$0].longest[side] && isDirectEffect(outage, of: events[$0])
+            }
+            guard outage.length >= minimum || outage.wait.hasLostConnection || isFailover == true else { continue }
+            if let cause {
+                outage.cause = events[cause].announcement.description
+                if let first, first != cause, isDirectEffect(outage, of: events[first]) {
+                    outage.firstCause = events[first].announcement.description
+                }
+                events[cause].longest[side] = max(events[cause].longest[side], outage.length)
+            }
             finalOutages.append(outage)
         }
-        count += finalOutages.count
-        outages += finalOutages
-        if outages.count > Self.limit {
-            outages = outages.sorted { $0.length > $1.length }.prefix(Self.limit * 9 / 10).sorted {
-                $0.began < $1.began
-            }
+        count += finalOutages.count { $0.wait.lane == nil }
+        all += finalOutages
+        if all.count > Self.limit {
+            all = all.sorted { $0.length > $1.length }.prefix(Self.limit * 9 / 10).sorted { $0.began < $1.began }
         }
         return finalOutages
     }
 
     private func explains(_ event: Event, _ outage: Outage) -> Bool {
-        let time = event.announcement.time
         // A repair that comes after the start of an outage cannot have caused it.
         let maximumLead = event.announcement.isRepair ? .zero : min(Self.maximumLead, outage.length / 2)
-        guard time <= outage.began + maximumLead else { return false }
+        guard event.announcement.time <= outage.began + maximumLead else { return false }
         // Allow longer after a user's mark: it is the fault's only announcement, and a pod may take 30 s to stop.
         let maximumLag = Interval.seconds(event.announcement.kind == .mark ? 60 : 5)
         return event.ended.map { outage.began <= $0 + maximumLag } ?? true
     }
 
     private func isDirectEffect(_ outage: Outage, of event: Event) -> Bool {
-        !event.announcement.isRepair && outage.began <= event.announcement.time + .milliseconds(250)
+        let lag = Interval.milliseconds(event.announcement.kind == .mark ? 2_000 : 250)
+        return !event.announcement.isRepair && outage.began <= event.announcement.time + lag
     }
 }

@@ -14,7 +14,7 @@ package struct FaultInjector: Sendable {
     /// Prepares the nodes before the measurement starts.
     ///
     /// - Throws: `faultFailed`, `CancellationError`.
-    func prepare(for faults: [StormFaultKind]) async throws {
+    func prepare(for faults: [FaultKind]) async throws {
         guard faults.contains(where: \.needsDedicatedDisk) else { return }
         for node in 1...nodes {
             if let failure = try await run(["Chaos/slow-disk", String(node), "--prepare"]) {
@@ -29,7 +29,7 @@ package struct FaultInjector: Sendable {
             switch step {
             case .rest(let time): try await pause(seconds: time.inSeconds)
             case .await(let words):
-                guard try await waitFor(words) else { return (false, nil) }
+                guard try await poll(seconds: 30, until: { try await run(words) == nil }) else { return (false, nil) }
             case .run(let commands):
                 if let problem = try await runTogether(commands) { return (true, problem) }
             }
@@ -91,14 +91,5 @@ package struct FaultInjector: Sendable {
             for try await result in group { problem = problem ?? result }
             return problem
         }
-    }
-
-    private func waitFor(_ words: [String]) async throws -> Bool {
-        let deadline = Instant.now() + .seconds(30)
-        while try await run(words) != nil {
-            guard Instant.now() < deadline else { return false }
-            try await pause(seconds: 0.2)
-        }
-        return true
     }
 }

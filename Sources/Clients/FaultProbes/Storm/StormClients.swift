@@ -1,314 +1,238 @@
+import AMQP
 import AMQPClient
 import Bench
-import NIOCore
 import Primitives
 
-/// The state that a storm's clients share on their event loop.
-final class StormState: @unchecked Sendable {
-    let queues: [StormQueue]
-    let deadLetters: String
-    /// The body formats, which are distinguished by size.
-    let bodies = [64, 512, 4_096].map { MessageBody(size: $0) }
-    var ledger: StormLedger
-    /// Set while faults are injected.
-    var timeline: ConfirmTimeline?
-    /// Set at the end, when the consumers of the backlog queue stop lagging and drain it.
-    var isDraining = false
-
-    init(run: UInt32, options: StormOptions) {
-        let prefix = "storm-\(String(run, radix: 16))"
-        let streams = (0..<options.streams).map {
-            StormQueue(name: "\(prefix)-stream-\($0)", isStream: true, hasRetention: $0 % 2 == 1)
-        }
-        queues =
-            (0..<options.queues).map { StormQueue(name: "\(prefix)-\($0)") }
-            + options.features.map { StormQueue(name: "\(prefix)-\($0.rawValue)", feature: $0) } + streams
-            + [StormQueue(name: "\(prefix)-backlog", isBacklog: true)]
-        deadLetters = "\(prefix)-dead"
-        ledger = StormLedger(run: run, rules: queues.map { $0.feature?.rule ?? PlainRule() }, start: .now())
-    }
-
-    /// Returns the stamp of a delivered body; nil if the body is corrupt.
-    func stamp(of body: UnsafeRawBufferPointer) -> MessageStamp? { bodies.first { $0.size == body.count }?.read(body) }
-
-    func queueSet(_ addresses: [ClientSettings]) -> QueueSet {
-        var set = QueueSet(names: queues.map(\.name), addresses: addresses)
-        for queue in queues {
-            if let feature = queue.feature { set.arguments[queue.name] = feature.arguments(deadLetters: deadLetters) }
-        }
-        if !set.arguments.isEmpty { set.names.append(deadLetters) }
-        set.names += queues.filter { $0.end != $0.name }.map(\.end)
-        for stream in queues where stream.isStream {
-            set.arguments[stream.name] = StormStream.arguments(hasRetention: stream.hasRetention)
-        }
-        return set
-    }
-}
-
-struct StormQueue: Sendable {
-    let name: String
-    var feature: StormFeature?
-    var isStream = false
-    /// Whether the queue is a stream whose messages expire.
-    var hasRetention = false
-    /// Whether the consumers lag, so that the queue has both ready and unacknowledged messages at every fault.
-    var isBacklog = false
-
-    /// The size of that backlog, and how many of its messages each consumer keeps unacknowledged.
-    static let backlog: UInt64 = 400
-    static let backlogPrefetch: UInt16 = 50
-    /// The maximum publish rate of the backlog queue, per second.
-    static let backlogRate = 200.0
-
-    /// The queue from which the messages are consumed.
-    var end: String { feature == .transactions ? "\(name)-end" : name }
-}
-
-/// All clients of a storm. Its `async` members may be called from anywhere.
+/// The clients of a storm's plain queues, its queues with features, and its streams, which are numbered in that order.
+/// They live on the load's event loop.
 final class StormClients: @unchecked Sendable {
     /// The size of the backlog that each publisher builds for the final check.
     private static let finalBacklog: UInt64 = 200
+    /// The retention time of every second stream. It is short, so that messages expire during the faults.
+    private static let maxAge = Interval.seconds(5)
 
-    private let options: StormOptions
-    private let state: StormState
-    private let eventLoop: any EventLoop
-    private let publishers: [StormPublisher]
-    private let consumers: [StormConsumer]
-    private let lengthSampler: QueueLengthSampler?
-    private let deadLetterConsumer: DeadLetterConsumer?
-    private let movers: [StormTransactionMover]
-    private let streams: [StormStream]
+    let options: StormOptions
+    let load: Load
+    let queueSet: QueueSet
+    /// Indexed like the load's queues.
+    let features: [StormFeature?]
+    let firstKeyGroup: Int
+    var checks: StormChecks
+    var report: StormReport
+    private let streams: Range<Int>
+    private var publishers: [Publisher] = []
+    private var consumers: [StormConsumer] = []
+    /// The readers that replay the streams after the final restart.
+    private var replays: [Consumer] = []
 
-    init(options: StormOptions, state: StormState, server: ServerIdentity, eventLoop: any EventLoop) throws(ClientError)
-    {
-        self.options = options
-        self.state = state
-        self.eventLoop = eventLoop
-        // The queues with features, the streams and the backlog follow the plain queues.
-        let specialQueues = options.queues..<state.queues.count
-        var publishers: [StormPublisher] = []
-        for (number, queue) in ((0..<options.publishers).map { $0 % options.queues } + specialQueues).enumerated() {
-            publishers.append(
-                try StormPublisher(state: state, number: number, queue: queue, options: options, eventLoop: eventLoop))
+    /// The load's last two queues take the dead letters, and the messages that transactions move.
+    private var deadLetterQueue: Int { streams.upperBound }
+    var transactionTarget: Int { streams.upperBound + 1 }
+
+    init(options: StormOptions, prefix: String) {
+        (self.options, report) = (options, StormReport(options: options))
+        let firstStream = options.queues + options.features.count
+        streams = firstStream..<firstStream + options.streams
+        let suffixes =
+            (0..<options.queues).map(String.init) + options.features.map(\.rawValue)
+            + (0..<options.streams).map { "stream-\($0)" } + ["dead", "transactions-end"]
+        load = Load(queues: suffixes.map { "\(prefix)-\($0)" }, sizes: [64, 512, 4_096])
+        features = suffixes.map(StormFeature.init)
+        (checks, firstKeyGroup) = (
+            StormChecks(rules: features.map { $0?.rule ?? PlainRule() }), load.reserveGroups(GroupRule.keys)
+        )
+        var set = QueueSet(names: load.queues.dropLast(options.features.isEmpty ? 2 : 0), addresses: options.addresses)
+        for (name, feature) in zip(load.queues, features) {
+            set.arguments[name] = feature?.arguments(deadLetters: "\(prefix)-dead")
         }
-        self.publishers = publishers
-        let consumedQueues =
-            (0..<options.consumers).map { $0 % options.queues }
-            + specialQueues.filter { !state.queues[$0].isStream }.flatMap {
-                repeatElement($0, count: StormFeature.consumers)
+        // RabbitMQ removes only whole segments.
+        let retention: FieldTable = [
+            "x-queue-type": "stream", "x-max-age": .string("\(Self.maxAge.inSeconds.fixed(0))s"),
+            "x-stream-max-segment-size-bytes": .int64(256 << 10),
+        ]
+        for (number, queue) in streams.enumerated() {
+            set.arguments[load.queues[queue]] = number % 2 == 1 ? retention : ["x-queue-type": "stream"]
+            load.streams[queue] = OffsetChecker(readers: 3, maxAge: number % 2 == 1 ? Self.maxAge : nil)
+        }
+        queueSet = set
+    }
+
+    func plan(_ name: String, first: Int) -> ClientPlan { ClientPlan("storm \(name)", options.addresses, first: first) }
+
+    private func addPublisher(_ number: Int, to queue: Int) throws {
+        let share = options.rate / Double(options.publishers + options.features.count + options.streams)
+        var own = Publisher.Options(
+            queues: [queue], rate: min(share, features[queue]?.highestPublishRate ?? share), window: 500,
+            resendDelay: .milliseconds(100))
+        (own.size, own.catchUp) = (number % 3, .milliseconds(100))
+        func routes(_ count: Int, _ change: (inout BasicProperties, Int) -> Void) throws -> [PublishRoute] {
+            try (0..<count).map { index in
+                var properties = BasicProperties()
+                properties.deliveryMode = 2
+                change(&properties, index)
+                return try PublishRoute(routingKey: load.queues[queue], properties: properties)
             }
-        consumers = consumedQueues.enumerated().map {
-            StormConsumer(state: state, number: $0, queue: $1, options: options, eventLoop: eventLoop)
         }
-        let isSpecial = !options.features.isEmpty
-        lengthSampler =
-            options.features.contains(where: \.hasLimit)
-            ? QueueLengthSampler(state: state, options: options, eventLoop: eventLoop) : nil
-        deadLetterConsumer = isSpecial ? DeadLetterConsumer(state: state, options: options, eventLoop: eventLoop) : nil
-        var movers: [StormTransactionMover] = []
-        for queue in state.queues where queue.end != queue.name {
-            movers.append(
-                try StormTransactionMover(from: queue.name, to: queue.end, options: options, eventLoop: eventLoop))
+        if features[queue] == .priorities {
+            own.routing = (
+                try routes(PriorityRule.priorities.count) { $0.priority = PriorityRule.priorities[$1] },
+                PriorityRule.level
+            )
+        } else if features[queue] == .groups {
+            own.routing = (try routes(GroupRule.keys) { $0.correlationID = "key-\($1)" }, GroupRule.key)
         }
-        self.movers = movers
-        streams = specialQueues.filter { state.queues[$0].isStream }.map {
-            StormStream(state: state, queue: $0, server: server, options: options, eventLoop: eventLoop)
+        var plan = plan("publisher \(number)", first: number)
+        if number % 2 == 1 { plan.patience = .seconds(3) }
+        publishers.append(Publisher(plan, own, of: load))
+    }
+
+    /// Two readers follow the stream throughout, one of them over the stream protocol if it has addresses.
+    private func addReaders(of queue: Int) {
+        load.streams[queue]?.allowsTrackingRecords = report.server.isRabbitMQ
+        for (number, prefetch) in ([500, 100, 1_000] as [UInt16]).enumerated() {
+            var (plan, own) = (
+                plan("reader \(number) of \(queue)", first: queue + number),
+                Consumer.Options(queues: [queue], prefetch: prefetch)
+            )
+            if number == 1 && !options.streamAddresses.isEmpty {
+                plan = ClientPlan(
+                    "storm reader of \(queue)", options.streamAddresses, first: queue, wire: .stream(isNamed: false))
+            }
+            own.reader = number
+            let reader = Consumer(plan, own, of: load)
+            if number == 2 { replays.append(reader) }
+        }
+    }
+
+    /// Polls the number of ready messages in a queue that has a length limit.
+    private func addLengthSampler(of queue: Int) {
+        let client = LoadClient(plan("gauge", first: 1), of: load)
+        client.onReady = { [self] in
+            // A failure ends the connection, and the next one polls again.
+            Task { [channel = client.channel] in
+                while let length = try await channel?.declareQueue(load.queues[queue], passive: true).messageCount {
+                    try await load.ask { [self] in
+                        report.measurements += 1
+                        checks.apply(in: queue) { $0.measure(UInt64(length)) }
+                    }
+                    try await pause(seconds: 0.04)
+                }
+            }
+        }
+    }
+
+    private func makeClients() throws {
+        let special = options.queues..<streams.upperBound
+        let consumed =
+            (0..<options.consumers).map { $0 % options.queues }
+            + special.dropLast(streams.count).flatMap { repeatElement($0, count: StormFeature.consumers) }
+        consumers = consumed.enumerated().map { StormConsumer($0, of: $1, among: self) }
+        for queue in special {
+            if streams.contains(queue) { addReaders(of: queue) }
+            if features[queue]?.hasLimit == true { addLengthSampler(of: queue) }
+            guard features[queue] == .transactions else { continue }
+            _ = try StormTransactionMover(from: load.queues[queue], to: load.queues[transactionTarget], among: self)
+        }
+        for (number, queue) in ((0..<options.publishers).map { $0 % options.queues } + special).enumerated() {
+            try addPublisher(number, to: queue)
+        }
+        guard !options.features.isEmpty else { return }
+        Consumer(plan("dead letters", first: 0), deadLettersIn: deadLetterQueue, of: load).onDeadLetter = {
+            [self] stamp, queue, reason, _ in
+            checks.record(StormDeadLetter(Send(stamp), reason: reason, age: .now() - stamp.time), queue: queue)
         }
     }
 
     /// The clients that are in use while faults are injected.
-    private var liveClients: [any ProbeClient] {
-        let amqp: [AMQPProbeClient] =
-            publishers.map(\.client) + consumers.map(\.client) + movers.map(\.client)
-            + [lengthSampler?.client, deadLetterConsumer?.client].compactMap(\.self)
-        return amqp.map { $0 as any ProbeClient } + streams.flatMap(\.liveClients)
+    private var liveClients: [LoadClient] {
+        load.clients.filter { client in !replays.contains { $0.client === client } }
     }
 
-    private var clients: [any ProbeClient] { liveClients + streams.map(\.replayClient) }
-
-    /// Connects all clients, consumers first, and returns once messages flow.
+    /// Declares the queues, connects all clients, and returns once messages flow.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
     func start() async throws {
-        try await eventLoop.submit {
-            for consumer in self.consumers { consumer.client.start() }
-            self.lengthSampler?.client.start()
-            self.deadLetterConsumer?.client.start()
-            for mover in self.movers { mover.client.start() }
-            for client in self.streams.flatMap(\.liveClients) { client.start() }
-        }.get()
-        let consume = try await wait(on: eventLoop, seconds: 30) { self.consumers.allSatisfy(\.isReady) }
-        try await eventLoop.submit { for publisher in self.publishers { publisher.client.start() } }.get()
-        let isTrafficFlowing = try await wait(on: eventLoop, seconds: 30) {
-            self.publishers.allSatisfy { $0.count > 10 }
-                && self.state.ledger.confirmed > 100 && self.state.ledger.deliveries > 100
-                && self.state.ledger.confirmed(in: self.state.queues.count - 1) >= StormQueue.backlog
+        report.server = try await queueSet.declare()
+        try await load.ask { [self] in
+            try makeClients()
+            for client in liveClients { client.start() }
         }
-        guard consume && isTrafficFlowing else {
-            let lastErrorText = try await eventLoop.submit { self.clients.compactMap(\.lastError).first }.get()
-            throw BenchError.setupFailed(
-                "no messages passed through the queues before the first fault\(lastErrorText.map { ": \($0)" } ?? "")")
+        let isReady = try await load.wait(seconds: 30) { self.consumers.allSatisfy(\.consumer.client.isReady) }
+        try await load.ask { for publisher in self.publishers { publisher.begin() } }
+        let isTrafficFlowing = try await load.wait(seconds: 30) { [self] in
+            publishers.allSatisfy { $0.count > 10 } && min(load.ledger.confirmed, load.ledger.deliveries) > 100
         }
-    }
-
-    func beginTimeline(at start: Instant) async throws {
-        try await eventLoop.submit { self.state.timeline = ConfirmTimeline(start: start) }.get()
-    }
-
-    func endTimeline() async throws -> ConfirmTimeline? {
-        try await eventLoop.submit {
-            self.state.timeline?.extend(to: .now())
-            return self.state.timeline.take()
-        }.get()
-    }
-
-    /// The confirmed messages that no consumer has acknowledged.
-    func messagesAtRisk() async throws -> UInt64 { try await eventLoop.submit { self.state.ledger.unackedCount }.get() }
-
-    /// Waits for a new confirm from each queue, so that an ongoing outage is measured in full.
-    func awaitService() async throws {
-        let now = Instant.now()
-        _ = try await wait(on: eventLoop, seconds: options.drainTimeout) { self.state.ledger.isServed(since: now) }
+        guard !isReady || !isTrafficFlowing else { return }
+        let reason = try await load.ask { self.load.lastError }.map { ": \($0)" } ?? ""
+        throw BenchError.setupFailed("no messages passed through the queues before the first fault\(reason)")
     }
 
     func disconnect(_ number: Int) async throws {
-        try await eventLoop.submit {
-            let clients = self.liveClients
-            clients[number % clients.count].drop("dropped by the storm")
-        }.get()
-    }
-
-    /// Returns the longest confirm gap of any queue in the round.
-    ///
-    /// - Parameter isOver: no more confirms are due.
-    func endRound(isOver: Bool = false) async throws -> (queue: Int, gap: GapMeter.Gap) {
-        try await eventLoop.submit { self.state.ledger.endRound(at: isOver ? nil : .now()) }.get()
-    }
-
-    /// Stops publishing, then waits until all messages are confirmed, delivered and acknowledged. Gives up after
-    /// `drainTimeout` without progress. Returns the number of confirmed sends that are still unacknowledged.
-    func drain() async throws -> UInt64 {
-        let backloggedQueues = state.queues.indices.filter { state.queues[$0].feature?.needsBacklog == true }
-        try await eventLoop.submit {
-            self.state.isDraining = true
-            for stream in self.streams { stream.replayClient.start() }
-        }.get()
-        try await buildBacklog(backloggedQueues)
-        try await eventLoop.submit { for publisher in self.publishers { publisher.stop() } }.get()
-        try await waitWhileProgressing { self.publishers.allSatisfy(\.isSettled) }
-        let drainConsumers = backloggedQueues.map {
-            StormConsumer(state: state, number: consumers.count + $0, queue: $0, options: options, eventLoop: eventLoop)
-        }
-        try await eventLoop.submit {
-            for queue in backloggedQueues { self.state.ledger.beginDrain(queue: queue, at: .now()) }
-            for consumer in drainConsumers { consumer.client.start() }
-        }.get()
-        try await waitWhileProgressing {
-            self.state.ledger.unackedCount <= self.streams.reduce(0) { $0 + $1.checker.expiredUnread }
-                && self.streams.allSatisfy(\.checker.isCaughtUp)
-        }
-        // Unconfirmed messages and duplicates may still arrive.
-        try await waitForSilence(seconds: 1)
-        let missing = try await eventLoop.submit {
-            for stream in self.streams { self.state.ledger.expire(stream.checker.expiredUnread, queue: stream.queue) }
-            return self.state.ledger.unackedCount
-        }.get()
-        try await close(consumers + drainConsumers)
-        return missing
-    }
-
-    /// Publishes to these queues while they have no consumers.
-    private func buildBacklog(_ queues: [Int]) async throws {
-        guard !queues.isEmpty else { return }
-        try await close(consumers.filter { queues.contains($0.queue) })
-        let publishers = publishers.filter { queues.contains($0.queue) }
-        let counts = try await eventLoop.submit { publishers.map(\.count) }.get()
-        _ = try await wait(on: eventLoop, seconds: options.drainTimeout) {
-            zip(publishers, counts).allSatisfy { $0.count >= $1 + Self.finalBacklog }
-        }
-    }
-
-    /// Consumes any remaining messages. Finding an acknowledged one is a violation.
-    func consumeLeftovers() async throws {
-        let leftoverConsumers = state.queues.indices.filter { !state.queues[$0].isStream }.map {
-            StormConsumer(state: state, number: $0, queue: $0, options: options, eventLoop: eventLoop)
-        }
-        try await eventLoop.submit { for leftoverConsumer in leftoverConsumers { leftoverConsumer.client.start() } }
-            .get()
-        _ = try await wait(on: eventLoop, seconds: 30) { leftoverConsumers.allSatisfy(\.isReady) }
-        try await waitForSilence(seconds: 1)
-        try await close(leftoverConsumers)
-        if let deadLetterConsumer {
-            await withCheckedContinuation { continuation in
-                eventLoop.execute { deadLetterConsumer.client.close { _ in continuation.resume() } }
-            }
-        }
-        try await eventLoop.submit { self.state.ledger.runFinalChecks(at: .now()) }.get()
+        try await load.ask { [self] in liveClients[number % liveClients.count].drop("dropped by the storm") }
     }
 
     private func waitWhileProgressing(until condition: @escaping @Sendable () -> Bool) async throws {
-        while true {
-            let lastProgress = try await eventLoop.submit { self.progress }.get()
-            let hasProgressed = try await wait(on: eventLoop, seconds: options.drainTimeout) {
-                condition() || self.progress != lastProgress
-            }
-            let isDone = try await eventLoop.submit(condition).get()
-            if isDone || !hasProgressed { return }
+        try await load.wait(seconds: StormOptions.drainTimeout, sinceProgress: true, until: condition)
+    }
+
+    /// Starts a new consumer on each of these queues.
+    private func startConsumers(of queues: some Sequence<Int> & Sendable) async throws -> [StormConsumer] {
+        try await load.ask { [self] in
+            let started = queues.map { StormConsumer(consumers.count + $0, of: $0, among: self) }
+            for new in started { new.consumer.client.start() }
+            return started
         }
     }
 
-    private func waitForSilence(seconds: Double) async throws {
-        while true {
-            let lastProgress = try await eventLoop.submit { self.progress }.get()
-            let hasProgressed = try await wait(on: eventLoop, seconds: seconds) { self.progress != lastProgress }
-            if !hasProgressed { return }
+    /// Stops publishing, waits until all messages are confirmed, delivered and acknowledged, and returns the report.
+    func drain() async throws -> StormReport {
+        try await load.ask { for reader in self.replays { reader.client.start() } }
+        // Some rules are checked on a backlog, which builds up while the queue has no consumers.
+        let backlogged = features.indices.filter { features[$0]?.needsBacklog == true }
+        for consumer in consumers where backlogged.contains(consumer.queue) { try await consumer.close() }
+        let goals = try await load.ask {
+            self.publishers.map { $0.count + (backlogged.contains($0.options.queues[0]) ? Self.finalBacklog : 0) }
         }
-    }
-
-    /// Grows with every confirm and delivery.
-    private var progress: UInt64 {
-        let reads: UInt64 = streams.reduce(0) { $0 + $1.checker.reads }
-        return state.ledger.confirmed + state.ledger.deliveries + state.ledger.deadLetterCounts.values.reduce(0, +)
-            + reads
-    }
-
-    private func close(_ consumers: [StormConsumer]) async throws {
-        for consumer in consumers {
-            await withCheckedContinuation { continuation in
-                eventLoop.execute { consumer.close { continuation.resume() } }
-            }
+        try await load.wait(seconds: StormOptions.drainTimeout) {
+            zip(self.publishers, goals).allSatisfy { $0.count >= $1 }
         }
+        try await load.ask { for publisher in self.publishers { publisher.stop() } }
+        try await waitWhileProgressing { self.publishers.allSatisfy(\.isDone) }
+        try await load.ask { for queue in backlogged { self.checks.update(queue) { $0.beginDrain(at: .now()) } } }
+        let drainers = try await startConsumers(of: backlogged)
+        try await waitWhileProgressing { [self] in
+            load.ledger.pending <= load.streams.reduce(0) { $0 + ($1?.expiredUnread ?? 0) } && load.areStreamsRead
+        }
+        // Unconfirmed messages and duplicates may still arrive.
+        try await load.wait(seconds: 1, sinceProgress: true) { false }
+        for consumer in consumers + drainers { try await consumer.close() }
+        // New consumers take whatever is left. Finding an acknowledged message is a violation.
+        let sweepers = try await startConsumers(of: 0..<streams.lowerBound)
+        try await load.wait(seconds: 30) { sweepers.allSatisfy(\.consumer.client.isReady) }
+        try await load.wait(seconds: 1, sinceProgress: true) { false }
+        for consumer in sweepers { try await consumer.close() }
+        await load.close()
+        // A stream keeps the messages that were read.
+        var drained = queueSet
+        drained.names.removeAll(where: load.queues[streams].contains)
+        report.left = try await drained.messageCount()
+        return try await load.ask { self.finishReport() }
     }
 
-    func fill(_ report: StormReport) async throws -> StormReport {
-        try await eventLoop.submit {
-            var report = report
-            report.integrity = self.state.ledger.integrity
-            report.integrity.resent = self.publishers.reduce(0) { $0 + $1.resends }
-            report.messages = self.publishers.reduce(0) { $0 + $1.count }
-            report.integrity.unconfirmed = self.publishers.reduce(0) { $0 + UInt64($1.unconfirmedCount) }
-            report.redeliveries = self.state.ledger.redeliveries
-            report.returned = self.consumers.reduce(0) { $0 + $1.returned }
-            report.nacks = self.state.ledger.nacks
-            report.acksUndone = self.state.ledger.acksUndone
-            report.ruleViolations = self.state.ledger.ruleViolations
-            report.deadLetterCounts = self.state.ledger.deadLetterCounts
-            report.measurements = self.lengthSampler?.measurements ?? 0
-            report.prefetchOverruns = self.consumers.reduce(0) { $0 + $1.prefetchOverruns }
-            report.repeatedConfirms = self.clients.reduce(0) { $0 + $1.repeatedConfirms }
-            report.connectionsLost = self.clients.reduce(0) { $0 + $1.losses }
-            report.notes = self.state.ledger.notes + self.state.ledger.lostNames
-            let findings = self.streams.map { $0.checker.findings(now: .now()) }
-            report.integrity.offsets = OffsetFindings.sum(findings)
-            for (stream, found) in zip(self.streams, findings) {
-                if let violation = found.firstViolation { report.notes.append("queue \(stream.queue): \(violation)") }
-            }
-            report.problems += self.clients.compactMap(\.violation)
-            return report
-        }.get()
-    }
-
-    func close() async {
-        try? await eventLoop.submit { for client in self.clients { client.close() } }.get()
+    private func finishReport() -> StormReport {
+        for queue in streams {
+            let expired = Array(
+                load.ledger.pendingSends(in: queue).prefix(Int(load.streams[queue]?.expiredUnread ?? 0)))
+            for send in expired { load.ledger.finish(send) }
+        }
+        for queue in features.indices { checks.apply(in: queue) { [report] in $0.judge(after: .now() - report.began) } }
+        (report.integrity, report.checks) = (load.integrity, checks)
+        report.nacks = publishers.reduce(0) { $0 + $1.refusals }
+        report.repeatedConfirms = load.clients.reduce(0) { $0 + $1.repeatedConfirms }
+        report.connectionsLost = load.clients.reduce(0) { $0 + $1.losses }
+        report.notes =
+            checks.notes + load.ledger.findings + [report.integrity.offsets?.firstViolation].compactMap(\.self)
+        report.problems = load.clients.compactMap(\.violation)
+        return report
     }
 }

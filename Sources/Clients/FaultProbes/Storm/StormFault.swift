@@ -1,40 +1,6 @@
 import Bench
 package import Primitives
 
-package enum StormFaultKind: String, CaseIterable, Sendable {
-    /// `kill -9` of a node, followed by a restart.
-    case kill
-    case killAll = "kill-all"
-    /// A graceful stop, followed by a restart.
-    case stop
-    /// SIGSTOP, later SIGCONT.
-    case pause
-    case cutNode = "cut-node"
-    /// Two nodes are cut off from each other.
-    case cutPair = "cut-pair"
-    /// Drops a node's outgoing or incoming packets, for one peer or all.
-    case cutOneWay = "cut-one-way"
-    /// Each node reaches only its two neighbours.
-    case ring
-    case fillDisk = "fill-disk"
-    /// A node's disk freezes repeatedly.
-    case slowDisk = "slow-disk"
-    case stallDisk = "stall-disk"
-    /// Bits of a node's data are flipped while it is down.
-    case corrupt
-    /// A client loses its connection.
-    case disconnect
-    /// A power cut: a node stops responding and loses its unsynced writes.
-    case power
-    case powerAll = "power-all"
-
-    /// Whether the fault needs the node's data directory on a separate file system.
-    package var needsDedicatedDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk || isPowerCut }
-    package var isPowerCut: Bool { self == .power || self == .powerAll }
-    package var isCut: Bool { self == .cutNode || self == .cutPair || self == .cutOneWay || self == .ring }
-    var isNeverCombined: Bool { self == .killAll || self == .powerAll || self == .ring || self == .corrupt }
-}
-
 package struct StormFault: Hashable, Sendable {
     package enum CutDirection: String, Sendable { case both, out, `in` }
 
@@ -47,7 +13,7 @@ package struct StormFault: Hashable, Sendable {
         case rest(Interval)
     }
 
-    package var kind: StormFaultKind
+    package var kind: FaultKind
     /// The node's number, from 1. For `disconnect`, it selects the client, modulo the number of clients.
     package var node: Int
     /// The other node of a partition; nil for all other nodes.
@@ -59,7 +25,7 @@ package struct StormFault: Hashable, Sendable {
     package var seed: UInt64 = 0
     package var isAfterKill = false
 
-    package init(kind: StormFaultKind, node: Int, milliseconds: UInt64) {
+    package init(kind: FaultKind, node: Int, milliseconds: UInt64) {
         self.kind = kind
         self.node = node
         self.milliseconds = milliseconds
@@ -100,7 +66,7 @@ package struct StormFault: Hashable, Sendable {
                 .run([["Chaos/corrupt", name, "--bytes", String(bytes), "--seed", String(seed)]]),
                 .run([["Cluster/node", name, "start", "--no-wait"]]),
             ]
-        case .disconnect: return []
+        case .disconnect, .zone: return []
         case .power, .powerAll:
             return [.run([["Chaos/cut-power", kind == .power ? name : "all", "--for", seconds, "--no-wait"]])]
         }
@@ -128,6 +94,7 @@ package struct StormFault: Hashable, Sendable {
         case .stallDisk: "stall the disk of node \(node) \(time)"
         case .corrupt: "\(isAfterKill ? "kill" : "stop") node \(node), corrupt \(bytes.counted("byte")) and restart it"
         case .disconnect: "disconnect a client"
+        case .zone: "kill the zone of node \(node)"
         case .power: "cut the power of node \(node) \(time)"
         case .powerAll: "cut the power of all nodes \(time)"
         }

@@ -1,5 +1,6 @@
 package import AMQPClient
 package import Bench
+package import LocalCluster
 
 /// The options of a storm, which injects seeded random faults into a cluster under load.
 package struct StormOptions: Sendable {
@@ -8,11 +9,12 @@ package struct StormOptions: Sendable {
     package var commands: FaultCommands
     /// Nil unless the cluster is the local one.
     package var network: ProbeNetwork?
+    package var cluster: Cluster?
     /// How long faults are injected.
     package var seconds = 60.0
     package var seed: UInt64 = 1
     /// `ring` is used only in clusters of four or five nodes.
-    package var faults = StormFaultKind.allCases
+    package var faults = FaultKind.ofStorms
     /// The number of plain queues, which are declared for the run and deleted after it; 1 to 1,000.
     package var queues = 4
     /// Each feature adds a queue with its own publisher and consumers.
@@ -23,18 +25,16 @@ package struct StormOptions: Sendable {
     package var streamAddresses: [ClientSettings] = []
     /// The number of metadata objects to create and remove: virtual hosts, policies and bindings in turn. Up to 100.
     package var metadata = 6
-    /// Needed for virtual hosts and policies. If nil, all metadata objects are bindings.
-    package var management: StormManagement?
+    /// Needed for virtual hosts and policies, with an administrator's login. If nil, all metadata objects are bindings.
+    package var management: ClusterObserver?
     /// One connection each, assigned to queues round-robin. At least one per queue, and at most 1,000.
     package var publishers = 6
     /// Assigned and limited like `publishers`.
     package var consumers = 6
     /// Messages per second, over all publishers.
     package var rate = 2_000.0
-    /// The maximum number of unconfirmed messages per publisher.
-    package var window = 500
     /// After this many seconds without progress in the final drain, missing messages count as lost.
-    package var drainTimeout = 30.0
+    static let drainTimeout = 30.0
 
     package init(addresses: [ClientSettings], commands: FaultCommands) {
         self.addresses = addresses
@@ -44,33 +44,17 @@ package struct StormOptions: Sendable {
     package var hasCuts: Bool { faults.contains(where: \.isCut) }
 
     package func validate() throws(BenchError) {
-        guard addresses.count >= 3 else { throw .invalidOption("a storm needs at least three nodes") }
-        guard commands != .scripts("") else { throw .invalidOption("--scripts must name a directory") }
-        guard seconds > 0 && seconds <= 604_800 else {
-            throw .invalidOption("--for must be greater than 0 and at most 604800 seconds")
-        }
-        guard !faults.isEmpty else { throw .invalidOption("--faults must name at least one fault") }
-        guard faults != [.ring] || (4...5).contains(addresses.count) else {
-            throw .invalidOption("the fault 'ring' needs four or five nodes")
-        }
-        guard (1...1_000).contains(queues) else { throw .invalidOption("--queues must be between 1 and 1000") }
-        guard (queues...1_000).contains(publishers) else {
-            throw .invalidOption("--publishers must be between the number of queues and 1000")
-        }
-        guard (queues...1_000).contains(consumers) else {
-            throw .invalidOption("--consumers must be between the number of queues and 1000")
-        }
-        guard Set(features).count == features.count else {
-            throw .invalidOption("--features must not name a feature twice")
-        }
-        guard (0...100).contains(streams) else { throw .invalidOption("--streams must be between 0 and 100") }
-        guard (0...100).contains(metadata) else { throw .invalidOption("--metadata must be between 0 and 100") }
-        guard rate > 0 && rate <= 1e6 else { throw .invalidOption("--rate must be greater than 0 and at most 1000000") }
-        guard (1...100_000).contains(window) else {
-            throw .invalidOption("the confirm window must be between 1 and 100000")
-        }
-        guard drainTimeout >= 1 && drainTimeout <= 3_600 else {
-            throw .invalidOption("the drain timeout must be between 1 and 3600 seconds")
-        }
+        try require(addresses.count >= 3, "a storm needs at least three nodes")
+        try require(commands != .scripts(""), "--scripts must name a directory")
+        try require(seconds > 0 && seconds <= 604_800, "--for must be greater than 0 and at most 604800 seconds")
+        try require(!faults.isEmpty, "--faults must name at least one fault")
+        try require(faults != [.ring] || (4...5).contains(addresses.count), "the fault 'ring' needs four or five nodes")
+        try require((1...1_000).contains(queues), "--queues must be between 1 and 1000")
+        try require((queues...1_000).contains(publishers), "--publishers must be between the number of queues and 1000")
+        try require((queues...1_000).contains(consumers), "--consumers must be between the number of queues and 1000")
+        try require(Set(features).count == features.count, "--features must not name a feature twice")
+        try require((0...100).contains(streams), "--streams must be between 0 and 100")
+        try require((0...100).contains(metadata), "--metadata must be between 0 and 100")
+        try require(rate > 0 && rate <= 1e6, "--rate must be greater than 0 and at most 1000000")
     }
 }

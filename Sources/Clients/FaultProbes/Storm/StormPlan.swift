@@ -10,16 +10,16 @@ package struct StormRound: Hashable, Sendable {
 /// Generates faults deterministically from a seed. Every kind is used once before any is repeated.
 package struct StormPlan: Sendable {
     private let nodes: Int
-    private let kinds: [StormFaultKind]
+    private let kinds: [FaultKind]
     /// The only node whose data is corrupted, so that no two nodes lose the same data.
     package let victim: Int
     private var random: SeededRandom
-    private var remainingKinds: [StormFaultKind] = []
+    private var remainingKinds: [FaultKind] = []
 
     /// Creates a plan for nodes 1 to `nodes`, which must be at least 2.
     ///
     /// - Parameter kinds: must include a kind that is possible with this number of nodes.
-    package init(seed: UInt64, kinds: [StormFaultKind], nodes: Int) {
+    package init(seed: UInt64, kinds: [FaultKind], nodes: Int) {
         self.nodes = nodes
         self.kinds = kinds.filter { $0 != .ring || (4...5).contains(nodes) }
         precondition(nodes >= 2 && !self.kinds.isEmpty)
@@ -40,17 +40,17 @@ package struct StormPlan: Sendable {
         return StormRound(faults: faults, quietPeriod: .milliseconds(length(200, doublings: 4)))
     }
 
-    private mutating func nextKind() -> StormFaultKind {
+    private mutating func nextKind() -> FaultKind {
         if remainingKinds.isEmpty { remainingKinds = kinds.shuffled(using: &random) }
         return remainingKinds.removeLast()
     }
 
-    private mutating func draw(_ kind: StormFaultKind, sparing spared: Set<Int>) -> StormFault {
+    private mutating func draw(_ kind: FaultKind, sparing spared: Set<Int>) -> StormFault {
         var fault = StormFault(kind: kind, node: node(sparing: spared), milliseconds: 0)
         switch kind {
         case .kill: fault.milliseconds = length(100, doublings: 6)
         case .killAll, .powerAll: fault.milliseconds = length(100, doublings: 4)
-        case .stop, .power: fault.milliseconds = length(100, doublings: 5)
+        case .stop, .power, .zone: fault.milliseconds = length(100, doublings: 5)
         case .pause: fault.milliseconds = length(100, doublings: 7)
         case .cutNode, .ring: fault.milliseconds = length(200, doublings: 6)
         case .cutPair:

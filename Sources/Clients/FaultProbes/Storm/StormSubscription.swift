@@ -1,3 +1,4 @@
+package import Bench
 import Primitives
 
 /// The deliveries and acknowledgements of one subscription, in order.
@@ -8,17 +9,17 @@ package struct StormSubscription: Sendable {
     private enum Answer { case none, acknowledged, returned }
 
     private let prefetch: Int
-    private var window = Ring<(send: StormLedger.Send?, answer: Answer)>()
+    private var window = Ring<(send: Send?, answer: Answer)>()
     private var firstTag: UInt64 = 1
     /// The unsettled sends that deliveries beyond the prefetch have pushed out of `window`, by delivery tag.
-    private var beyondWindow: [UInt64: StormLedger.Send] = [:]
+    private var beyondWindow: [UInt64: Send] = [:]
     package private(set) var prefetchOverruns: UInt64 = 0
 
     /// The subscription must have its own channel, and must settle deliveries in order.
     package init(prefetch: UInt16) { self.prefetch = Int(prefetch) }
 
     /// Records a delivery. Returns the earlier send whose ack it proves to be processed, if any.
-    package mutating func deliver(_ send: StormLedger.Send?) -> StormLedger.Send? {
+    package mutating func deliver(_ send: Send?) -> Send? {
         window.append((send, .none))
         guard window.count > prefetch, let oldest = window.popFirst() else { return nil }
         firstTag += 1
@@ -32,11 +33,11 @@ package struct StormSubscription: Sendable {
         }
     }
 
-    package mutating func acknowledge(_ tag: UInt64) -> StormLedger.Send? { answer(tag, .acknowledged) }
+    package mutating func acknowledge(_ tag: UInt64) -> Send? { answer(tag, .acknowledged) }
 
     package mutating func requeue(_ tag: UInt64) { _ = answer(tag, .returned) }
 
-    private mutating func answer(_ tag: UInt64, _ answer: Answer) -> StormLedger.Send? {
+    private mutating func answer(_ tag: UInt64, _ answer: Answer) -> Send? {
         guard tag >= firstTag else { return beyondWindow.removeValue(forKey: tag) }
         guard tag - firstTag < UInt64(window.count) else { return nil }
         let index = Int(tag - firstTag)
@@ -46,7 +47,7 @@ package struct StormSubscription: Sendable {
     }
 
     /// Call after a clean close without an active fault, which proves all acks processed. Returns their sends.
-    package mutating func close() -> [StormLedger.Send] {
+    package mutating func close() -> [Send] {
         defer { window.removeAll() }
         return window.compactMap { if case .acknowledged = $0.answer { $0.send } else { nil } }
     }

@@ -1,6 +1,6 @@
 import AMQP
 import AMQPClient
-import NIOCore
+import Bench
 import Primitives
 
 /// Moves the messages of one queue to another in transactions, some of which it rolls back first. After a lost
@@ -14,32 +14,33 @@ final class StormTransactionMover: @unchecked Sendable {
     private let firstMoveRoute: PublishRoute
     private let repeatedRoute: PublishRoute
     private var random: SeededRandom
-    let client: AMQPProbeClient
+    let client: LoadClient
 
     private var batch: [Message] = []
     private var isInProgress = false
 
-    init(from source: String, to target: String, options: StormOptions, eventLoop: any EventLoop) throws(ClientError) {
+    init(from source: String, to target: String, among clients: StormClients) throws(ClientError) {
         var properties = BasicProperties()
         properties.deliveryMode = 2
         firstMoveRoute = try PublishRoute(routingKey: target, properties: properties)
         properties.type = Self.repeatedType
         repeatedRoute = try PublishRoute(routingKey: target, properties: properties)
-        random = SeededRandom(seed: options.seed)
-        client = AMQPProbeClient(storm: options.addresses, first: 1, name: "storm carrier", eventLoop: eventLoop)
-        client.onOpen = { channel in
-            channel.call(.txSelect(TxSelect()), expecting: TxSelectOk.id, then: self.client.then())
-            self.client.consume(source, prefetch: Self.prefetch, deliver: { self.batch.append(Message($0)) })
+        random = SeededRandom(seed: clients.options.seed)
+        client = LoadClient(clients.plan("carrier", first: 1), of: clients.load)
+        client.onReady = { [self] in
+            guard let channel = client.channel else { return }
+            channel.call(.txSelect(TxSelect()), expecting: TxSelectOk.id) { _ in }
+            channel.qos(prefetchCount: Self.prefetch) { _ in }
+            channel.consume(
+                source, options: ConsumeOptions(), deliver: { [self] in batch.append(Message($0)) },
+                cancelled: { [self] in client.drop("the server cancelled the consumer") }, completion: { _ in })
         }
-        client.onConnectionLoss = {
-            self.batch = []
-            self.isInProgress = false
-        }
-        client.onTick = { self.moveBatch() }
+        client.onLoss = { [self] _ in (batch, isInProgress) = ([], false) }
+        client.onTick = { [self] in moveBatch() }
     }
 
-    static func isRepeated(_ delivery: Delivery) -> Bool {
-        (try? BasicProperties(decoding: delivery.properties))?.type == repeatedType
+    static func isRepeated(_ arrival: Arrival) -> Bool {
+        arrival.properties.flatMap { try? BasicProperties(decoding: $0) }?.type == repeatedType
     }
 
     private func moveBatch() {
@@ -49,10 +50,12 @@ final class StormTransactionMover: @unchecked Sendable {
         isInProgress = true
         write(messages, on: channel)
         if random.oneIn(Self.rollbackOneIn) {
-            channel.call(.txRollback(TxRollback()), expecting: TxRollbackOk.id, then: client.then())
+            channel.call(.txRollback(TxRollback()), expecting: TxRollbackOk.id) { _ in }
             write(messages, on: channel)
         }
-        channel.call(.txCommit(TxCommit()), expecting: TxCommitOk.id, then: client.then { self.isInProgress = false })
+        channel.call(.txCommit(TxCommit()), expecting: TxCommitOk.id) { [self] _ in
+            if channel === client.channel { isInProgress = false }
+        }
         channel.flush()
     }
 

@@ -11,16 +11,14 @@ package final class MeasurementFile: Sendable {
         package let command: String
         /// Whether the measurement injects its own faults, so that faults of other commands disturb it.
         package let injectsFaults: Bool
-        /// False if another cluster is measured. Only marks and faults of its own script are then announced to it.
+        /// False if another cluster is measured. Only marks are then announced to it.
         package let isOfCluster: Bool
         /// The queue, and its virtual host, to which the fault targets `leader` and `follower` refer.
         package let queue: String?
         package let vhost: String
 
-        /// Whether `leader` and `follower` in the current command may refer to this measurement's queue.
-        package var providesRoleTargets: Bool {
-            isOfCluster || process == Invocation.variable(MeasurementFile.variable)
-        }
+        /// Whether this measurement has started the current command.
+        package var isParent: Bool { process == Invocation.variable(MeasurementFile.variable) }
         package var process: String { String(identity.prefix { $0 != " " }) }
     }
 
@@ -86,7 +84,6 @@ package final class MeasurementFile: Sendable {
 extension Cluster {
     /// The running measurements, with the one that started this command first. Stale files are removed.
     package var measurements: [MeasurementFile.Header] {
-        let parentMeasurement = Invocation.variable(MeasurementFile.variable)
         let names = Files.names(in: directory).filter { Int($0.trimmingPrefix(MeasurementFile.prefix)) != nil }
         let headers = names.filter { $0.hasPrefix(MeasurementFile.prefix) }.compactMap {
             name -> MeasurementFile.Header? in
@@ -98,7 +95,7 @@ extension Cluster {
             unlink("\(directory)/\(name)")
             return nil
         }
-        return headers.filter { $0.process == parentMeasurement } + headers.filter { $0.process != parentMeasurement }
+        return headers.filter(\.isParent) + headers.filter { !$0.isParent }
     }
 
     /// Announces an event to the running measurements, except one that injected it. Errors are ignored, so that they
@@ -108,10 +105,9 @@ extension Cluster {
     /// - Returns: whether any measurement was notified.
     @discardableResult
     package func announce(_ kind: Announcement.Kind, _ text: String, node: Int? = nil) -> Bool {
-        let parentMeasurement = Invocation.variable(MeasurementFile.variable)
         var wasNotified = false
         for header in measurements
-        where header.process == parentMeasurement ? !header.injectsFaults : header.isOfCluster || kind == .mark {
+        where !(header.isParent && header.injectsFaults) && (header.isOfCluster || kind == .mark) {
             let file = open("\(directory)/\(MeasurementFile.prefix)\(header.process)", O_WRONLY | O_APPEND | O_CLOEXEC)
             guard file >= 0 else { continue }
             defer { close(file) }

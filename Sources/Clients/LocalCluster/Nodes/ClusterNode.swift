@@ -165,12 +165,14 @@ package struct ClusterNode: Sendable {
     /// Stops the node gracefully, and waits until it has exited.
     ///
     /// - Parameter isFault: healing then restarts the node.
-    package func stop(isFault: Bool = false) throws(LocalFailure) {
-        try awaitExit(of: try requestStop(isFault: isFault))
+    package func stop(isFault: Bool = false, announcing text: String? = nil) throws(LocalFailure) {
+        try awaitExit(of: try requestStop(isFault: isFault, announcing: text))
     }
 
     /// - Returns: the process that was asked to stop.
-    func requestStop(with signal: Int32 = SIGTERM, isFault: Bool = false) throws(LocalFailure) -> Int32? {
+    func requestStop(with signal: Int32 = SIGTERM, isFault: Bool = false, announcing text: String? = nil)
+        throws(LocalFailure) -> Int32?
+    {
         var id: Int32?
         try Files.exclusively(in: directory) { () throws(LocalFailure) in
             id = processID
@@ -180,7 +182,7 @@ package struct ClusterNode: Sendable {
                 // Ignore the error for SIGKILL: it precedes a deletion, which has to work on a full disk too.
                 guard signal == SIGKILL else { throw error }
             }
-            if id != nil { cluster.announce(.fault, "stop node \(number)", node: number) }
+            if id != nil { cluster.announce(.fault, text ?? "stop node \(number)", node: number) }
             try send(SIGCONT)
             try send(signal)
         }

@@ -11,13 +11,16 @@ struct ChaosCommands: AsyncParsableCommand {
             Only slow-disk, fill-disk and cut-power need root. 'warren local up' starts the cluster, and 'warren \
             measure' shows what each fault costs its clients.
             """,
-        subcommands: [
-            KillLeader.self, KillNode.self, KillZone.self, PauseNode.self, PartitionCommand.self, DelayCommand.self,
-            SlowDiskCommand.self, FillDiskCommand.self, CutPowerCommand.self, CorruptCommand.self, Heal.self,
-            ResetCommand.self, LoseConfirmsCommand.self, LoseAcksCommand.self, SilenceCommand.self, BlockCommand.self,
-            LatencyCommand.self, BandwidthCommand.self, Mark.self, ChaosRunCommand.self, PrepareFaultCommand.self,
-            HoldFaultCommand.self,
+        subcommands: faults + [
+            Heal.self, Mark.self, ChaosRunCommand.self, PrepareFaultCommand.self, HoldFaultCommand.self,
         ])
+
+    static let faults: [any ParsableCommand.Type] = [
+        KillLeader.self, KillNode.self, KillZone.self, StopNode.self, PauseNode.self, PartitionCommand.self,
+        DelayCommand.self, SlowDiskCommand.self, FillDiskCommand.self, CutPowerCommand.self, CorruptCommand.self,
+        ResetCommand.self, LoseConfirmsCommand.self, LoseAcksCommand.self, SilenceCommand.self, BlockCommand.self,
+        LatencyCommand.self, BandwidthCommand.self,
+    ]
 
     struct KillLeader: LocalSubcommand {
         static let configuration = CommandConfiguration(abstract: "Kills the node that leads a queue with SIGKILL.")
@@ -44,16 +47,20 @@ struct ChaosCommands: AsyncParsableCommand {
         }
     }
 
-    struct KillNode: LocalSubcommand {
-        static let configuration = CommandConfiguration(
-            abstract: "Kills a node with SIGKILL. It stays down until you heal it.")
-
+    /// The node that a fault takes down, and for how long.
+    struct Downtime: ParsableArguments {
         @Argument(help: "\(RoleOptions.nodeHelp), or 'random'.")
         var node: String
 
         @OptionGroup var roles: RoleOptions
 
-        func run(on cluster: Cluster) async throws {
+        @Option(
+            name: .customLong("for"),
+            help: "Start the node again after this many seconds. A unit may follow, as in 500ms.")
+        var seconds: Seconds?
+
+        /// - Parameter end: takes the node down, and returns a verb for that.
+        func inject(_ name: String, in cluster: Cluster, _ end: (FaultTarget) throws -> String) async throws {
             let randomTarget = cluster.members.filter(\.isRunning).randomElement().map {
                 FaultTarget(node: $0, role: nil)
             }
@@ -63,10 +70,49 @@ struct ChaosCommands: AsyncParsableCommand {
             let node = target.node
             guard let id = node.processID else { return Output.say("Node \(node.number) is already down.") }
             let totalsBefore = LocalLoad(cluster).totalsBeforeFault
-            cluster.announce(.fault, "kill-node \(target.label)", node: node.number)
-            try node.kill(isFault: true)
-            Output.say("Killed node \(node.number) (pid \(id)). \(Invocation.chaos("heal")) restarts it.")
+            guard let seconds else {
+                Output.say(
+                    "\(try end(target)) node \(node.number) (pid \(id)). \(Invocation.chaos("heal")) restarts it.")
+                LocalLoad(cluster).reportRecovery(since: totalsBefore)
+                return
+            }
+            try LastingFault.hold(name, in: cluster) { _ in
+                Output.say("\(try end(target)) node \(node.number) (pid \(id)) for \(seconds) s.")
+                try Interruption.wait(seconds.interval)
+            } cleanUp: { _ in
+                try node.launch()
+            }
+            Output.say("Restarted node \(node.number); \(try await node.waitUntilReady() ?? "it is ready").")
             LocalLoad(cluster).reportRecovery(since: totalsBefore)
+        }
+    }
+
+    struct KillNode: LocalSubcommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Kills a node with SIGKILL. It stays down for a time, or until you heal it.")
+
+        @OptionGroup var downtime: Downtime
+
+        func run(on cluster: Cluster) async throws {
+            try await downtime.inject("kill-node", in: cluster) {
+                cluster.announce(.fault, "kill-node \($0.label)", node: $0.node.number)
+                try $0.node.kill(isFault: true)
+                return "Killed"
+            }
+        }
+    }
+
+    struct StopNode: LocalSubcommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Stops a node gracefully. It stays down for a time, or until you heal it.")
+
+        @OptionGroup var downtime: Downtime
+
+        func run(on cluster: Cluster) async throws {
+            try await downtime.inject("stop-node", in: cluster) {
+                try $0.node.stop(isFault: true, announcing: "stop-node \($0.label)")
+                return "Stopped"
+            }
         }
     }
 
@@ -156,10 +202,10 @@ struct ChaosCommands: AsyncParsableCommand {
 
     struct Heal: LocalSubcommand {
         static let configuration = CommandConfiguration(
-            abstract: "Ends all faults, and restarts the nodes that were killed or have crashed.",
+            abstract: "Ends all faults, and restarts the nodes that faults took down or that crashed.",
             discussion: """
-                It also cleans up after a fault command that was itself killed. A node that you have stopped stays \
-                down, and so does a cluster that you have shut down completely.
+                It also cleans up after a fault command that was itself killed. A node that 'warren local' has \
+                stopped stays down, and so does a cluster that you have shut down completely.
                 """)
 
         @Flag(help: "Print nothing if there is nothing to heal.")

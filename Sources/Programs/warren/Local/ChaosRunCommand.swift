@@ -98,7 +98,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
 
     private func selectedFaultKinds() throws -> [RunFaultKind] {
         guard let faults else { return RunFaultKind.defaults }
-        let availableKinds = StormFaultKind.allCases.filter { $0 != .disconnect }
+        let availableKinds = FaultKind.ofStorms.filter { $0 != .disconnect }
         guard !faults.isAll else {
             let hasRoot = Privileges.hasRoot
             return availableKinds.filter {
@@ -161,7 +161,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         guard status == 0 else { throw ExitCode(status) }
     }
 
-    private func start(_ cluster: Cluster, for kinds: [StormFaultKind]) async throws {
+    private func start(_ cluster: Cluster, for kinds: [FaultKind]) async throws {
         var startup = Startup()
         startup.size = nodes
         startup.extraFile = config

@@ -41,7 +41,7 @@ struct RoleOptions: ParsableArguments {
     private func chosenQueue(in cluster: Cluster) throws -> (name: String, vhost: String) {
         _ = try cluster.requireMembers()
         if let queue { return (queue, vhost) }
-        if let measuredQueue = cluster.measurements.filter(\.providesRoleTargets).compactMap({ measurement in
+        if let measuredQueue = cluster.measurements.filter(\.isOfCluster).compactMap({ measurement in
             measurement.queue.map { ($0, measurement.vhost) }
         }).first {
             return measuredQueue

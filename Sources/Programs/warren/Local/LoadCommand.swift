@@ -11,7 +11,8 @@ struct LoadCommand: LocalSubcommand {
             The load publishes \(rate) persistent messages per second to the queue '\(LocalLoad.queue)', \
             consumes them, and compares the confirmed messages with the delivered ones. The consumer stays \
             \(backlog) messages behind, so that these are at risk in every fault. Only off, which waits \
-            for them, gives a final verdict. The exit status of off and status is 1 if a confirmed message is missing.
+            for them, gives a final verdict. The exit status of off and status is 1 if a confirmed message is \
+            missing, reordered, corrupt, or duplicated without a reason.
 
             A load that the demo or the UI has started ends when nobody has looked at it for ten minutes.
 
@@ -52,9 +53,10 @@ struct LoadCommand: LocalSubcommand {
             Output.say("The load is \(state). \(totals.account(isRunning: isOn))")
             let recentWaitClause =
                 isOn && totals.recentWait > 0 ? ", and \(totals.recentWaitText) for a recent one" : ""
-            Output.say("The longest wait for a confirm was \(totals.longestWaitText)\(recentWaitClause).")
+            Output.say("The longest client wait was \(totals.longestWaitText)\(recentWaitClause).")
             if let remark = totals.buildRemark { Output.say(remark) }
         }
-        if action != .on && totals.lost + (isOn ? 0 : totals.pending) > 0 { throw ExitCode.failure }
+        let isClean = totals.lost == 0 && totals.violations.isEmpty && (isOn || totals.pending == 0)
+        if action != .on && !isClean { throw ExitCode.failure }
     }
 }

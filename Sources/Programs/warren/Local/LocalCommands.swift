@@ -158,6 +158,8 @@ struct LocalCommands: AsyncParsableCommand {
         @Flag(help: "With start, return at once.")
         var noWait = false
 
+        var isFault: Bool { [.stop, .kill, .pause].contains(action) }
+
         func validate() throws {
             guard !noWait || action == .start else { throw ValidationError("--no-wait goes only with start") }
         }
@@ -202,6 +204,8 @@ struct LocalCommands: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Restarts the nodes one at a time, while the cluster keeps serving.",
             discussion: "Before each restart, it waits until every queue would keep its majority without that node.")
+
+        var isFault: Bool { true }
 
         @Argument(help: "Restart only these nodes, in this order.")
         var nodes: [String] = []

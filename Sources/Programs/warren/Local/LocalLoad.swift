@@ -25,14 +25,16 @@ struct LocalLoad {
         try Files.write(String(decoding: try JSONEncoder().encode(value), as: UTF8.self), to: path)
     }
 
-    static func queue(through nodes: [ClusterNode]) throws -> LoadQueue {
-        LoadQueue(queue, addresses: try ClientSettings.list(urls: nodes.map(\.amqpURL).joined(separator: ",")))
+    static func addresses(of nodes: [ClusterNode]) throws -> [ClientSettings] {
+        try ClientSettings.list(urls: nodes.map(\.amqpURL).joined(separator: ","))
     }
 
     func declareQueue() async throws {
         let nodes = cluster.members.filter { $0.state == .running }
         guard !nodes.isEmpty else { throw LocalFailure.failed("no node is running") }
-        try await LocalLoad.queue(through: nodes).declare()
+        var set = QueueSet(names: [LocalLoad.queue], addresses: try LocalLoad.addresses(of: nodes))
+        set.timeout = .seconds(5)
+        try await set.declareInTurn()
     }
 
     var switches: LoadControlFiles { LoadControlFiles(cluster) }
@@ -64,7 +66,7 @@ struct LocalLoad {
     }
 
     func serve() async throws {
-        let queue = try LocalLoad.queue(through: cluster.requireMembers())
+        let addresses = try LocalLoad.addresses(of: cluster.requireMembers())
         Interruption.poll(for: .seconds(5)) { cluster.load.isThisProcess }
         try await awaitQueue()
         Interruption.trap()
@@ -72,15 +74,14 @@ struct LocalLoad {
         // If this process is killed, the next one must not use the same message numbers again.
         try Files.remove(cluster.loadCheckpoint)
         var writtenTotals: LoadTotals?
-        try await CheckedLoad.run(queue: queue, from: checkpoint) { totals in
+        let saved = try await CheckedLoad(queue: LocalLoad.queue, at: addresses, from: checkpoint).run { totals in
             guard cluster.load.isThisProcess else { return .stop }
             if totals != writtenTotals { try write(totals, to: file) }
             writtenTotals = totals
             guard Interruption.take() == nil, !switches.isUnwatched else { return .stop }
             return switches.isPaused ? .pause : .run
-        } save: {
-            if cluster.load.isThisProcess { try write($0, to: cluster.loadCheckpoint) }
         }
+        if cluster.load.isThisProcess { try write(saved, to: cluster.loadCheckpoint) }
     }
 
     /// Retries the declaration while the UI runs, because the UI can switch the load on during an outage.
@@ -105,10 +106,10 @@ struct LocalLoad {
         return try await measurement()
     }
 
-    /// Nil unless the load is publishing.
+    /// Nil unless the load is publishing, and no measurement reports the fault instead.
     var totalsBeforeFault: LoadTotals? {
         switches.recordViewerRequest()
-        return cluster.load.isRunning && !switches.isPaused ? totals : nil
+        return cluster.load.isRunning && !switches.isPaused && !Output.isQuiet ? totals : nil
     }
 
     /// Waits until the load gets confirms again after a fault and has checked the messages that were at risk. Then

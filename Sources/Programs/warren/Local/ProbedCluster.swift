@@ -1,5 +1,5 @@
 import ArgumentParser
-import FaultProbes
+package import FaultProbes
 import LocalCluster
 import Primitives
 
@@ -63,8 +63,9 @@ struct ProbedCluster {
         { [measurementFile] in measurementFile.take().filter { $0.kind != .mark }.prefix(10).map(\.description) }
     }
 
+    var local: Cluster { cluster }
     var zones: [String?] { members.map(\.zone) }
-    var amqp: AMQPAddresses? { addressList(\.amqpURL) }
+    var amqp: AMQPAddresses? { AMQPAddresses(addresses: cluster.amqpAddresses) }
     var http: NodeList? { addressList(\.httpURL) }
     var streamProtocol: HostPortAddresses? { addressList { $0.address(.stream) } }
     var mqtt: HostPortAddresses? { addressList { $0.address(.mqtt) } }
@@ -92,7 +93,12 @@ struct ProbedCluster {
     }
 }
 
-extension FailoverFault: ExpressibleByArgument {}
+extension FaultKind: ExpressibleByArgument {
+    package init?(argument: String) {
+        guard let kind = Self.ofTrials.first(where: { $0.trialName == argument }) else { return nil }
+        self = kind
+    }
+}
 
 /// The `--prepare-command` of `warren failover` for the local cluster.
 struct PrepareFaultCommand: LocalSubcommand {
@@ -100,16 +106,16 @@ struct PrepareFaultCommand: LocalSubcommand {
         commandName: "prepare", abstract: "Readies the cluster for a fault of the failover probe.", shouldDisplay: false
     )
 
-    @Argument var fault: FailoverFault
+    @Argument var fault: FaultKind
 
     func run(on cluster: Cluster) async throws {
-        guard fault != .stall && fault != .power || Privileges.hasRoot else {
-            Output.say("the fault '\(fault.rawValue)' needs root")
+        guard fault != .stallDisk && fault != .power || Privileges.hasRoot else {
+            Output.say("the fault '\(fault.trialName)' needs root")
             throw ExitCode.failure
         }
-        if fault == .partition { try await Partitioner(cluster).prepare() }
+        if fault == .cutNode { try await Partitioner(cluster).prepare() }
         if fault == .power { try await PowerCut(cluster.members).prepare() }
-        guard fault == .stall else { return }
+        guard fault == .stallDisk else { return }
         for node in cluster.members { try node.disk.check() }
         for node in cluster.members { try await node.disk.create() }
     }
@@ -121,13 +127,13 @@ struct HoldFaultCommand: LocalSubcommand {
         commandName: "hold", abstract: "Injects a fault when it reads a line, until its input ends.",
         shouldDisplay: false)
 
-    @Argument var fault: FailoverFault
+    @Argument var fault: FaultKind
     @Argument var node: String
 
     func run(on cluster: Cluster) async throws {
         let node = try cluster.node(named: node)
         switch fault {
-        case .partition:
+        case .cutNode:
             let scope = try NetworkScope(node, peer: nil, direction: nil)
             let partitioner = Partitioner(cluster)
             let name = "\(node.number)/failover"
@@ -137,7 +143,7 @@ struct HoldFaultCommand: LocalSubcommand {
             } cleanUp: { _ in
                 try partitioner.heal(scope, name: name)
             }
-        case .stall:
+        case .stallDisk:
             try Privileges.requireRoot("a disk can be frozen")
             guard node.disk.isMounted else {
                 let command = Invocation.chaos("slow-disk \(node.number) --prepare")
@@ -166,7 +172,7 @@ struct HoldFaultCommand: LocalSubcommand {
                 try cut.restore()
                 try node.launch()
             }
-        case .kill, .pause, .stop: throw LocalFailure.failed("the fault '\(fault.rawValue)' does not use a command")
+        default: throw LocalFailure.failed("the fault '\(fault.trialName)' does not use a command")
         }
     }
 

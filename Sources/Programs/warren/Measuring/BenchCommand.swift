@@ -25,14 +25,19 @@ struct BenchCommand: MeasuringCommand {
 
     @Option(
         help: ArgumentHelp(
-            "AMQP addresses. Queues, publishers and consumers are assigned to them in rotation.",
-            valueName: "url[,url…]"))
-    var amqp = AMQPAddresses.local
+            "AMQP addresses. Queues, publishers and consumers are assigned to them in rotation. "
+                + "(default: the first node of the local cluster)",
+            valueName: "url[,url…]"), transform: AMQPAddresses.parse)
+    var amqp: AMQPAddresses = .local
 
-    @Option(help: ArgumentHelp("Addresses for publishers, instead of --amqp.", valueName: "url[,url…]"))
+    @Option(
+        help: ArgumentHelp("Addresses for publishers, instead of --amqp.", valueName: "url[,url…]"),
+        transform: AMQPAddresses.parse)
     var publishTo: AMQPAddresses?
 
-    @Option(help: ArgumentHelp("Addresses for consumers, instead of --amqp.", valueName: "url[,url…]"))
+    @Option(
+        help: ArgumentHelp("Addresses for consumers, instead of --amqp.", valueName: "url[,url…]"),
+        transform: AMQPAddresses.parse)
     var consumeFrom: AMQPAddresses?
 
     @OptionGroup var protocols: LoadProtocolOptions
@@ -172,17 +177,8 @@ struct BenchCommand: MeasuringCommand {
         }
         let scenarios =
             suite ? suiteScenarios.filter { only.isEmpty || only.contains($0.name) } : [LoadScenario(options)]
-        let comparison = try LoadComparison(
-            ComparedBroker(
-                addresses: amqp.addresses, stompAddresses: options.stompAddresses,
-                streamAddresses: options.streamAddresses, mqttAddresses: options.mqttAddresses, processes: processes),
-            with: other.compare.map {
-                ComparedBroker(
-                    addresses: $0.addresses, stompAddresses: other.compareStomp?.settings(like: $0) ?? [],
-                    streamAddresses: other.compareStreamProtocol?.settings(like: $0) ?? [],
-                    mqttAddresses: other.compareMqtt?.settings(like: $0) ?? [], processes: other.comparedProcesses)
-            },
-            scenarios: scenarios, runs: runs, seconds: seconds)
+        let brokers = [options, other.options(like: options)].compactMap(\.self)
+        let comparison = try LoadComparison(brokers, scenarios: scenarios, runs: runs)
         MeasuringOutput.print("Starting \(comparison.runCount.counted("run")):")
         let report = try await MeasuringOutput.showingElapsedTime("measuring") {
             try await comparison.run { MeasuringOutput.print($0.progressText) }
@@ -266,7 +262,9 @@ struct LoadProtocolOptions: ParsableArguments {
 }
 
 struct ComparedBrokerOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("Addresses of another broker to measure with the same load.", valueName: "url[,url…]"))
+    @Option(
+        help: ArgumentHelp("Addresses of another broker to measure with the same load.", valueName: "url[,url…]"),
+        transform: AMQPAddresses.parse)
     var compare: AMQPAddresses?
 
     @Option(help: ArgumentHelp("STOMP addresses of the other broker.", valueName: "host:port[,host:port…]"))
@@ -282,6 +280,16 @@ struct ComparedBrokerOptions: ParsableArguments {
         name: .customLong("compare-pid"), parsing: .upToNextOption,
         help: "IDs of the other broker's server processes.")
     var comparedProcesses: [Int32] = []
+
+    func options(like primary: LoadOptions) -> LoadOptions? {
+        guard let compare else { return nil }
+        var options = primary
+        (options.addresses, options.processes) = (compare.addresses, comparedProcesses)
+        options.stompAddresses = compareStomp?.settings(like: compare) ?? []
+        options.streamAddresses = compareStreamProtocol?.settings(like: compare) ?? []
+        options.mqttAddresses = compareMqtt?.settings(like: compare) ?? []
+        return options
+    }
 }
 
 /// A comma-separated list of `host:port`.

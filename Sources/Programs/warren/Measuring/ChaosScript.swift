@@ -6,6 +6,8 @@ import Primitives
 
 /// The user's fault-injection command, which `warren measure` runs.
 struct ChaosScript {
+    enum Outcome: Equatable { case exited(Int32), timeIsUp, interrupted }
+
     let command: [String]
     let cluster: Cluster
 
@@ -22,9 +24,7 @@ struct ChaosScript {
     }
 
     /// Runs the command, in which `warren` is this executable.
-    ///
-    /// - Returns: the command's exit status; nil if the deadline or a signal to this process ended it.
-    func run(until deadline: Instant) async -> Int32? {
+    func run(on queue: String, until deadline: Instant) async -> Outcome {
         let binDirectory = FileManager.default.temporaryDirectory.appending(path: "warren-\(UUID())").path
         defer { try? FileManager.default.removeItem(atPath: binDirectory) }
         var process = Subprocess(command[0] == "warren" ? [Invocation.executable] + command.dropFirst() : command)
@@ -34,12 +34,14 @@ struct ChaosScript {
             process.environment["PATH"] = binDirectory + ":" + (process.environment["PATH"] ?? "/usr/bin:/bin")
         }
         process.environment["WARREN_CLUSTER_DIR"] = cluster.directory
+        // Nodes would take a `WARREN_` variable for a setting.
+        process.environment["MEASURED_QUEUE"] = queue
         let child: pid_t
         do {
             child = try process.start(.foreground)
         } catch {
             Output.report(error)
-            return 127
+            return .exited(127)
         }
         var deadline = deadline
         var isInterrupted = false
@@ -52,12 +54,12 @@ struct ChaosScript {
                     isInterrupted || signal != SIGINT || !isAtTerminal ? .zero : min(deadline, .now() + .seconds(10))
                 isInterrupted = true
             }
-            if let status { return isInterrupted ? nil : status }
+            if let status { return isInterrupted ? .interrupted : .exited(status) }
             try? await Task.sleep(for: .milliseconds(20))
         }
         // The script's orphaned processes are left alone, because they include the nodes that it restarted.
         Subprocess.terminate(child, markedBy: nil)
         _ = Subprocess.status(of: child, waits: false)
-        return nil
+        return isInterrupted ? .interrupted : .timeIsUp
     }
 }

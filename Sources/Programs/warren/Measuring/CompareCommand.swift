@@ -1,26 +1,33 @@
 import ArgumentParser
 import Bench
-import FaultProbes
 import Foundation
+import ManagementClient
 import ManagementFormat
 
 struct CompareCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(
-        commandName: "compare", abstract: "Shows saved runs of 'warren measure' or 'warren failover' side by side.",
+        commandName: "compare", abstract: "Shows saved runs of measure, failover, storm or bench side by side.",
         discussion: """
-            It names the conditions in which the runs differ, such as the broker, its failure timeout or the rate. \
-            It judges nothing, and exits with 0; to fail a slower run, use 'warren failover --baseline'.
-            """)
+            Each figure is a median with its range, and with its ratio to the first file. It also names the conditions \
+            in which the runs differ, such as the broker, its failure timeout or the rate.
 
-    private static let sizeLimit = 64 << 20
+            Without --max-ratio, it judges nothing and exits with 0.
+            """)
 
     @Argument(help: ArgumentHelp("From 1 to 8 files that --json has written.", valueName: "file"))
     var files: [String]
+
+    @Option(
+        help: "Fail if a later file is more than this many times as slow as the first, or has failed its own checks.")
+    var maxRatio: Double?
 
     @OptionGroup var output: ReportOptions
 
     func validate() throws {
         guard (1...8).contains(files.count) else { throw ValidationError("Give from 1 to 8 files.") }
+        guard maxRatio.map({ $0 > 0 && $0.isFinite }) ?? true else {
+            throw ValidationError("--max-ratio must be positive.")
+        }
     }
 
     func run() async throws { try await runMeasurement() }
@@ -28,28 +35,46 @@ struct CompareCommand: MeasuringCommand {
     func measure() async throws -> Bool {
         let baseNames = files.map { URL(filePath: $0).deletingPathExtension().lastPathComponent }
         let names = Set(baseNames).count == files.count ? baseNames : files
-        let comparison = RunComparison(try zip(files, names).flatMap(Self.runs))
+        var runs = try zip(files, names).flatMap { path, name in
+            try SavedValue.read(path) { RunRecord.all(in: $0, name: name) }
+        }
+        guard maxRatio == nil || runs.count > 1 else { throw BenchError.invalidOption("--max-ratio needs two runs") }
+        // Equal labels would make the columns ambiguous.
+        if Set(runs.map(\.name)).count < runs.count {
+            for index in runs.indices { runs[index].name += " (\(index + 1))" }
+        }
+        var comparison = RunComparison(runs)
+        comparison.maximumRatio = maxRatio
         let environment = try output.begin(alsoWriting: [])
-        MeasuringOutput.print(comparison.text)
-        try output.conclude(with: comparison.verdictText) { try output.write(comparison.html(environment)) }
-        return true
+        try output.write(comparison.html(environment))
+        MeasuringOutput.print(
+            comparison.text.split(separator: "\n", omittingEmptySubsequences: false).map { String($0).printable }
+                .joined(separator: "\n"))
+        return comparison.isOk
     }
+}
 
-    private static func runs(in path: String, name: String) throws -> [SavedRun] {
+extension SavedValue {
+    private static let sizeLimit = 64 << 20
+
+    /// Reads the runs in a file that `--json` has written.
+    ///
+    /// - Throws: `fileFailed`, which names any value that cannot be read.
+    static func read<Run>(_ path: String, _ runs: (SavedValue) -> [Run]) throws -> [Run] {
         guard let file = FileHandle(forReadingAtPath: path), let content = try? file.read(upToCount: sizeLimit + 1)
         else {
             throw BenchError.fileFailed("\(path) cannot be read, or is empty")
         }
         guard content.count <= sizeLimit else { throw BenchError.fileFailed("\(path) is larger than 64 MiB") }
-        let document: JSON
-        do { document = try JSONText.value(in: content) } catch {
+        let document: SavedValue
+        do { document = SavedValue(try JSONText.value(in: content)) } catch {
             throw BenchError.fileFailed("\(path) is not JSON: \(error)")
         }
-        let runs = SavedRun.all(in: document, name: name)
-        guard !runs.isEmpty else {
-            throw BenchError.fileFailed(
-                "\(path) was not written by 'warren measure --json' or 'warren failover --json'")
+        let found = runs(document)
+        guard !found.isEmpty else {
+            throw BenchError.fileFailed("\(path) was not written by --json of a measuring command")
         }
-        return runs
+        if let defect = document.defect { throw BenchError.fileFailed("\(path): \(defect)") }
+        return found
     }
 }

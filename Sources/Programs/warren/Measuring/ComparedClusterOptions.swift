@@ -5,7 +5,7 @@ struct ComparedClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "AMQP addresses of another cluster on this machine, such as RabbitMQ, to measure with the same client.",
-            valueName: "url[,url…]"))
+            valueName: "url[,url…]"), transform: AMQPAddresses.parse)
     var compare: AMQPAddresses?
 
     @Option(
@@ -61,7 +61,7 @@ struct ComparedClusterOptions: ParsableArguments {
         options.network = nil
         options.zones = []
         options.disturbances = { [] }
-        options.directory = compareNode.map { FailoverDirectory(nodes: $0.addresses, amqp: compare.addresses) }
+        options.directory = compareNode.map { ClusterObserver($0.addresses, as: compare.addresses[0]) }
         return options
     }
 }

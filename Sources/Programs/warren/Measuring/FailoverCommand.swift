@@ -1,7 +1,6 @@
 import ArgumentParser
 import Bench
 package import FaultProbes
-import Foundation
 import LocalCluster
 import ManagementClient
 import Primitives
@@ -13,7 +12,7 @@ struct FailoverFaults: ExpressibleByArgument {
     var list = FaultList("kill")
     var defaultValueDescription: String { list.names.joined(separator: ",") }
 
-    static let allValueStrings = FailoverFault.allCases.map(\.rawValue) + ["all"]
+    static let allValueStrings = FaultKind.ofTrials.map(\.trialName) + ["all"]
 
     init() {}
 
@@ -64,7 +63,9 @@ struct FailoverCommand: MeasuringCommand {
             Ctrl-C it is 130, and the finished trials are reported.
             """)
 
-    @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
+    @Option(
+        help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"),
+        transform: AMQPAddresses.parse)
     var amqp: AMQPAddresses?
 
     @Option(
@@ -135,7 +136,7 @@ struct FailoverCommand: MeasuringCommand {
     @Option(help: "Fail if a stream's median outage is more than this many times that of the target queue.")
     var maxRatio: Double?
 
-    @Option(help: "Connect the clients to surviving nodes or to the leader.")
+    @Option(help: "Connect the clients to surviving nodes, or to the leader to measure their own wait.")
     var clients = ClientPlacement.survivor
 
     @Option(help: "Number of trials for each fault and target.")
@@ -155,7 +156,7 @@ struct FailoverCommand: MeasuringCommand {
     var warmup = 2.0
 
     @Option(
-        help: "Seconds without recovery after which a trial fails. (default: 60.0)", transform: DurationArgument.seconds
+        help: "Fail a trial with a longer outage, in seconds. (default: 60.0)", transform: DurationArgument.seconds
     )
     var maxOutage = 60.0
 
@@ -193,7 +194,7 @@ struct FailoverCommand: MeasuringCommand {
     private var disturbances = Unparsed<@Sendable () -> [String]>()
     private var zones = Unparsed<[String?]>()
     /// Set by the demo, which also gets only a brief result unless a trial fails.
-    var demoTrials = Unparsed<[FailoverFault: Int]>()
+    var demoTrials = Unparsed<[FaultKind: Int]>()
 
     private var faults: FaultList { fault.list }
     private var isLocal: Bool { amqp == nil || Invocation.script != nil }
@@ -218,11 +219,11 @@ struct FailoverCommand: MeasuringCommand {
         guard isLocal else { return try await runMeasurement() }
         try await reportingLocalFailures {
             let faults = try faults.trialFaults()
-            if faults.contains(.stall) || faults.contains(.power) {
+            if faults.contains(.stallDisk) || faults.contains(.power) {
                 _ = Privileges.askForRoot("a disk can be frozen or cut off")
             }
             let cluster = try await ProbedCluster(
-                for: "failover", hasPartitions: faults.contains(.partition) && faultCommand.isEmpty,
+                for: "failover", hasPartitions: faults.contains(.cutNode) && faultCommand.isEmpty,
                 conditions: conditions.clusterConditions)
             try await cluster.measuring(withDefaults(from: cluster).runMeasurement)
         }
@@ -261,7 +262,7 @@ struct FailoverCommand: MeasuringCommand {
             }
         }
         let presentedReport = report.forPresentation
-        if isBrief && report.isClean {
+        if isBrief && report.isOk {
             MeasuringOutput.print(presentedReport.brief)
             try output.write(presentedReport.html(environment))
             return true
@@ -274,7 +275,7 @@ struct FailoverCommand: MeasuringCommand {
         }
         if report.isInterrupted { throw CancellationError() }
         if let failure = report.failure { throw failure }
-        return report.hasPassed
+        return report.isOk
     }
 
     private func suite() throws -> FailoverSuite {
@@ -292,7 +293,6 @@ struct FailoverCommand: MeasuringCommand {
         options.faultCommand = faultCommand
         options.silenceTimeout = patience
         options.warmup = warmup
-        options.afterRestart = warmup
         options.maximumOutage = maxOutage
         options.observer = nodes.map { login.observer(of: $0) }
         options.bodySize = conditions.size
@@ -306,21 +306,12 @@ struct FailoverCommand: MeasuringCommand {
         suite.compared = other.options(like: options)
         suite.prepareCommand = prepareCommand
         suite.hold = hold
-        suite.baselines = try baseline.map(FailoverCommand.baselines)
-        suite.tolerance = FailoverComparison.Tolerance(percent: tolerance)
+        do { suite.baselines = try baseline.map { try SavedValue.read($0, FailoverBaseline.all) } } catch {
+            throw BenchError.invalidOption("--baseline: \(error)")
+        }
+        suite.tolerance = tolerance
         suite.skipsUnavailable = faults.isAll
         return suite
-    }
-
-    private static func baselines(_ path: String) throws -> [FailoverBaseline] {
-        do {
-            return try JSONDecoder().decode(FailoverBaseline.File.self, from: Data(contentsOf: URL(filePath: path)))
-                .runs
-        } catch is DecodingError {
-            throw BenchError.invalidOption("\(path) is not a file written by 'warren failover --json'")
-        } catch {
-            throw BenchError.invalidOption("cannot read \(path)")
-        }
     }
 
     private func requireNodesReady() async throws {

@@ -4,8 +4,8 @@ import Bench
 import FaultProbes
 import Foundation
 import LocalCluster
+import ManagementClient
 import Primitives
-import Synchronization
 
 struct MeasureCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -15,28 +15,44 @@ struct MeasureCommand: AsyncParsableCommand {
               warren measure --max-outage 1 --report run.html -- ./my-chaos-script
               warren measure --amqp amqps://user@mq-1,amqps://user@mq-2 --report upgrade.html
 
+            It keeps a lane, a publisher and a consumer, on each address, or three on a single one. The failover time \
+            is how long the queue delivered nothing, or more than half of the lanes got no confirm. The longest \
+            client wait is the worst that any lane saw, even on the failed node.
+
             It ends with the command, after --for, or at Ctrl-C. It needs nothing but AMQP 0-9-1, so it also \
-            measures RabbitMQ. It uses two quorum queues of its own, named warren.measure.*, which the broker deletes \
-            after ten minutes if this program is killed.
+            measures RabbitMQ. It uses three quorum queues of its own, named warren.measure.*, which the broker \
+            deletes after ten minutes if this program is killed. The command finds the measured one in MEASURED_QUEUE.
 
             The faults of 'warren chaos' appear by name, and 'warren chaos mark' names any other. Faults of the local \
-            cluster are healed at the end.
+            cluster are healed at the end of each run.
 
-            The exit status is 1 if a confirmed message is lost or could not be checked, if an outage exceeds \
-            --max-outage, or if the command fails.
+            The exit status is 1 if a confirmed message is lost, duplicated, reordered or could not be checked, if a \
+            limit is exceeded, if an outage has not ended, or if the command fails. It is 130 if a signal interrupts \
+            the command.
             """)
-
-    /// How long the load goes on after the faults, so that the last one shows its effect.
-    private static let trailingSeconds = 1.0
 
     @OptionGroup var addresses: MeasuredAddresses
 
     @Option(
-        name: .customLong("for"), help: ArgumentHelp("End after this time, such as 90 or 30m.", valueName: "seconds"))
+        name: .customLong("for"),
+        help: ArgumentHelp("End a run after this time, such as 90 or 30m.", valueName: "seconds"))
     var seconds: Seconds?
 
-    @Option(help: ArgumentHelp("Fail if an outage is longer than this.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Fail if the failover time is longer than this.", valueName: "seconds"))
     var maxOutage: Seconds?
+
+    @Option(help: ArgumentHelp("Fail if any client waits longer than this.", valueName: "seconds"))
+    var maxClientWait: Seconds?
+
+    @Option(help: "Run the command this many times, and give the median and the range for each kind of fault.")
+    var runs = 1
+
+    @Option(help: "A name for the measurement in reports and comparisons.")
+    var label: String?
+
+    @Option(
+        help: ArgumentHelp("Include the text of this file, such as the script, in the HTML report.", valueName: "file"))
+    var attach: String?
 
     @Option(
         help: ArgumentHelp(
@@ -44,8 +60,8 @@ struct MeasureCommand: AsyncParsableCommand {
             valueName: "seconds"))
     var minOutage: Seconds?
 
-    @Option(help: "Messages per second.")
-    var rate = LoadShape.light.rate
+    @Option(help: "Messages per second over all lanes. (default: 200 for each lane)")
+    var rate: Double?
 
     @Option(help: "Size of a message body in bytes.")
     var size = 64
@@ -74,10 +90,10 @@ struct MeasureCommand: AsyncParsableCommand {
 
     var isLocal: Bool { addresses.amqp == nil }
 
-    private func options(for addresses: [ClientSettings]) -> MeasureOptions {
-        var options = MeasureOptions(addresses: addresses)
+    private func options(for addresses: [ClientSettings], localCluster: Cluster? = nil) -> MeasureOptions {
+        var options = MeasureOptions(addresses: addresses, localCluster: localCluster)
         (options.rate, options.bodySize, options.backlog) = (rate, size, backlog)
-        options.maximumOutage = maxOutage?.interval
+        (options.maximumOutage, options.maximumClientWait) = (maxOutage?.interval, maxClientWait?.interval)
         options.minimumOutage = minOutage?.interval ?? options.minimumOutage
         options.patience = patience?.interval ?? options.patience
         options.drainTimeout = drainTimeout?.interval ?? options.drainTimeout
@@ -87,91 +103,46 @@ struct MeasureCommand: AsyncParsableCommand {
     func validate() throws {
         try validating { try options(for: []).validate() }
         try ChaosScript.checkProgram(of: command)
+        guard (1...100).contains(runs) else { throw ValidationError("--runs must be between 1 and 100.") }
+        guard runs == 1 || !command.isEmpty else { throw ValidationError("--runs needs a command after --.") }
+        guard attach == nil || output.report != nil else { throw ValidationError("--attach needs --report.") }
+        guard (1...40).contains(label?.count ?? 1) else {
+            throw ValidationError("--label must have from 1 to 40 characters.")
+        }
     }
 
     func run() async throws {
         let explicitAddresses = try addresses.settings()
         try await reportingMeasurementFailures {
             let environment = try output.begin(alsoWriting: [json], hiding: command.dropFirst().count)
-            let report = try await reportingLocalFailures { try await measure(explicitAddresses) }
+            let attachment = try attach.map { (URL(filePath: $0).lastPathComponent, try Self.text(of: $0)) }
+            let series = try await reportingLocalFailures {
+                let cluster = try isLocal ? Cluster.current() : Cluster.forAnnouncements()
+                if isLocal { _ = try cluster.requireMembers() }
+                let options = options(for: explicitAddresses ?? cluster.amqpAddresses, localCluster: cluster)
+                try options.validate()
+                return MeasureSeries(
+                    options, script: ChaosScript(command: command, cluster: cluster), limit: seconds?.interval)
+            }
+            var report = try await reportingLocalFailures { try await series.run(times: runs) }
+            (report.label, report.attachment) = (label?.printable, attachment)
+            report.program = command.first.map { URL(filePath: $0).lastPathComponent.printable }
             MeasuringOutput.print("\n" + report.text)
             try output.conclude(with: report.verdictText) {
                 try output.write(json: report.json, to: json)
                 try output.write(report.html(environment))
             }
-            guard report.isClean else { throw ExitCode.failure }
+            guard report.isOk else {
+                throw series.wasSignalled && report.interruption != nil ? ExitCode(130) : .failure
+            }
         }
     }
 
-    private func measure(_ explicitAddresses: [ClientSettings]?) async throws -> MeasureReport {
-        let cluster = try isLocal ? Cluster.current() : Cluster.forAnnouncements()
-        let options = options(
-            for: try explicitAddresses
-                ?? ClientSettings.list(urls: cluster.requireMembers().map(\.amqpURL).joined(separator: ",")))
-        let localAddresses = Set(cluster.members.map { $0.address(.amqp) })
-        let isOfLocalCluster = options.addresses.contains {
-            localAddresses.contains("\($0)".replacing("localhost", with: "127.0.0.1"))
+    private static func text(of path: String) throws -> String {
+        guard let content = try? FileHandle(forReadingAtPath: path)?.read(upToCount: 1 << 20), content.count < 1 << 20
+        else {
+            throw BenchError.fileFailed("--attach: \(path) cannot be read, is empty, or has 1 MiB or more")
         }
-        Interruption.trap()
-        let file = try MeasurementFile(
-            for: "measure", in: cluster, injectsFaults: false, isOfCluster: isOfLocalCluster, queue: options.queue,
-            vhost: options.addresses[0].virtualHost)
-        defer { file.remove() }
-        let hasLocalFault = SharedFlag()
-        let host = FaultProbes.Measurement.Host(
-            announcements: {
-                let announcements = file.take()
-                if announcements.contains(where: { $0.kind != .mark }) {
-                    hasLocalFault.value.store(true, ordering: .relaxed)
-                }
-                return announcements
-            }, isInterrupted: { Interruption.take() != nil }, print: MeasuringOutput.print,
-            // The command writes to the same terminal.
-            status: { [command] in if command.isEmpty { MeasuringOutput.status($0) } })
-        var (status, problems): (Int32?, [String]) = (nil, [])
-        var report = try await FaultProbes.Measurement.run(options, host: host) {
-            status = await awaitFaults(on: cluster)
-            if isLocal || hasLocalFault.value.load(ordering: .relaxed) { problems = await heal(cluster) }
-        }
-        (report.commandStatus, report.problems) = (status, problems)
-        report.isCommandCutShort = !command.isEmpty && status == nil
-        guard isLocal else { return report }
-        report.network = ProbeNetwork(latency: RelayControl(cluster).mode.latency)
-        let nodes = NodeList(argument: cluster.members.map(\.httpURL).joined(separator: ","))?.addresses ?? []
-        report.failureTimeout = await FailoverObserver(addresses: nodes, user: "guest", password: "guest")
-            .failureTimeouts().max()
-        return report
+        return String(decoding: content, as: UTF8.self)
     }
-
-    /// - Returns: the command's exit status, if it has ended by itself.
-    private func awaitFaults(on cluster: Cluster) async -> Int32? {
-        let deadline = seconds.map { Instant.now() + $0.interval } ?? .distantFuture
-        guard command.isEmpty else {
-            let status = await ChaosScript(command: command, cluster: cluster).run(until: deadline)
-            try? await pause(seconds: Self.trailingSeconds)
-            return status
-        }
-        if seconds == nil { MeasuringOutput.print("Ctrl-C ends the measurement and checks every message.") }
-        while Instant.now() < deadline, Interruption.take() == nil { try? await pause(seconds: 0.02) }
-        return nil
-    }
-
-    /// - Returns: the reasons why the cluster could not be healed.
-    private func heal(_ cluster: Cluster) async -> [String] {
-        // The faults may be those of another measurement, which heals when it ends.
-        guard !cluster.measurements.contains(where: { $0.isOfCluster && $0.process != "\(getpid())" }) else {
-            return []
-        }
-        MeasuringOutput.status("")
-        do {
-            try await Healing(cluster).run(restarts: true, isQuiet: true)
-            return []
-        } catch {
-            return ["the cluster could not be healed (\(error))"]
-        }
-    }
-}
-
-private final class SharedFlag: Sendable {
-    let value = Atomic(false)
 }

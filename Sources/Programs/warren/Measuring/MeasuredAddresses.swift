@@ -31,7 +31,7 @@ struct MeasuredAddresses: ParsableArguments {
         guard let amqp else { return nil }
         var addresses: [ClientSettings]
         do {
-            addresses = try ClientSettings.list(urls: amqp, tls: cacert.map { try ClientTLS(authorities: $0) })
+            addresses = try AMQPAddresses.parse(amqp, tls: cacert.map { try ClientTLS(authorities: $0) }).addresses
         } catch {
             throw ValidationError("--amqp: \(error)")
         }

@@ -5,21 +5,30 @@ package import FaultProbes
 import Foundation
 import LocalCluster
 
-struct AMQPAddresses: ExpressibleByArgument {
+struct AMQPAddresses {
     var addresses: [ClientSettings]
 
-    init(addresses: [ClientSettings]) { self.addresses = addresses }
-
-    init?(argument: String) {
-        guard let addresses = try? ClientSettings.list(urls: argument) else { return nil }
-        self.addresses = addresses
+    /// - Throws: `ValidationError`.
+    static func parse(_ list: String, tls: ClientTLS?) throws -> AMQPAddresses {
+        let addresses: [ClientSettings]
+        do { addresses = try ClientSettings.list(urls: list, tls: tls) } catch { throw ValidationError("\(error)") }
+        guard Set(addresses.map(\.virtualHost)).count == 1 else {
+            throw ValidationError("the addresses name different virtual hosts, so they would not reach the same queues")
+        }
+        return AMQPAddresses(addresses: addresses)
     }
 
-    var defaultValueDescription: String { addresses.map { "amqp://\($0)" }.joined(separator: ",") }
+    static func parse(_ list: String) throws -> AMQPAddresses { try parse(list, tls: nil) }
 
     /// The first node of a local cluster.
     static var local: AMQPAddresses {
         AMQPAddresses(addresses: [ClientSettings(host: "127.0.0.1", port: 5_672 + DefaultNodes.portOffset)])
+    }
+}
+
+extension Cluster {
+    var amqpAddresses: [ClientSettings] {
+        (try? ClientSettings.list(urls: members.map(\.amqpURL).joined(separator: ","))) ?? []
     }
 }
 

@@ -1,7 +1,9 @@
+import AMQPClient
 import ArgumentParser
+import FaultProbes
 
 struct ObserverLogin: ParsableArguments {
-    @Option(help: "User with a management tag, for reading the nodes' event journals. Timelines need monitoring.")
+    @Option(help: "User with the monitoring tag, for reading the nodes' events and timelines.")
     var user = "guest"
 
     @Option(help: "Password of that user.")
@@ -12,7 +14,7 @@ struct ObserverLogin: ParsableArguments {
         transform: PasswordInput.firstLine(ofFile:))
     private var passwordFile: String?  // The password itself, read from the file.
 
-    func observer(of nodes: NodeList) -> FailoverObserver {
-        FailoverObserver(addresses: nodes.addresses, user: user, password: passwordFile ?? password)
+    func observer(of nodes: NodeList) -> ClusterObserver {
+        ClusterObserver(nodes.addresses, as: ClientSettings(user: user, password: passwordFile ?? password))
     }
 }

@@ -4,8 +4,6 @@ import Bench
 import FaultProbes
 import Foundation
 import LocalCluster
-import ManagementClient
-import ManagementFormat
 
 struct StormFeatures: ExpressibleByArgument {
     var features: [StormFeature]
@@ -30,8 +28,8 @@ struct StormCommand: MeasuringCommand {
             nodes are restarted and the queues are drained.
 
             Without --amqp, it uses the local cluster. The faults of disks and power need root, and are otherwise \
-            left out unless --faults names them. A further queue keeps a backlog, so that confirmed messages are at \
-            risk in every fault.
+            left out unless --faults names them. The failover times are those of 'warren measure', whose load runs \
+            too, and keeps confirmed messages at risk in every fault.
 
             The exit status is 1 if a confirmed message is lost, a duplicate lacks the redelivered flag, the messages \
             of one connection are reordered, an acknowledged message is delivered again, metadata differs from its \
@@ -40,7 +38,9 @@ struct StormCommand: MeasuringCommand {
             Ctrl-C it is 130, and the messages so far are checked and reported.
             """)
 
-    @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
+    @Option(
+        help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"),
+        transform: AMQPAddresses.parse)
     var amqp: AMQPAddresses?
 
     @Option(
@@ -68,7 +68,7 @@ struct StormCommand: MeasuringCommand {
     @Option(
         name: [.customLong("faults"), .customLong("fault")],
         help: ArgumentHelp(
-            "Faults to inject (default: all): \(StormFaultKind.allCases.map(\.rawValue).joined(separator: ", ")).",
+            "Faults to inject (default: all): \(FaultKind.ofStorms.map(\.rawValue).joined(separator: ", ")).",
             valueName: "kind[,kind…]"))
     var faults: FaultList?
 
@@ -118,7 +118,8 @@ struct StormCommand: MeasuringCommand {
 
     private var network = Unparsed<ProbeNetwork>()
     private var disturbances = Unparsed<@Sendable () -> [String]>()
-    private var localKinds = Unparsed<[StormFaultKind]>()
+    private var localCluster = Unparsed<Cluster>()
+    private var localKinds = Unparsed<[FaultKind]>()
 
     private var isLocal: Bool { amqp == nil || Invocation.script != nil }
 
@@ -128,9 +129,9 @@ struct StormCommand: MeasuringCommand {
     }
 
     /// Returns nil if every available fault is selected.
-    private func namedKinds() throws -> [StormFaultKind]? {
+    private func namedKinds() throws -> [FaultKind]? {
         guard let faults, !faults.isAll else { return nil }
-        return try validating { try faults.stormKinds(among: StormFaultKind.allCases) }
+        return try validating { try faults.stormKinds(among: FaultKind.ofStorms) }
     }
 
     func run() async throws {
@@ -144,12 +145,12 @@ struct StormCommand: MeasuringCommand {
             command.streamProtocol = streamProtocol ?? cluster.streamProtocol
             command.localKinds.value = try availableFaults(on: cluster)
             command.disturbances.value = cluster.disturbances
-            command.network.value = cluster.network
+            (command.network.value, command.localCluster.value) = (cluster.network, cluster.local)
             try await cluster.measuring(command.runMeasurement)
         }
     }
 
-    private func availableFaults(on cluster: ProbedCluster) throws -> [StormFaultKind] {
+    private func availableFaults(on cluster: ProbedCluster) throws -> [FaultKind] {
         if let kinds = try namedKinds() {
             if kinds.contains(where: \.needsDedicatedDisk) {
                 try Privileges.requireRoot("disks can be filled, frozen or cut off")
@@ -157,21 +158,21 @@ struct StormCommand: MeasuringCommand {
             return kinds
         }
         guard !Privileges.hasRoot else {
-            return StormFaultKind.allCases.filter { !$0.isPowerCut || cluster.canCutPower }
+            return FaultKind.ofStorms.filter { !$0.isPowerCut || cluster.canCutPower }
         }
         Output.say("Leaving out the faults fill-disk, slow-disk, stall-disk, power and power-all, which need root.")
-        return StormFaultKind.allCases.filter { !$0.needsDedicatedDisk }
+        return FaultKind.ofStorms.filter { !$0.needsDedicatedDisk }
     }
 
     func measure() async throws -> Bool {
         let amqp = amqp ?? AMQPAddresses(addresses: [])
         let commands = scripts.map(FaultCommands.scripts) ?? .executable(Invocation.executable)
         var options = StormOptions(addresses: amqp.addresses, commands: commands)
-        options.network = network.value
+        (options.network, options.cluster) = (network.value, localCluster.value)
         options.seconds = seconds
         options.seed = seed ?? UInt64.random(in: 1..<1 << 32)
         // Power cuts are not a default, because another cluster may have no script for them.
-        options.faults = try localKinds.value ?? namedKinds() ?? StormFaultKind.allCases.filter { !$0.isPowerCut }
+        options.faults = try localKinds.value ?? namedKinds() ?? FaultKind.ofStorms.filter { !$0.isPowerCut }
         if let features { options.features = features.features }
         options.queues = queues
         options.streams = streams
@@ -184,7 +185,7 @@ struct StormCommand: MeasuringCommand {
             guard nodes.addresses.count == amqp.addresses.count else {
                 throw BenchError.invalidOption("--node and --amqp must each list every node")
             }
-            options.management = StormManagement(nodes.addresses, as: amqp.addresses[0])
+            options.management = ClusterObserver(nodes.addresses, as: amqp.addresses[0])
         }
         let storm = try Storm(options: options) { MeasuringOutput.print($0) }
         let environment = try output.begin(alsoWriting: [json])
@@ -192,56 +193,10 @@ struct StormCommand: MeasuringCommand {
         report.disturbances = disturbances.value?() ?? []
         MeasuringOutput.print("\n" + report.text(hasDetails: details))
         try output.conclude(with: report.verdictText) {
-            try output.write(json: report.json, to: json, isInterrupted: report.isInterrupted)
+            try output.write(json: report.json, to: json, isInterrupted: report.history.isInterrupted)
             try output.write(report.html(environment))
         }
         if Task.isCancelled { throw CancellationError() }
-        return report.isClean
-    }
-}
-
-extension StormManagement {
-    /// - Parameter user: an administrator's login.
-    fileprivate init(_ nodes: [NodeAddress], as user: ClientSettings) {
-        let clients = nodes.map {
-            ManagementClient(nodes: [$0], user: user.user, password: user.password, silenceLimit: .seconds(10))
-        }
-        self.init(
-            change: { try await clients[$1 - 1].applyChange($0) },
-            description: { try await clients[$1 - 1].getOrNil(["vhosts", $0])?["description"]?.string },
-            maxLength: {
-                let policy = try await clients[$2 - 1].getOrNil(["policies", $1, $0])
-                return (policy?["definition"]?["max-length"]?.integer).flatMap { UInt64(exactly: $0) }
-            })
-    }
-}
-
-extension ManagementClient {
-    fileprivate func applyChange(_ change: StormManagement.Change) async throws(ManagementFailure) {
-        switch change {
-        case .putVirtualHost(let name, let description):
-            try await put(["vhosts", name], ["description": .string(description)])
-        case .deleteVirtualHost(let name): try await delete(["vhosts", name])
-        case .permit(let user, let host):
-            try await put(["permissions", host, user], ["configure": ".*", "write": ".*", "read": ".*"])
-        case .putPolicy(let name, let host, let maxLength):
-            try await put(
-                ["policies", host, name],
-                [
-                    "pattern": .string("^\(name)$"), "apply-to": "queues",
-                    "definition": ["max-length": .integer(Int64(clamping: maxLength))],
-                ])
-        case .deletePolicy(let name, let host): try await delete(["policies", host, name])
-        }
-    }
-
-    /// Fetches the object at an API path. Returns nil if it does not exist.
-    fileprivate func getOrNil(_ path: [String]) async throws(ManagementFailure) -> JSON? {
-        do {
-            return try await get(path)
-        } catch {
-            guard case .refused(404, _) = error else { throw error }
-            return nil
-        }
+        return report.isOk
     }
 }

@@ -63,7 +63,9 @@ extension BasicProperties {
             }
             headers = table
         case "delivery_mode", "priority":
-            guard let number = value.integer.flatMap({ UInt8(exactly: $0) }) else { throw refuse("0 to 255") }
+            guard let number = value.integer.flatMap({ UInt8(exactly: $0) }) else {
+                throw refuse("a number from 0 to 255")
+            }
             if name == "priority" { priority = number } else { deliveryMode = number }
         case "timestamp":
             guard let seconds = value.integer.flatMap({ UInt64(exactly: $0) }) else { throw refuse("seconds") }

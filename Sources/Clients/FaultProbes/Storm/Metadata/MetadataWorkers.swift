@@ -1,24 +1,23 @@
 import Bench
-import NIOCore
 import Primitives
 
 /// The clients that change metadata during a storm.
 struct MetadataWorkers: Sendable {
     private let workers: [MetadataWorker]
 
-    init(options: StormOptions, run: UInt32, eventLoop: any EventLoop) {
+    init(options: StormOptions, prefix: String) {
         var kinds: [@Sendable (String) -> any StormMetadataObject] = []
         if let management = options.management {
             kinds.append { StormVirtualHost(host: $0, management: management) }
             kinds.append { StormPolicy(queue: $0, management: management) }
         }
         kinds.append { StormBinding(queue: $0) }
-        let nodes = StormNodes(addresses: options.addresses, eventLoop: eventLoop)
+        let nodes = StormNodes(addresses: options.addresses)
         let start = Instant.now()
         workers = (0..<options.metadata).map { number in
             MetadataWorker(
                 nodes: nodes, makeSubject: kinds[number % kinds.count],
-                id: "storm-\(String(run, radix: 16))-metadata-\(number)", node: number % options.addresses.count + 1,
+                id: "\(prefix)-metadata-\(number)", node: number % options.addresses.count + 1,
                 seed: options.seed &+ UInt64(number), start: start)
         }
     }

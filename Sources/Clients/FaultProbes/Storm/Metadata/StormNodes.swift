@@ -1,18 +1,12 @@
 import AMQP
 import AMQPClient
 import Bench
-import NIOCore
 import Primitives
 
 /// Opens short-lived connections to individual nodes for the metadata workers.
 struct StormNodes: Sendable {
-    private static let connectTimeout: Int64 = 1_000
-    /// Bounds a connection's lifetime, because a partitioned node answers late or never.
-    private static let connectionLifetime = TimeAmount.seconds(5)
-
     /// The nodes' addresses, starting with node 1.
     let addresses: [ClientSettings]
-    let eventLoop: any EventLoop
 
     /// Connects to a node, numbered from 1, for the duration of `work`.
     ///
@@ -23,13 +17,11 @@ struct StormNodes: Sendable {
     ) async throws -> Value {
         var address = addresses[node - 1]
         if let virtualHost { address.virtualHost = virtualHost }
-        let connection = try await AMQPConnection.connect(
-            address.named("storm metadata", connectTimeoutMilliseconds: Self.connectTimeout), on: eventLoop)
-        let abortTimer = eventLoop.scheduleTask(in: Self.connectionLifetime) { connection.abort() }
-        // Do not wait for the close handshake.
-        defer { eventLoop.execute { connection.close { abortTimer.cancel() } } }
-        return try await work(
-            StormConnection(node: node, address: address, nodes: self, channel: connection.openChannel()))
+        return try await address.named("storm metadata", connectTimeoutMilliseconds: 1_000).withChannel(
+            timeout: .seconds(5)
+        ) {
+            try await work(StormConnection(node: node, address: address, nodes: self, channel: $0))
+        }
     }
 }
 

@@ -1,11 +1,14 @@
 import AMQPClient
+import Bench
+import ManagementClient
+import ManagementFormat
 
 /// A policy whose queue length limit alternates between a high and a low value. If the low limit is applied twice, the
 /// queue drops messages.
 struct StormPolicy: StormMetadataObject {
     /// The name of both the policy and the queue.
     let queue: String
-    let management: StormManagement
+    let management: ClusterObserver
 
     var name: String { "policy \(queue)" }
 
@@ -21,12 +24,13 @@ struct StormPolicy: StormMetadataObject {
     func state(after step: StormStep) -> String { "max-length \(limit(after: step))" }
 
     func perform(_ step: StormStep, _ client: StormConnection) async throws {
-        try await management.change(
-            .putPolicy(queue, virtualHost: client.address.virtualHost, maxLength: limit(after: step)), client.node)
+        let definition: JSON = ["max-length": .count(limit(after: step))]
+        try await management.client(client.node).put(
+            path(client), ["pattern": .string("^\(queue)$"), "apply-to": "queues", "definition": definition])
     }
 
     func readState(_ client: StormConnection) async throws -> String {
-        let limit = try await management.maxLength(queue, client.address.virtualHost, client.node)
+        let limit = try await maxLength(client)
         return limit.map { "max-length \($0)" } ?? "gone"
     }
 
@@ -44,7 +48,14 @@ struct StormPolicy: StormMetadataObject {
 
     func remove(_ client: StormConnection) async throws {
         try await client.channel.deleteQueue(queue)
-        guard try await management.maxLength(queue, client.address.virtualHost, client.node) != nil else { return }
-        try await management.change(.deletePolicy(queue, virtualHost: client.address.virtualHost), client.node)
+        guard try await maxLength(client) != nil else { return }
+        try await management.client(client.node).delete(path(client))
+    }
+
+    private func path(_ client: StormConnection) -> [String] { ["policies", client.address.virtualHost, queue] }
+
+    /// Nil if the node does not know the policy.
+    private func maxLength(_ client: StormConnection) async throws -> Int64? {
+        try await management.client(client.node).getIfPresent(path(client))?["definition"]?["max-length"]?.integer
     }
 }

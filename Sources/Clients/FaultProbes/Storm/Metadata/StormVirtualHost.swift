@@ -1,5 +1,7 @@
 import AMQP
 import AMQPClient
+import ManagementClient
+import ManagementFormat
 
 /// A virtual host with a durable queue. A deletion that is applied twice destroys the recreated host and its messages.
 struct StormVirtualHost: StormMetadataObject {
@@ -7,7 +9,7 @@ struct StormVirtualHost: StormMetadataObject {
     private static let messages = 10
 
     let host: String
-    let management: StormManagement
+    let management: ClusterObserver
 
     var name: String { "virtual host \(host)" }
 
@@ -22,18 +24,22 @@ struct StormVirtualHost: StormMetadataObject {
 
     func perform(_ step: StormStep, _ client: StormConnection) async throws {
         switch step {
-        case .make: try await management.change(.putVirtualHost(host, description: state(after: step)), client.node)
-        case .unmake: try await management.change(.deleteVirtualHost(host), client.node)
+        case .make:
+            try await management.client(client.node).put(
+                ["vhosts", host], ["description": .string(state(after: step))])
+        case .unmake: try await management.client(client.node).delete(["vhosts", host])
         }
     }
 
     func readState(_ client: StormConnection) async throws -> String {
-        try await management.description(host, client.node) ?? state(after: .unmake)
+        try await management.client(client.node).getIfPresent(["vhosts", host])?["description"]?.string
+            ?? state(after: .unmake)
     }
 
     func fill(_ client: StormConnection, after step: StormStep) async throws -> UInt64 {
         // The creator gets permissions automatically, unless the reply to the creation was lost.
-        try await management.change(.permit(user: client.address.user, virtualHost: host), client.node)
+        try await management.client(client.node).put(
+            ["permissions", host, client.address.user], ["configure": ".*", "write": ".*", "read": ".*"])
         return try await client.nodes.withConnection(client.node, in: host) { client in
             try await client.declare(Self.queue)
             return UInt64(try await client.publish(Self.messages, key: Self.queue))
@@ -51,7 +57,7 @@ struct StormVirtualHost: StormMetadataObject {
     }
 
     func remove(_ client: StormConnection) async throws {
-        guard try await management.description(host, client.node) != nil else { return }
-        try await management.change(.deleteVirtualHost(host), client.node)
+        guard try await readState(client) != state(after: .unmake) else { return }
+        try await management.client(client.node).delete(["vhosts", host])
     }
 }

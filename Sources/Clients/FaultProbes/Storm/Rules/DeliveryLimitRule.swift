@@ -1,16 +1,18 @@
+package import Bench
+
 /// Poison messages are delivered once more than the limit and then dead-lettered; other messages are not. A lost
 /// connection may lose a rejection, and may count as a failed delivery of the consumer's unacknowledged messages.
 package struct DeliveryLimitRule: StormRule {
     private let limit: UInt64
     /// For each poison message, its delivery count and the value of `losses` at its first delivery.
-    private var deliveries: [StormLedger.Send: (count: UInt64, losses: UInt64)] = [:]
+    private var deliveries: [Send: (count: UInt64, losses: UInt64)] = [:]
     /// Lost consumer connections. Each fails the consumer's unacknowledged deliveries, including those in flight.
     private var losses: UInt64 = 0
 
     package init(limit: UInt64) { self.limit = limit }
 
     /// Whether consumers reject this message every time.
-    package static func isPoison(_ send: StormLedger.Send) -> Bool { send.sequence % 50 == 7 }
+    package static func isPoison(_ send: Send) -> Bool { send.sequence % 50 == 7 }
 
     package mutating func deliver(_ delivery: StormDelivery) -> String? {
         guard DeliveryLimitRule.isPoison(delivery.send) else { return nil }

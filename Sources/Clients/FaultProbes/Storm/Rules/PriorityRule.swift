@@ -1,3 +1,4 @@
+package import Bench
 package import Primitives
 
 /// Higher priorities are delivered first. During publishing a client cannot know which messages are ready, so the rule
@@ -11,7 +12,7 @@ package struct PriorityRule: StormRule {
 
     package init() {}
 
-    package static func level(of send: StormLedger.Send) -> Int { Int(send.sequence % UInt64(priorities.count)) }
+    package static func level(of send: Send) -> Int { Int(send.sequence % UInt64(priorities.count)) }
 
     package mutating func beginDrain(at now: Instant) { isDraining = true }
 

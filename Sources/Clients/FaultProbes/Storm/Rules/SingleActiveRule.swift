@@ -1,3 +1,4 @@
+import Bench
 package import Primitives
 
 /// Deliveries switch to another consumer only after a lost connection, or after the active consumer's node was

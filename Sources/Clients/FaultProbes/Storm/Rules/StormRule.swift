@@ -1,12 +1,13 @@
+package import Bench
 package import Primitives
 
 package struct StormDelivery: Sendable {
-    package var send: StormLedger.Send
+    package var send: Send
     package var consumer: Int
     package var redelivered: Bool
     package var time: Instant
 
-    package init(_ send: StormLedger.Send, consumer: Int, redelivered: Bool = false, time: Instant = .zero) {
+    package init(_ send: Send, consumer: Int, redelivered: Bool = false, time: Instant = .zero) {
         self.send = send
         self.consumer = consumer
         self.redelivered = redelivered
@@ -16,11 +17,11 @@ package struct StormDelivery: Sendable {
 
 /// A message received from the dead-letter queue.
 package struct StormDeadLetter: Sendable {
-    package var send: StormLedger.Send
+    package var send: Send
     package var reason: String
     package var age: Interval
 
-    package init(_ send: StormLedger.Send, reason: String, age: Interval = .zero) {
+    package init(_ send: Send, reason: String, age: Interval = .zero) {
         self.send = send
         self.reason = reason
         self.age = age
@@ -34,7 +35,7 @@ package protocol StormRule: Sendable {
     func repeatsAfterAck(redelivered: Bool) -> Bool
     mutating func deliver(_ delivery: StormDelivery) -> String?
     /// Called when a message is acknowledged for the first time.
-    mutating func acknowledge(_ send: StormLedger.Send)
+    mutating func acknowledge(_ send: Send)
     mutating func recordDeadLetter(_ deadLetter: StormDeadLetter) -> String?
     /// Checks a sampled count of ready messages.
     mutating func measure(_ length: UInt64) -> String?
@@ -48,7 +49,7 @@ package protocol StormRule: Sendable {
 extension StormRule {
     package func repeatsAfterAck(redelivered: Bool) -> Bool { false }
     package mutating func deliver(_ delivery: StormDelivery) -> String? { nil }
-    package mutating func acknowledge(_ send: StormLedger.Send) {}
+    package mutating func acknowledge(_ send: Send) {}
     package mutating func recordDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
         "dead-lettered as \(deadLetter.reason) by a queue that should not dead-letter"
     }

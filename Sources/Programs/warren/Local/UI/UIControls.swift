@@ -69,7 +69,8 @@ struct UIControls {
         guard reading?["nodes"]?.array?.first?["replica"]?["role"]?.string == "leader" else {
             throw LocalFailure.failed("\(node.name) does not lead the queue '\(LocalLoad.queue)'")
         }
-        try await LocalLoad.queue(through: [node]).publishUnconfirmed(count, after: cut)
+        try await CheckedLoad.publishUnconfirmed(
+            count, to: LocalLoad.queue, at: LocalLoad.addresses(of: [node])[0], after: cut)
     }
 
     private func delay(by milliseconds: UInt32) async throws {

@@ -99,9 +99,9 @@ struct UIServer: Sendable {
             "running": .bool(isRunning), "confirmed": .count(totals.confirmed), "delivered": .count(totals.delivered),
             "pending": .count(totals.pending), "lost": .count(totals.lost), "redelivered": .count(totals.repeated),
             "longest_wait_microseconds": .count(totals.longestWait),
-            "overdue": .count(totals.position?.overdue ?? 0),
-            "newest_confirmed": .count(totals.position?.newestConfirmed ?? 0),
-            "checked_through": .count(totals.position?.checkedThrough ?? 0),
+            "overdue": .count(totals.overdue),
+            "newest_confirmed": .count(totals.newestConfirmed),
+            "checked_through": .count(totals.checkedThrough),
         ]
     }
 

@@ -1,0 +1,150 @@
+"""The lanes of `warren measure`, the evidence behind its verdict, and series of runs."""
+import json
+import re
+import signal
+
+import pytest
+from local_cluster import NODES, OFFSET, amqp_port, ask, connect, exchange, is_healthy, run, wait_for
+from measuring import ReferencePublisher, measuring
+from peers import WarrenCluster
+from single import BINARY, ROOT
+
+LONG = pytest.mark.long
+
+
+def addresses(nodes, login=""):
+    return ",".join(f"amqp://{login}127.0.0.1:{amqp_port(node)}" for node in nodes)
+
+
+def measure(path, *arguments, env=None):
+    done = run("Chaos/measure", "--json", path, *arguments, check=False, env=env, timeout=300)
+    return done, json.loads(path.read_text())
+
+
+@LONG
+@pytest.mark.parametrize("nodes", [[2], [1, 2], [1, 2, 3], [1, 2, 3, 4, 5]], ids=len)
+def test_failover_time_is_what_a_client_of_a_healthy_node_sees(new_cluster, tmp_path, nodes):
+    new_cluster(5, settings={"quorum_queue.initial_cluster_size": 5})
+    run("Cluster/up", "--relay")
+    # The frozen follower has a lane, unless there is only one address.
+    follower = 2 if len(nodes) == 2 else 3
+    for fault in (["kill-node", 1], ["pause-node", 1, "--for", 2], ["pause-node", follower, "--for", 2],
+                  ["partition", 1, "--for", 2]):
+        with measuring(tmp_path, "--amqp", addresses(nodes), "--min-outage", "5ms") as measurement:
+            queue = min(queue["name"] for queue in ask("queues"))
+            first = json.dumps({"node": min(node["name"] for node in ask("nodes"))}).encode()
+            assert exchange(1, f"queues/quorum/%2F/{queue}/transfer", first, "POST")[0] // 100 == 2
+            witness = 3 if fault[1] == 2 else 2
+            reference = ReferencePublisher(lambda witness=witness: connect(witness), queue)
+            reference.begin()
+            run(BINARY, "chaos", *fault)
+            reference_ms = reference.longest_gap_ms()
+            status, results = measurement.finish()
+        _, measured_ms = reference.longest_outage_ms(results, "duration_ms")
+        print(f"{len(nodes)} addresses, {fault[:2]}: measure {measured_ms:.1f} ms, witness {reference_ms:.1f} ms")
+        assert status == 0 and measured_ms == pytest.approx(reference_ms, rel=0.2, abs=10), measurement.output
+
+
+def test_a_frozen_follower_is_a_client_wait_and_no_outage(cluster, tmp_path):
+    pause = ["--", "warren", "chaos", "pause-node", "follower", "--for", 2]
+    done, results = measure(tmp_path / "run.json", "--max-outage", 1.5, "--report", tmp_path / "r.html", *pause)
+    assert done.returncode == 0, done.stdout
+    node = "node " + re.search(r"pause-node (\d)", done.stdout)[1]
+    assert {wait["node"] for wait in results["client_waits"] if wait["duration_ms"] > 1500} == {node}
+    assert re.search(rf"Longest client wait .*\d s +on {node}", done.stdout)
+    assert all(text in (tmp_path / "r.html").read_text() for text in ("node down", "node leads", "its clients wait"))
+    done, _ = measure(tmp_path / "run.json", "--max-client-wait", 1.5, *pause)
+    assert done.returncode == 1 and "a client waited" in " ".join(done.stdout.split())
+
+
+def test_a_lane_returns_to_its_restarted_node(cluster, tmp_path):
+    def lanes_at(node):
+        return [one for one in ask("connections") if one["port"] == amqp_port(node)
+                and re.fullmatch(r"warren\.measure\.\w+ \w+", one["client_properties"].get("connection_name", ""))]
+
+    with measuring(tmp_path) as measurement:
+        run("Chaos/stop-node", 3, "--for", 1)
+        wait_for(lambda: [len(lanes_at(node)) for node in NODES] == [2, 2, 2], what="a lane on each node")
+        status, results = measurement.finish()
+    assert status == 0 and results["integrity"]["duplicates_unexplained"] == 0
+    assert [fault["text"] for fault in results["faults"]][0].startswith("stop-node 3")
+
+
+@pytest.mark.parametrize("lie, count", [
+    ("duplicate", "duplicates_unexplained"), ("swap", "reordered"), pytest.param("drop", "lost", marks=LONG)])
+def test_measure_bench_and_the_load_catch_a_sabotaged_delivery(tmp_path, lie, count):
+    environment = {
+        "WARREN_CLUSTER_DIR": str(tmp_path / "cluster"), "WARREN_PORT_OFFSET": str(OFFSET + 100),
+        "WARREN_TEST_SABOTAGE": lie}
+    try:
+        for command in (["measure", "--for", 2, "--rate", 2000], ["bench", "--seconds", 1, "--warmup", 0]):
+            run("Cluster/up", "--fresh", env=environment)
+            done = run(BINARY, *command, "--json", tmp_path / "run.json", check=False, env=environment)
+            results = json.loads((tmp_path / "run.json").read_text())
+            assert done.returncode == 1 and not results["ok"] and results["integrity"][count] > 0, done.stdout
+        run("Cluster/up", "--fresh", env=environment)
+        run("Cluster/load", "on", env=environment)
+        wait_for(lambda: json.loads(run("Cluster/load", "--format", "json", check=False, env=environment).stdout)[
+            "verdict"] in ("lost", "failed"), what="the verdict")
+        assert run("Cluster/load", "off", check=False, env=environment).returncode == 1
+    finally:
+        run("Cluster/down", "--delete", env=environment)
+
+
+def test_every_address_is_tried_before_the_run(cluster, tmp_path):
+    for wrong, error in ((addresses([2], "guest:wr0ng@"), "ACCESS_REFUSED"), (addresses([2]) + "/other", "virtual host")):
+        done = run(BINARY, "measure", "--for", 1, "--amqp", f"{addresses([1])},{wrong}", check=False)
+        assert done.returncode in (64, 69) and error in done.stderr and "wr0ng" not in done.stderr
+    run("Chaos/stop-node", 3)
+    done, results = measure(tmp_path / "run.json", "--for", "500ms")
+    assert done.returncode == 0 and "node 3 was already down" in results["verdict"] and is_healthy()
+
+
+def test_an_interrupted_script_does_not_pass(cluster, tmp_path):
+    with measuring(tmp_path, "--", "sh", "-c", "warren chaos mark begun; exec sleep 600") as measurement:
+        measurement.await_line("begun")
+        measurement.process.send_signal(signal.SIGTERM)
+        status, results = measurement.finish(interrupts=False)
+    assert status == 130 and not results["ok"] and results["verdict"].startswith("INTERRUPTED")
+
+
+def test_a_script_that_measures_another_cluster_cannot_break_the_local_one(cluster, tmp_path):
+    with WarrenCluster(tmp_path) as other:
+        done, _ = measure(tmp_path / "run.json", "--amqp", other[0].uri(), "--", "warren", "chaos", "kill-node", 1)
+    assert done.returncode == 1 and "measuring another one" in done.stderr and is_healthy()
+
+
+def test_series_of_runs_are_compared_by_fault(cluster, tmp_path):
+    script = tmp_path / "script"
+    script.write_text('echo "$MEASURED_QUEUE" >> "$0.queues"; warren chaos pause-node leader --for "$1" # <the end>')
+    for label, seconds in (("short", 0.5), ("long", 3)):
+        done, results = measure(
+            tmp_path / f"{seconds}.json", "--runs", 2, "--label", label, "--attach", script, "--report",
+            tmp_path / "r.html", "--", "sh", script, seconds)
+        assert done.returncode == 0 and len(results["runs"]) == 2, done.stdout + done.stderr
+        assert len(re.findall(r"(?m)^ +pause-node \(leader\) +\d", done.stdout)) == 1
+    assert len(set((tmp_path / "script.queues").read_text().split())) == 4
+    assert "&lt;the end&gt;" in (tmp_path / "r.html").read_text()
+    files = [tmp_path / "0.5.json", tmp_path / "3.json"]
+    assert re.search(r"Longest client wait, ms .*× \d", run(BINARY, "compare", *files).stdout)
+    assert "within the spread of 2 runs each" in " ".join(run(BINARY, "compare", files[0], files[0]).stdout.split())
+    done = run(BINARY, "compare", *files, "--max-ratio", 1.5, check=False)
+    assert done.returncode == 1 and "in long against" in " ".join(done.stdout.split())
+
+
+@pytest.mark.parametrize("member", ["p50", "lost"])
+def test_compare_refuses_a_number_in_quotes_by_name(tmp_path, member):
+    text = '{"fault": "kill", "summary": {"unavailability_ms": {"p50": 158.3}, "integrity": {"lost": 3, "confirmed": 9}}}'
+    (tmp_path / "a.json").write_text(text)
+    assert "lost 3 messages" in run(BINARY, "compare", tmp_path / "a.json").stdout
+    (tmp_path / "a.json").write_text(re.sub(rf'("{member}": )([\d.]+)', r'\1"\2"', text))
+    done = run(BINARY, "compare", tmp_path / "a.json", check=False)
+    assert done.returncode == 1 and f".{member}' must be a number" in done.stderr
+
+
+@LONG
+def test_the_scenario_for_any_broker_kills_and_freezes_each_node(cluster, tmp_path):
+    done, results = measure(tmp_path / "run.json", "--", ROOT / "Chaos/scenarios/each-node", env={"FREEZE_SECONDS": "1"})
+    assert done.returncode == 0, done.stdout + done.stderr
+    faults = [fault["text"] for fault in results["faults"] if fault["kind"] not in ("repair", "heal")]
+    assert faults == [f"{verb} node {node}" for verb in ("kill", "pause") for node in NODES]
