@@ -4,9 +4,9 @@ import os
 import re
 
 import pytest
-from local_cluster import NODES, OFFSET, amqp_port, ask, exchange, is_healthy, run
+from local_cluster import NODES, OFFSET, amqp_port, exchange, is_healthy, run
 from machine import needs_root, write_script
-from measuring import measuring
+from measuring import measurement_queues, measuring
 from peers import WarrenCluster
 from single import BINARY, ROOT
 
@@ -16,11 +16,6 @@ SCENARIOS = ROOT / "Chaos/scenarios"
 def measure(tmp_path, *arguments, env=None):
     done = run("Chaos/measure", "--json", tmp_path / "run.json", *arguments, check=False, env=env)
     return done, json.loads((tmp_path / "run.json").read_text())
-
-
-def measurement_queues():
-    return sorted((queue for queue in ask("queues") if queue["name"].startswith("warren.measure.")),
-                  key=lambda queue: queue["name"])
 
 
 @pytest.mark.parametrize("name, faults, cause", [
@@ -36,9 +31,9 @@ def test_scenario_reports_its_faults_and_loses_nothing(alone, tmp_path, name, fa
     done, results = measure(tmp_path, "--", SCENARIOS / name)
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.fullmatch(faults, "".join(fault["text"] + ";" for fault in results["faults"]))
-    assert any(outage["cause"] and cause in outage["cause"] for outage in results["outages"])
+    assert any(wait["cause"] and cause in wait["cause"] for wait in results["outages"] + results["client_waits"])
     assert results["lost"] == 0 and results["confirmed"] == results["delivered"] > 1200
-    assert re.search(r"(?m)^\d\d:\d\d:\d\d\.\d{3}  outage of ", done.stdout)
+    assert re.search(r"(?m)^\d\d:\d\d:\d\d\.\d{3}  (outage|client wait) of ", done.stdout)
     assert done.stdout.splitlines()[-1].startswith("lost 0, ")
     assert is_healthy() and not measurement_queues()
 
@@ -58,7 +53,7 @@ def test_the_scenario_of_pods_marks_each_deletion(cluster, tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
     marks = [fault["text"] for fault in results["faults"] if fault["kind"] == "mark"]
     assert marks == [f"delete pod warren-{index}" for index in range(3)]
-    assert any(outage["cause"] in marks and outage["lost_connection"] for outage in results["outages"])
+    assert any(wait["cause"] in marks and wait["lost_connection"] for wait in results["client_waits"])
 
 
 @pytest.mark.parametrize("which", [0, 1], ids=["measured queue", "backlog"])
@@ -125,8 +120,8 @@ def test_measure_needs_only_its_own_queues_and_hides_passwords(cluster, tmp_path
 def test_pause_of_measure_itself_gives_an_upper_bound_and_command_arguments_stay_private(cluster, tmp_path):
     pauses = "for _ in 1 2 3 4; do kill -STOP $PPID; sleep 0.5; kill -CONT $PPID; sleep 0.1; done # s3cret"
     done, results = measure(tmp_path, "--rate", 2000, "--report", tmp_path / "r.html", "--", "sh", "-c", pauses)
-    assert all(outage["duration_ms"] < 450 or outage["at_most"] for outage in results["outages"]) and "itself held up" in done.stdout
-    assert "s3cret" not in (tmp_path / "r.html").read_text()
+    assert all(outage["duration_ms"] < 450 or outage["at_most"] for outage in results["outages"])
+    assert "itself held up" in done.stdout and "s3cret" not in (tmp_path / "r.html").read_text()
 
 
 def test_measure_does_not_record_or_heal_the_faults_of_other_runs(cluster, tmp_path):

@@ -1,12 +1,13 @@
 """The lanes of `warren measure`, the evidence behind its verdict, and series of runs."""
+import contextlib
 import json
 import re
 import signal
 
 import pytest
-from local_cluster import NODES, OFFSET, amqp_port, ask, connect, exchange, is_healthy, run, wait_for
-from measuring import ReferencePublisher, measuring
-from peers import WarrenCluster
+from local_cluster import NODES, OFFSET, amqp_port, ask, connect, exchange, is_healthy, run, wait_for, warren
+from measuring import ReferencePublisher, measurement_queues, measuring
+from peers import Proxy, WarrenCluster
 from single import BINARY, ROOT
 
 LONG = pytest.mark.long
@@ -31,7 +32,7 @@ def test_failover_time_is_what_a_client_of_a_healthy_node_sees(new_cluster, tmp_
     for fault in (["kill-node", 1], ["pause-node", 1, "--for", 2], ["pause-node", follower, "--for", 2],
                   ["partition", 1, "--for", 2]):
         with measuring(tmp_path, "--amqp", addresses(nodes), "--min-outage", "5ms") as measurement:
-            queue = min(queue["name"] for queue in ask("queues"))
+            queue = measurement_queues()[0]["name"]
             first = json.dumps({"node": min(node["name"] for node in ask("nodes"))}).encode()
             assert exchange(1, f"queues/quorum/%2F/{queue}/transfer", first, "POST")[0] // 100 == 2
             witness = 3 if fault[1] == 2 else 2
@@ -92,7 +93,8 @@ def test_measure_bench_and_the_load_catch_a_sabotaged_delivery(tmp_path, lie, co
 
 
 def test_every_address_is_tried_before_the_run(cluster, tmp_path):
-    for wrong, error in ((addresses([2], "guest:wr0ng@"), "ACCESS_REFUSED"), (addresses([2]) + "/other", "virtual host")):
+    for wrong, error in ((addresses([2], "guest:wr0ng@"), "ACCESS_REFUSED"),
+                         (addresses([2]) + "/other", "virtual host")):
         done = run(BINARY, "measure", "--for", 1, "--amqp", f"{addresses([1])},{wrong}", check=False)
         assert done.returncode in (64, 69) and error in done.stderr and "wr0ng" not in done.stderr
     run("Chaos/stop-node", 3)
@@ -106,6 +108,46 @@ def test_an_interrupted_script_does_not_pass(cluster, tmp_path):
         measurement.process.send_signal(signal.SIGTERM)
         status, results = measurement.finish(interrupts=False)
     assert status == 130 and not results["ok"] and results["verdict"].startswith("INTERRUPTED")
+
+
+def test_a_stall_that_outlasts_the_script_is_measured_in_full(cluster, tmp_path):
+    script = 'warren queue pause "$MEASURED_QUEUE"'
+    with measuring(tmp_path, "--max-outage", 2.5, "--", "sh", "-c", script) as measurement:
+        measurement.await_line("Waiting up to")
+        warren("queue", "resume", measurement_queues()[0]["name"])
+        status, results = measurement.finish(interrupts=False)
+    assert (status, results["lost"]) == (1, 0) and results["longest_outage_ms"] > 2500
+
+
+def test_an_unended_outage_fails_although_it_is_below_the_minimum(cluster, tmp_path):
+    with (contextlib.closing(Proxy(amqp_port(1))) as proxy,
+          measuring(tmp_path, "--amqp", f"127.0.0.1:{proxy.port}", "--min-outage", 60,
+                    "--drain-timeout", 1) as measurement):
+        proxy.cut()
+        status, results = measurement.finish()
+    assert status == 1 and "did not recover" in results["verdict"]
+    for queue in measurement_queues():
+        exchange(1, f"queues/%2F/{queue['name']}", method="DELETE")
+
+
+def test_large_messages_are_counted_once_and_survive_a_reset_during_a_write(cluster, tmp_path):
+    run(BINARY, "bench", "--amqp", addresses([1]), "--size", 1 << 20, "--window", 10, "--seconds", 0.5, "--warmup", 0)
+    with (contextlib.closing(Proxy(amqp_port(1))) as proxy,
+          measuring(tmp_path, "--amqp", f"127.0.0.1:{proxy.port}", "--size", 300_000, "--rate", 60,
+                    "--backlog", 0) as measurement):
+        proxy.cut_at(*(proxy.forwarded + count * 6_000_000 for count in range(1, 9)))
+        wait_for(lambda: not proxy.planned_cuts or measurement.process.poll() is not None)
+        status, results = measurement.finish()
+    assert status == 0 and any(wait["lost_connection"] for wait in results["client_waits"]), measurement.output
+
+
+def test_a_length_limit_causes_no_false_loss(cluster, tmp_path):
+    with measuring(tmp_path) as measurement:
+        warren("policy", "set", "short", "^warren.measure", '{"max-length": 100}')
+        wait_for(lambda: all(queue.get("messages_ready", 101) <= 100 for queue in measurement_queues()))
+        _, results = measurement.finish()
+    warren("policy", "delete", "short")
+    assert not results["lost"] and results["removed_by_policy"]["maxlen"] > 0
 
 
 def test_a_script_that_measures_another_cluster_cannot_break_the_local_one(cluster, tmp_path):
@@ -126,15 +168,21 @@ def test_series_of_runs_are_compared_by_fault(cluster, tmp_path):
     assert len(set((tmp_path / "script.queues").read_text().split())) == 4
     assert "&lt;the end&gt;" in (tmp_path / "r.html").read_text()
     files = [tmp_path / "0.5.json", tmp_path / "3.json"]
-    assert re.search(r"Longest client wait, ms .*× \d", run(BINARY, "compare", *files).stdout)
+    assert re.search(r"Longest client wait, m?s .*× \d", run(BINARY, "compare", *files).stdout)
     assert "within the spread of 2 runs each" in " ".join(run(BINARY, "compare", files[0], files[0]).stdout.split())
     done = run(BINARY, "compare", *files, "--max-ratio", 1.5, check=False)
     assert done.returncode == 1 and "in long against" in " ".join(done.stdout.split())
+    done, _ = measure(tmp_path / "none.json", "--for", "100ms", "--", "sleep", 60)
+    assert done.returncode == 0 and "--for ended the command" in done.stdout
+    done = run(BINARY, "compare", files[0], tmp_path / "none.json", "--max-ratio", 1000, check=False)
+    assert done.returncode == 1 and "none has not measured pause-node (leader)" in done.stdout
+    assert "named twice" in run(BINARY, "compare", *files, "--report", files[0], check=False).stderr
 
 
 @pytest.mark.parametrize("member", ["p50", "lost"])
 def test_compare_refuses_a_number_in_quotes_by_name(tmp_path, member):
-    text = '{"fault": "kill", "summary": {"unavailability_ms": {"p50": 158.3}, "integrity": {"lost": 3, "confirmed": 9}}}'
+    summary = {"unavailability_ms": {"p50": 158.3}, "integrity": {"lost": 3, "confirmed": 900}}
+    text = json.dumps({"fault": "kill", "summary": summary})
     (tmp_path / "a.json").write_text(text)
     assert "lost 3 messages" in run(BINARY, "compare", tmp_path / "a.json").stdout
     (tmp_path / "a.json").write_text(re.sub(rf'("{member}": )([\d.]+)', r'\1"\2"', text))
@@ -144,7 +192,8 @@ def test_compare_refuses_a_number_in_quotes_by_name(tmp_path, member):
 
 @LONG
 def test_the_scenario_for_any_broker_kills_and_freezes_each_node(cluster, tmp_path):
-    done, results = measure(tmp_path / "run.json", "--", ROOT / "Chaos/scenarios/each-node", env={"FREEZE_SECONDS": "1"})
+    done, results = measure(
+        tmp_path / "run.json", "--", ROOT / "Chaos/scenarios/each-node", env={"FREEZE_SECONDS": "1"})
     assert done.returncode == 0, done.stdout + done.stderr
     faults = [fault["text"] for fault in results["faults"] if fault["kind"] not in ("repair", "heal")]
     assert faults == [f"{verb} node {node}" for verb in ("kill", "pause") for node in NODES]

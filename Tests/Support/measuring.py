@@ -8,6 +8,7 @@ import subprocess
 import threading
 import time
 
+from local_cluster import ask
 from single import BINARY
 from waiting import wait_for
 
@@ -47,6 +48,12 @@ def measuring(directory, *arguments, env=None):
             yield Measurement(process, directory)
         finally:
             process.kill()
+
+
+def measurement_queues():
+    """Those in the local cluster, the measured one first."""
+    return sorted((queue for queue in ask("queues") if queue["name"].startswith("warren.measure.")),
+                  key=lambda queue: queue["name"])
 
 
 class ReferencePublisher(threading.Thread):

@@ -2,6 +2,7 @@
 package struct Figure: Sendable {
     static let failoverTime = "Failover time"
     static let clientWait = "Longest client wait"
+    static let noFault = "no known fault"
 
     let name: String
     /// The kind of fault or the load; nil for the whole run.
@@ -11,6 +12,8 @@ package struct Figure: Sendable {
     var unit = "ms"
     /// Lower values cannot be told apart.
     var resolution = 0.0
+    /// Whether the measuring program was itself held up during the median sample.
+    var isUpperBound = false
     /// The member of a benchmark's `medians`.
     var key = ""
 
@@ -34,9 +37,18 @@ package struct Figure: Sendable {
         return value < 100 && !isRate ? value.fixed(value < 10 ? 2 : 1) : value.withCommas
     }
 
+    private func medianText(inSeconds: Bool) -> String {
+        (isUpperBound && median >= resolution && median.isFinite ? "at most " : "") + text(median, inSeconds: inSeconds)
+    }
+
+    /// The median with its range.
+    func cell(inSeconds: Bool = false) -> String {
+        medianText(inSeconds: inSeconds) + (range(inSeconds: inSeconds).map { " (\($0))" } ?? "")
+    }
+
     /// The median with its unit.
     func phrase(inSeconds: Bool = false) -> String {
-        text(median, inSeconds: inSeconds) + (median.isFinite ? " " + (inSeconds ? "s" : unit) : "")
+        medianText(inSeconds: inSeconds) + (median.isFinite ? " " + (inSeconds ? "s" : unit) : "")
     }
 
     /// The lowest and the highest sample; nil if they look the same.

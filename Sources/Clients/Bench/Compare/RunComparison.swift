@@ -11,12 +11,6 @@ package struct RunComparison: Sendable {
             first.subject.map { "\($0): \(first.name.prefix(1).lowercased() + first.name.dropFirst())" } ?? first.name
         }
         var inSeconds: Bool { first.unit == "ms" && figures.allSatisfy { $0?.samples[0] ?? 1_000 >= 1_000 } }
-
-        func cell(_ figure: Figure?) -> String {
-            figure.map {
-                $0.text($0.median, inSeconds: inSeconds) + ($0.range(inSeconds: inSeconds).map { " (\($0))" } ?? "")
-            } ?? "–"
-        }
     }
 
     private static let colours: [Palette] = [.blue, .orange, .green, .violet, .grey, .red, .ink, .faint]
@@ -60,6 +54,9 @@ package struct RunComparison: Sendable {
                 row.figures[0].flatMap { first in row.figures[index].map { (row, first, $0) } }
             }
             if pairs.isEmpty { failures.append("\(run.name) has no figure in common with \(runs[0].name)") }
+            if case let missing = runs[0].subjects.subtracting(run.subjects), !missing.isEmpty {
+                failures.append("\(run.name) has not measured \(missing.sorted().listed())")
+            }
             for (row, first, figure) in pairs where figure.isDecisive && figure.isWorse(than: first, by: maximumRatio) {
                 failures.append(
                     "'\(row.label)' is \(figure.phrase()) in \(run.name) against \(first.phrase()) in \(runs[0].name), "
@@ -94,12 +91,13 @@ package struct RunComparison: Sendable {
     }
 
     package var result: String {
-        guard isOk else { return "FAILED: \(failures.prefix(4).joined(separator: "; "))." }
+        guard isOk else { return "FAILED: \(failures.prefix(4).joined(separator: "; ")). \(finding)" }
         let failed = runs.filter { !$0.isOk && $0.lost == 0 }.map(\.name)
         let losses = runs.filter { $0.lost != 0 }.map { run in
             run.lost.map { "\(run.name) lost \($0.counted("message"))" } ?? "the losses of \(run.name) are unknown"
         }
-        let differences = conditions.filter(\.differs).map(\.name)
+        let haveOtherFaults = runs.contains { $0.subjects != runs[0].subjects }
+        let differences = (haveOtherFaults ? ["their faults or loads"] : []) + conditions.filter(\.differs).map(\.name)
         return finding + (losses.isEmpty ? " No confirmed message was lost" : " But " + losses.listed())
             + (failed.isEmpty ? "" : ", but \(failed.listed()) FAILED another check")
             + (differences.isEmpty ? "." : "; the runs differ in \(differences.listed()).")
@@ -116,10 +114,11 @@ package struct RunComparison: Sendable {
                     guard let figure, let first = row.figures[0], let ratio = figure.ratio(to: first) else {
                         return "–"
                     }
-                    let isWithinSpread = min(figure.samples.count, first.samples.count) > 1 && figure.overlaps(first)
+                    let isWithinSpread = max(figure.samples.count, first.samples.count) > 1 && figure.overlaps(first)
                     return "\(isWithinSpread ? "≈" : "×") \(Self.text(ratio: isInverted ? 1 / ratio : ratio))"
                 }
-                return ["\(row.label), \(row.inSeconds ? "s" : row.first.unit)"] + row.figures.map(row.cell) + ratios
+                return ["\(row.label), \(row.inSeconds ? "s" : row.first.unit)"]
+                    + row.figures.map { $0?.cell(inSeconds: row.inSeconds) ?? "–" } + ratios
             }
     }
 
@@ -144,9 +143,7 @@ package struct RunComparison: Sendable {
         ]
             + stride(from: 0, to: byFault.count - 1, by: 2).map { index in
                 [byFault[index].first.subject ?? ""]
-                    + byFault[index...index + 1].map {
-                        $0.first.text($0.first.median) + ($0.first.range().map { " (\($0))" } ?? "")
-                    }
+                    + byFault[index...index + 1].map { $0.first.cell() }
             }
     }
 
@@ -164,7 +161,7 @@ package struct RunComparison: Sendable {
     }
 
     private var warnings: [String] {
-        runs.flatMap { run in Set(run.warnings).sorted().prefix(3).map { "\(run.name): \($0)" } }
+        runs.flatMap { run in run.warnings.prefix(3).map { "\(run.name): \($0)" } }
     }
 
     /// The lines for a terminal, the verdict last.

@@ -14,9 +14,12 @@ package struct RunRecord: Sendable {
     private(set) var confirmed: UInt64 = 0
     /// The run's settings, in display order. Files of earlier releases lack some values.
     private(set) var conditions: [Condition] = []
-    private(set) var warnings: [String] = []
+    package private(set) var warnings: [String] = []
     /// That of the run with the longest outage; nil for a benchmark or a failover trial.
     private(set) var timeline: Timeline?
+
+    /// The kinds of fault, or the loads of a benchmark.
+    var subjects: Set<String> { Set(figures.compactMap(\.subject)).subtracting([Figure.noFault]) }
 
     /// Nil if no loss was seen, but not all messages could be checked.
     var lost: UInt64? { lostCount == 0 && isUnchecked ? nil : lostCount }
@@ -109,14 +112,14 @@ package struct RunRecord: Sendable {
             let rest = words.filter { $0.first?.isNumber == false && $0 != "(node" }
             return (rest.isEmpty ? words : rest).joined(separator: " ")
         }
-        func length(_ outage: SavedValue) -> Double {
-            outage["ended"].flag == false ? .infinity : outage["duration_ms"].required.number ?? 0
+        func length(_ outage: SavedValue?) -> Double {
+            outage?["ended"].flag == false ? .infinity : outage?["duration_ms"].required.number ?? 0
         }
         let hasLanes = runs.allSatisfy { $0["client_waits"].exists }
         let resolution =
             runs.map { $0["resolution_ms"].number ?? 5 + 1_000 / max(1, $0["rate"].number ?? 1) }.max() ?? 0
         let faults = runs.flatMap { $0["faults"].items }.filter { !["repair", "heal"].contains($0["kind"].text) }
-        let causes = runs.flatMap { $0["outages"].items }.map { kind($0["cause"]) ?? "no known fault" }
+        let causes = runs.flatMap { $0["outages"].items }.map { kind($0["cause"]) ?? Figure.noFault }
         var seen: Set<String> = []
         let kinds: [String?] = (faults.compactMap { kind($0["text"]) } + causes).filter { seen.insert($0).inserted }
         // Before there were lanes, an outage was the wait of a single client.
@@ -124,20 +127,25 @@ package struct RunRecord: Sendable {
             hasLanes ? 0 : 1)
         let worst = lists.map { _, members in
             runs.map { run in
-                members.flatMap { run[$0].items }.reduce(into: [String?: Double]()) { worst, outage in
-                    for subject in [nil, kind(outage["cause"]) ?? "no known fault", kind(outage["first_cause"])] {
-                        worst[subject] = max(worst[subject] ?? 0, length(outage))
+                members.flatMap { run[$0].items }.reduce(into: [String?: SavedValue]()) { worst, outage in
+                    for subject in [nil, kind(outage["cause"]) ?? Figure.noFault, kind(outage["first_cause"])] {
+                        if length(outage) > length(worst[subject]) { worst[subject] = outage }
                     }
                 }
             }
         }
         figures = ([nil] + kinds.prefix(40)).flatMap { subject in
-            zip(lists, worst).compactMap {
-                Figure($0.0, of: subject, $1.map { $0[subject] ?? 0 }, resolution: resolution)
+            zip(lists, worst).compactMap { list, worst in
+                let outages = worst.map { $0[subject] }.sorted { length($0) < length($1) }
+                var figure = Figure(list.0, of: subject, outages.map(length), resolution: resolution)
+                figure?.isUpperBound = outages[outages.count / 2]?["at_most"].flag == true
+                return figure
             }
         }
+        // The runs' warnings differ only in their numbers.
         warnings = runs.flatMap { ($0["warnings"].items + $0["down_at_start"].items).compactMap(\.text) }
-        timeline = zip(runs, worst[0]).max { $0.1[nil] ?? 0 < $1.1[nil] ?? 0 }.map { Timeline(measurement: $0.0) }
+            .filter { seen.insert(String($0.prefix(36))).inserted }
+        timeline = zip(runs, worst[0]).max { length($0.1[nil]) < length($1.1[nil]) }.map { Timeline(measurement: $0.0) }
     }
 
     // MARK: failover

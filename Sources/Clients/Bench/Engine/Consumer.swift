@@ -72,7 +72,7 @@ package final class Consumer: @unchecked Sendable {
 
     /// Consumes dead letters, each of which finishes its message in the ledger.
     package convenience init(_ plan: ClientPlan, deadLettersIn queue: Int, of load: Load) {
-        self.init(plan, Options(queues: [queue], prefetch: 200), of: load)
+        self.init(plan, Options(queues: [queue], prefetch: 0), of: load)
         intercept = { [self] arrival, stamp in
             // The newest `x-death` entry comes first.
             var death = FieldTable()

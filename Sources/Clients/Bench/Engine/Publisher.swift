@@ -183,14 +183,20 @@ package final class Publisher: @unchecked Sendable {
     }
 
     private func publish() {
-        guard !client.isClosed else { return }
+        var budget = Self.burstLimit
+        // A flush may end the connection or call this method again, so each batch is recorded before it.
+        while !client.isClosed, writeBatch(budget: &budget) { client.connection?.flush() }
+    }
+
+    /// Buffers the messages that are due, and returns whether they should be flushed at once.
+    private func writeBatch(budget: inout Int) -> Bool {
         var now = Instant.now()
         if unanswered == 0 { lastAnswer = now }
         let (first, firstCount) = (nextSequence, count)
         var bufferedBytes = 0
-        while let due = toResend.first ?? dueTime(at: now) {
+        while bufferedBytes < Self.flushThreshold, let due = toResend.first ?? dueTime(at: now) {
             if due > now || (nextSequence - first) & 31 == 31 { now = .now() }
-            guard max(due, resumeAt) <= now, nextSequence - first < Self.burstLimit else {
+            guard max(due, resumeAt) <= now, budget > 0 else {
                 schedule(at: max(due, resumeAt))
                 break
             }
@@ -205,17 +211,14 @@ package final class Publisher: @unchecked Sendable {
                 pending.append(Pending(due: due, sentAt: now))
                 unanswered += 1
             }
-            bufferedBytes += body.size
-            guard bufferedBytes >= Self.flushThreshold else { continue }
-            bufferedBytes = 0
-            connection.flush()
+            (bufferedBytes, budget) = (bufferedBytes + body.size, budget - 1)
         }
-        guard let number, nextSequence > first else { return }
+        guard let number, nextSequence > first else { return false }
         let messages = count - firstCount
         load.record(.sent(number, end: nextSequence, messages: messages, resends: nextSequence - first - messages))
         // Without confirms, every message is expected to arrive.
         if options.window == 0 { load.record(.confirmed(number, first..<nextSequence, answered: 0, at: now)) }
-        if options.rate > 0 { client.connection?.flush() }
+        return options.rate > 0 || bufferedBytes >= Self.flushThreshold
     }
 
     private var hasCapacity: Bool {

@@ -13,8 +13,8 @@ final class CheckedQueue: @unchecked Sendable {
         /// Tries the lane's own address while the lane is elsewhere.
         fileprivate var probe: Publisher?
         fileprivate var lastProbe = Instant.zero
-        /// Where the lane was last served.
-        fileprivate var address: String?
+        /// Where the lane last got a confirm, and a delivery.
+        fileprivate var addresses: [OutageLog.Wait.Kind: ClientSettings] = [:]
         /// Since when the consumer has had room for a ready message, and the queue's `servedTime` then.
         fileprivate var starved: (since: Instant, servedTime: Interval, hasGivenUp: Bool)?
         fileprivate var lastLoss = Instant.zero
@@ -118,7 +118,12 @@ final class CheckedQueue: @unchecked Sendable {
         }
     }
 
-    func noteLostConsumer() { heldUntil = servedTime + holdTime }
+    /// What the next confirm adds to `servedTime`.
+    private func timeSinceConfirm(at now: Instant) -> Interval {
+        min(now - lastConfirm, max(.seconds(1), shape.interval))
+    }
+
+    func noteLostConsumer() { heldUntil = servedTime + timeSinceConfirm(at: .now()) + holdTime }
 
     func start() {
         for lane in lanes {
@@ -159,7 +164,7 @@ final class CheckedQueue: @unchecked Sendable {
         (old.onServed, old.onLoss) = ({ _ in }, {})
         old.stop()
         retired.append(old)
-        (lane.probe, lane.address, probe.client.isPinned, probe.client.hasFailed) = (nil, nil, false, false)
+        (lane.probe, lane.addresses, probe.client.isPinned, probe.client.hasFailed) = (nil, [:], false, false)
         attachPublisher(of: lane)
         Load.eventLoop.execute { if self.isRunning { probe.begin() } }
         replaceConsumer(of: lane, at: lane.number, prefetch: shape.prefetch)
@@ -184,12 +189,12 @@ final class CheckedQueue: @unchecked Sendable {
 
     private func served(_ lane: Lane, at now: Instant) {
         for wait in [confirmWait(of: lane, at: now), queueConfirmWait(at: now)] { wait.map(onWait) }
-        lane.address = "\(lane.publisher.client.address)"
-        servedTime = servedTime + min(now - exchange(&lastConfirm, with: now), max(.seconds(1), shape.interval))
+        lane.addresses[.confirm] = lane.publisher.client.address
+        (servedTime, lastConfirm) = (servedTime + timeSinceConfirm(at: now), now)
         let hasAcknowledged = acknowledge()
         guard isDraining || newest.confirmed > newest.delivered else { return }
         let withRoom = lanes.filter { $0.consumer.unacknowledgedCount < $0.consumer.options.prefetch }
-        if !isDraining, hasAcknowledged || withRoom.count == lanes.count { stalledSince = stalledSince ?? now }
+        if hasAcknowledged || withRoom.count == lanes.count { stalledSince = stalledSince ?? now }
         for lane in withRoom {
             lane.starved = lane.starved ?? (now, servedTime, false)
             guard lane.consumer.client.isReady, let starved = lane.starved,
@@ -215,12 +220,13 @@ final class CheckedQueue: @unchecked Sendable {
     private func delivered(_ stamp: MessageStamp?, redelivered: Bool, to lane: Lane) {
         let now = Instant.now()
         for wait in [deliveryWait(of: lane, at: now), stall(at: now)] { wait.map(onWait) }
-        (lane.starved, stalledSince) = (nil, nil)
+        let silence = now - (lane.starved.take()?.since ?? now)
+        (stalledSince, lane.addresses[.delivery]) = (nil, lane.consumer.client.address)
         if let stamp {
             if redelivered, let failure = failures.first(where: { $0 >= stamp.time }) {
                 longestHold = max(longestHold, now - failure)
             } else if stamp.time < newest.delivered, let confirmed = load.ledger.confirmTime(of: Send(stamp)) {
-                longestHold = max(longestHold, newest.delivered - confirmed)
+                longestHold = max(longestHold, min(silence, newest.delivered - confirmed))
             }
             newest.delivered = max(newest.delivered, stamp.time)
         }
@@ -230,7 +236,7 @@ final class CheckedQueue: @unchecked Sendable {
     private func wait(_ kind: OutageLog.Wait.Kind, of lane: Lane?, from: Instant, to: Instant) -> OutageLog.Wait {
         let affected = lane.map { [$0] } ?? lanes
         var wait = OutageLog.Wait(kind, from: from, to: to)
-        wait.lane = lane.map { ($0.number, $0.address ?? "\($0.publisher.client.plan.addresses[0])") }
+        wait.lane = lane.map { ($0.number, "\($0.addresses[kind] ?? $0.publisher.client.plan.addresses[0])") }
         // A connection ends a moment before the next message is due.
         wait.hasLostConnection = affected.contains { $0.lastLoss + (lane == nil ? shape.interval * 2 : .zero) >= from }
         wait.reason = affected.lazy.compactMap(\.publisher.obstacle).first
@@ -245,7 +251,7 @@ final class CheckedQueue: @unchecked Sendable {
     }
 
     private func deliveryWait(of lane: Lane, at now: Instant) -> OutageLog.Wait? {
-        guard let starved = lane.starved, !isDraining else { return nil }
+        guard let starved = lane.starved else { return nil }
         var wait = wait(.delivery, of: lane, from: starved.since, to: now)
         wait.hasGivenUp = starved.hasGivenUp
         return wait
@@ -274,7 +280,7 @@ final class CheckedQueue: @unchecked Sendable {
 
     var isFilled: Bool {
         confirmedCount >= shape.backlog && newest.delivered > .zero
-            && lanes.allSatisfy { $0.address != nil && $0.consumer.client.isReady }
+            && lanes.allSatisfy { $0.addresses[.confirm] != nil && $0.consumer.client.isReady }
     }
 
     var unconfirmedCount: Int { (lanes.map(\.publisher) + retired).reduce(0) { $0 + $1.unconfirmedCount } }
@@ -296,8 +302,7 @@ final class CheckedQueue: @unchecked Sendable {
     /// Stops publishing, and lets the consumers catch up.
     func beginDrain() {
         setRunning(false)
-        for wait in waits(at: .now()) where wait.kind == .delivery { onWait(wait) }
-        (isDraining, stalledSince) = (true, nil)
+        isDraining = true
         for lane in lanes {
             if let probe = lane.probe.take() { Task { await probe.client.close() } }
             // Otherwise each message would take a round trip.

@@ -83,10 +83,10 @@ package struct MeasureOptions: Sendable {
             "--patience must be between 0.05 and 3600 seconds")
     }
 
-    /// Logs in at every address, and returns why each of those that do not answer fails.
+    /// Logs in at every address, and returns those that do not answer.
     ///
     /// - Throws: `setupFailed` if a node refuses the login or speaks another protocol, or if none answers.
-    package func unreachableAddresses() async throws -> [String: String] {
+    package func unreachableAddresses() async throws -> Set<String> {
         let failures = await withTaskGroup(of: (String, ClientError?).self) { tasks in
             for address in addresses {
                 tasks.addTask {
@@ -109,6 +109,6 @@ package struct MeasureOptions: Sendable {
             default: throw BenchError.setupFailed("cannot use \(address): \(failures[address] ?? .closed)")
             }
         }
-        return failures.mapValues(\.description)
+        return Set(failures.keys)
     }
 }

@@ -41,6 +41,7 @@ package struct MeasureReport: Sendable {
             run.failures.map { runs.count > 1 ? "in run \(index + 1), \($0)" : $0 }
         }
         var problems = [interruption].compactMap(\.self) + failures.prefix(5)
+        if failures.count > 5 { problems.append("and \(failures.count - 5) more") }
         if counts.unchecked > 0 {
             problems.append(
                 "whether \(counts.unchecked.withCommas) of \(confirmed) were lost is unknown, because the broker may "
@@ -62,8 +63,13 @@ package struct MeasureReport: Sendable {
     /// - Parameter counts: replaces those of the runs.
     func keyMetrics(_ counts: Integrity? = nil) -> [KeyMetric] {
         let (counts, run) = (counts ?? integrity, runs[0])
-        var time = (run.phrase(run.longestOutage), run.log.count == 0 ? "no outage" : "one outage")
-        if let spread = DurationSample(run.log.outages.map(\.length)), run.log.count > 1 {
+        var time = (
+            run.phrase(run.longestOutage),
+            run.longestOutage?.length ?? .zero < run.resolution ? "no outage" : "one outage"
+        )
+        if let spread = DurationSample(run.log.outages.map(\.length)), run.log.count > 1,
+            spread.maximum >= run.resolution
+        {
             time.1 = "worst of \(run.log.count.withCommas) outages; median \(spread.median.phrase)"
         }
         if let reason = run.longestOutage?.wait.reason { time.1 += "; \(reason)" }
@@ -78,7 +84,7 @@ package struct MeasureReport: Sendable {
             counts.unchecked > 0
             ? "\(counts.unchecked.withCommas) not checked" : "\(atRisk.withCommas) at risk throughout"
         let hold = runs.map(\.longestHold).max() ?? .zero
-        let held = KeyMetric("Held messages", hold.phrase, note: "until a failed node's consumer gave them up")
+        let held = KeyMetric("Held messages", hold.phrase, note: "by the consumer of a failed or slow node")
         return [
             .failoverTime(time.0, note: time.1, isBad: runs.contains(where: \.exceedsOutageLimit)),
             .longestWait(wait.0, note: wait.1, isBad: runs.contains(where: \.exceedsWaitLimit)),
@@ -100,7 +106,8 @@ package struct MeasureReport: Sendable {
 
     /// The summary for a terminal. The caller prints `verdictText` after it.
     package var text: String {
-        let lines = remarks + [server.buildRemark].compactMap(\.self) + runs.flatMap(\.notes).prefix(5)
+        let lines =
+            record.warnings + remarks + [server.buildRemark].compactMap(\.self) + runs.flatMap(\.notes).prefix(5)
         return [
             keyMetrics().text, TerminalText.table(faultRows),
             lines.map { TerminalText.wrap($0) }.joined(separator: "\n"),
@@ -132,6 +139,7 @@ package struct MeasureReport: Sendable {
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: label.map { "Measurement: \($0)" } ?? "Measurement", result: result, isClean: isOk)
         page.metrics(keyMetrics())
+        for warning in record.warnings { page.warning(warning) }
         if runs.count > 1 { page.table(faultRows) }
         addTimeline(to: &page)
         if runs.count == 1 { page.table(faultRows) }

@@ -50,6 +50,7 @@ package struct MeasuredRun: Sendable {
     var leftQueues: [String] = []
     /// The exit status of the user's command; nil if there was none, or if it did not end by itself.
     package var commandStatus: Int32?
+    package var isCommandCutShort = false
     /// Anything else that fails the run, as clauses.
     package var problems: [String] = []
     private let clock = WallClock()
@@ -138,6 +139,7 @@ package struct MeasuredRun: Sendable {
     /// Sentences about the measurement itself, which a comparison repeats.
     var warnings: [String] {
         var warnings = [MachineLoad.warning([machineLoad], noun: "run")].compactMap(\.self)
+        if isCommandCutShort { warnings.append("--for ended the command before it had finished.") }
         if longestPause >= options.minimumOutage {
             warnings.append(
                 "This program was itself held up for as long as \(longestPause.phrase), so a wait during that time "
@@ -147,7 +149,7 @@ package struct MeasuredRun: Sendable {
     }
 
     var remarks: [String] {
-        var remarks = warnings
+        var remarks: [String] = []
         if !removals.isEmpty {
             let reasons = removals.sorted { $0.key < $1.key }.map { "\($1.withCommas) \($0)" }.joined(separator: ", ")
             remarks.append("A policy removed \(integrity.removed.counted("message")) (\(reasons)), which are not lost.")

@@ -52,18 +52,18 @@ package final class Measurement: @unchecked Sendable {
 
     /// Returns once every lane is served and the backlogs are confirmed, so that they are in place at the first fault.
     ///
-    /// - Parameter unreachable: why each of these addresses does not answer.
+    /// - Parameter unreachable: the addresses that do not answer.
     /// - Throws: `setupFailed`, or `CancellationError` if the user interrupts the set-up.
-    package func begin(unreachable: [String: String] = [:]) async throws {
+    package func begin(unreachable: Set<String> = []) async throws {
         var set = options.queueSet(load.queues)
-        set.addresses.removeAll { unreachable["\($0)"] != nil }
+        set.addresses.removeAll { unreachable.contains("\($0)") }
         do {
             let (machineLoad, server) = (try await MachineLoad.measure(seconds: 0.1), try await set.declareInTurn())
             try await fill()
             try await load.ask { [self] in
                 run = MeasuredRun(options: options, start: .now(), removals: run.removals)
                 (run.server, run.machineLoad, isTiming) = (server, machineLoad, true)
-                run.downAtStart = unreachable.map { "\(options.name(of: $0)) was already down (\($1))" }.sorted()
+                run.downAtStart = unreachable.map { "\(options.name(of: $0)) was already down" }.sorted()
                 queues[0].onWait = { [self] in record($0) }
                 queues[0].onConfirm = { [self] in if isTiming { run.confirms.record($0, at: $1) } }
             }
@@ -143,7 +143,8 @@ package final class Measurement: @unchecked Sendable {
             for (name, isDown) in nodes ?? lanes { run.downTimes[name, default: Spans()].set(isDown, at: now) }
             if let nodes, 2 * nodes.count(where: \.1) >= nodes.count { lastWithoutMajority = now }
             let waits = queues[0].waits(at: now)
-            for var wait in waits where isLast && wait.length >= options.minimumOutage {
+            for var wait in waits
+            where isLast && wait.length >= min(options.minimumOutage, OutageLog.defaultMinimumOutage) {
                 (wait.hasEnded, wait.reason) = (false, wait.reason ?? queues[0].obstacle)
                 record(wait)
             }
@@ -192,32 +193,47 @@ package final class Measurement: @unchecked Sendable {
 
     /// Waits until every lane has been served again, so that an ongoing outage is measured in full, and times nothing
     /// after that.
-    func endTiming(within seconds: Double) async throws {
-        let now = Instant.now()
-        try await load.wait(seconds: seconds) { self.queues[0].waits(at: now).allSatisfy { $0.from > now } }
+    ///
+    /// - Returns: false if the time or the user's patience has ended first.
+    @discardableResult
+    func endTiming() async throws -> Bool {
+        let began = Instant.now()
+        var (isServed, hasExplained) = (false, false)
+        while !isServed, .now() - began < options.drainTimeout, !host.isInterrupted() {
+            isServed = try await load.wait(seconds: 0.1) { [self] in
+                !isTiming || queues[0].waits(at: .now()).allSatisfy { $0.from > began }
+            }
+            if .now() - began > .seconds(2), !exchange(&hasExplained, with: true) {
+                host.print(
+                    "Waiting up to \(options.drainTimeout.phrase) until every client is served. Ctrl-C gives up.")
+            }
+        }
         try await poll(isLast: true)
+        return isServed
     }
 
     // MARK: The end
 
     /// Accounts for every message, and deletes the queues.
     package func finish() async throws -> MeasuredRun {
-        try await drain()
-        try await poll(isLast: true)
+        let wasTiming = try await load.ask { self.isTiming }
+        try await drain(timeout: endTiming() ? options.drainTimeout : min(options.drainTimeout, .seconds(1)))
         var result = try await load.ask { [self] in
             var (counts, result) = (load.ledger.integrity, run)
             // The probes of a node that is down are no messages of the load.
             counts.unconfirmed = UInt64(queues.reduce(0) { $0 + $1.unconfirmedCount })
             (counts.sent, counts.removed) = (counts.confirmed + counts.unconfirmed, run.removals.values.reduce(0, +))
-            // A queue may expire during a long outage, and RabbitMQ may lose a dead letter in a failover.
+            // A queue may expire during a long outage, a length limit applies to the queue of dead letters too, and
+            // RabbitMQ may lose a dead letter in a failover.
             let isExplained =
-                run.longestOutage?.length ?? .zero >= MeasureOptions.expiry
+                run.longestOutage?.length ?? .zero >= MeasureOptions.expiry || run.removals["maxlen"] != nil
                 || counts.removed > 0 && load.clients.contains { $0.losses > 0 }
             counts.lost = isExplained ? 0 : queues.reduce(0) { $0 + $1.lostCount }
             counts.unchecked = load.ledger.pending - counts.lost
             (result.integrity, result.obstacle) = (counts, queues.compactMap(\.obstacle).first)
             result.notes = counts.lost > 0 ? load.ledger.findings : load.ledger.notes
             result.problems = load.clients.compactMap(\.violation)
+            if wasTiming { result.longestHold = queues[0].longestHold }
             result.confirms.extend(to: result.end)
             return result
         }
@@ -226,7 +242,7 @@ package final class Measurement: @unchecked Sendable {
     }
 
     /// Stops the load, and waits for the messages in flight.
-    private func drain() async throws {
+    private func drain(timeout: Interval) async throws {
         try await load.ask { [self] in for queue in queues { queue.beginDrain() } }
         let began = Instant.now()
         var (lowestPending, lastProgress, hasExplained) = (UInt64.max, began, false)
@@ -247,10 +263,10 @@ package final class Measurement: @unchecked Sendable {
             }
             if pending < lowestPending { (lowestPending, lastProgress) = (pending, now) }
             // The verdict needs a moment after the end of the hold.
-            if hold > .zero {
-                holdEnd = min(now + hold + .seconds(2), began + queues[0].holdTime + options.drainTimeout)
-            }
-            let deadline = max(lastProgress + options.drainTimeout, holdEnd)
+            let latestEnd = began + queues[0].holdTime + options.drainTimeout
+            holdEnd =
+                hold > .zero ? min(now + hold + .seconds(2), latestEnd) : min(holdEnd, now + max(timeout, .seconds(2)))
+            let deadline = max(lastProgress + timeout, holdEnd)
             guard now < deadline, !host.isInterrupted() else { return }
             if isOpen, now - lastProgress > .seconds(2), !exchange(&hasExplained, with: true) {
                 let reason = hold > .zero ? ", which a lost connection may still hold" : ""

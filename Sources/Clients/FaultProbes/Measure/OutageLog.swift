@@ -147,7 +147,9 @@ package struct OutageLog: Sendable {
             let isFailover = cause.map {
                 outage.length > events[$0].longest[side] && isDirectEffect(outage, of: events[$0])
             }
-            guard outage.length >= minimum || outage.wait.hasLostConnection || isFailover == true else { continue }
+            guard
+                outage.length >= minimum || outage.wait.hasLostConnection || isFailover == true || !outage.wait.hasEnded
+            else { continue }
             if let cause {
                 outage.cause = events[cause].announcement.description
                 if let first, first != cause, isDirectEffect(outage, of: events[first]) {

@@ -119,7 +119,7 @@ package final class Storm: @unchecked Sendable {
             guard try await injector.heal().isEmpty else { throw CancellationError() }
         }
         // The restart of all nodes is part of the final check, so its outage is not reported.
-        try await measurement.endTiming(within: StormOptions.drainTimeout)
+        try await measurement.endTiming()
         history.seconds = (Instant.now() - start).inSeconds
         if !history.isInterrupted {
             // Healing would restart a node that crashed after the last round, and hide the crash.

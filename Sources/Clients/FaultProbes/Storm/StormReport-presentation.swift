@@ -37,7 +37,7 @@ extension StormReport {
             "\(faultCount.counted("fault")) in \(history.seconds.fixed(1)) s, seed \(options.seed): \(kinds.joined(separator: ", ")).",
             "Clients used all nodes, and lost \(connectionsLost.counted("connection")).",
         ]
-        lines += run.remarks
+        lines += run.warnings + run.remarks
         if let remark = server.buildRemark { lines.append(remark) }
         if let remark = options.network?.remark(hasCuts: options.hasCuts) { lines.append(remark) }
         if !options.features.isEmpty {

@@ -26,7 +26,7 @@ struct BenchCommand: MeasuringCommand {
     @Option(
         help: ArgumentHelp(
             "AMQP addresses. Queues, publishers and consumers are assigned to them in rotation. "
-                + "(default: the first node of the local cluster)",
+                + "(default: amqp://\(AMQPAddresses.local.addresses[0]))",
             valueName: "url[,url…]"), transform: AMQPAddresses.parse)
     var amqp: AMQPAddresses = .local
 

@@ -45,7 +45,7 @@ struct CompareCommand: MeasuringCommand {
         }
         var comparison = RunComparison(runs)
         comparison.maximumRatio = maxRatio
-        let environment = try output.begin(alsoWriting: [])
+        let environment = try output.begin(alsoWriting: [], reading: files)
         try output.write(comparison.html(environment))
         MeasuringOutput.print(
             comparison.text.split(separator: "\n", omittingEmptySubsequences: false).map { String($0).printable }

@@ -114,7 +114,8 @@ struct MeasureCommand: AsyncParsableCommand {
     func run() async throws {
         let explicitAddresses = try addresses.settings()
         try await reportingMeasurementFailures {
-            let environment = try output.begin(alsoWriting: [json], hiding: command.dropFirst().count)
+            let environment = try output.begin(
+                alsoWriting: [json], reading: [attach, command.first], hiding: command.dropFirst().count)
             let attachment = try attach.map { (URL(filePath: $0).lastPathComponent, try Self.text(of: $0)) }
             let series = try await reportingLocalFailures {
                 let cluster = try isLocal ? Cluster.current() : Cluster.forAnnouncements()

@@ -53,19 +53,19 @@ final class MeasureSeries: Sendable {
         return report
     }
 
-    private func awaitNodes(except down: [String: String]) async throws {
+    private func awaitNodes(except down: Set<String>) async throws {
         var missing: [String] = []
         try await poll(seconds: 120) {
             guard !takeSignal() && !wasSignalled else { throw CancellationError() }
             let unreachable =
-                (try? await options.unreachableAddresses().keys.sorted()) ?? options.addresses.map(\.description)
-            missing = unreachable.filter { down[$0] == nil }
+                (try? await options.unreachableAddresses()) ?? Set(options.addresses.map(\.description))
+            missing = unreachable.subtracting(down).sorted()
             return missing.isEmpty
         }
         guard missing.isEmpty else { throw BenchError.setupFailed("\(missing.listed()) did not come back") }
     }
 
-    private func measure(_ unreachable: [String: String]) async throws -> (MeasuredRun, isInterrupted: Bool) {
+    private func measure(_ unreachable: Set<String>) async throws -> (MeasuredRun, isInterrupted: Bool) {
         let queue = Load.uniqueName("warren.measure.")
         let file = try MeasurementFile(
             for: "measure", in: script.cluster, injectsFaults: false, isOfCluster: options.cluster != nil, queue: queue,
@@ -92,6 +92,7 @@ final class MeasureSeries: Sendable {
         let problems = await heal()
         var run = try await measurement.finish()
         run.problems += problems
+        run.isCommandCutShort = outcome == .timeIsUp && !script.command.isEmpty
         if case .exited(let status) = outcome { run.commandStatus = status }
         return (run, outcome == .interrupted)
     }

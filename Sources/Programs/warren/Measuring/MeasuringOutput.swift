@@ -14,8 +14,17 @@ struct ReportOptions: ParsableArguments {
     /// Checks that the output files can be written, so that a long run is not wasted, and describes the run.
     ///
     /// - Parameter hiddenCount: trailing arguments to hide, because another program's may contain passwords.
-    func begin(alsoWriting otherPaths: [String?], hiding hiddenCount: Int = 0) throws(BenchError) -> RunEnvironment {
-        for case let path? in [report] + otherPaths { try ReportFile.checkWritable(path) }
+    func begin(alsoWriting otherPaths: [String?], reading inputs: [String?] = [], hiding hiddenCount: Int = 0)
+        throws(BenchError) -> RunEnvironment
+    {
+        func resolved(_ path: String) -> String { URL(filePath: path).resolvingSymlinksInPath().path }
+        var used = Set(inputs.compactMap { $0.map(resolved) })
+        for case let path? in [report] + otherPaths {
+            try ReportFile.checkWritable(path)
+            try require(
+                path.hasPrefix("/dev/") || used.insert(resolved(path)).inserted,
+                "\(path) is named twice, and would be overwritten")
+        }
         var arguments =
             ["warren"] + CommandLine.arguments.dropFirst().dropLast(hiddenCount) + (hiddenCount > 0 ? ["..."] : [])
         if let optionIndex = arguments.firstIndex(of: "--invoked-as") { arguments.removeFirst(optionIndex + 1) }
