@@ -6,6 +6,7 @@ import signal
 
 import pytest
 from local_cluster import NODES, OFFSET, amqp_port, ask, connect, exchange, is_healthy, run, wait_for, warren
+from machine import needs_root
 from measuring import ReferencePublisher, measurement_queues, measuring
 from peers import Proxy, WarrenCluster
 from single import BINARY, ROOT
@@ -23,15 +24,17 @@ def measure(path, *arguments, env=None):
 
 
 @LONG
+@needs_root
 @pytest.mark.parametrize("nodes", [[2], [1, 2], [1, 2, 3], [1, 2, 3, 4, 5]], ids=len)
 def test_failover_time_is_what_a_client_of_a_healthy_node_sees(new_cluster, tmp_path, nodes):
-    new_cluster(5, settings={"quorum_queue.initial_cluster_size": 5})
-    run("Cluster/up", "--relay")
+    size = max(3, len(nodes))
+    new_cluster(size, settings={"quorum_queue.initial_cluster_size": size})
     # The frozen follower has a lane, unless there is only one address.
+    measured, expected = [], []
     follower = 2 if len(nodes) == 2 else 3
     for fault in (["kill-node", 1], ["pause-node", 1, "--for", 2], ["pause-node", follower, "--for", 2],
                   ["partition", 1, "--for", 2]):
-        with measuring(tmp_path, "--amqp", addresses(nodes), "--min-outage", "5ms") as measurement:
+        with measuring(tmp_path, "--amqp", addresses(nodes), "--min-outage", "10ms") as measurement:
             queue = measurement_queues()[0]["name"]
             first = json.dumps({"node": min(node["name"] for node in ask("nodes"))}).encode()
             assert exchange(1, f"queues/quorum/%2F/{queue}/transfer", first, "POST")[0] // 100 == 2
@@ -43,7 +46,10 @@ def test_failover_time_is_what_a_client_of_a_healthy_node_sees(new_cluster, tmp_
             status, results = measurement.finish()
         _, measured_ms = reference.longest_outage_ms(results, "duration_ms")
         print(f"{len(nodes)} addresses, {fault[:2]}: measure {measured_ms:.1f} ms, witness {reference_ms:.1f} ms")
-        assert status == 0 and measured_ms == pytest.approx(reference_ms, rel=0.2, abs=10), measurement.output
+        assert status == 0, results["verdict"]
+        measured.append(measured_ms)
+        expected.append(reference_ms)
+    assert measured == pytest.approx(expected, rel=0.2, abs=10)
 
 
 def test_a_frozen_follower_is_a_client_wait_and_no_outage(cluster, tmp_path):

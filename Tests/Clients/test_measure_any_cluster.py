@@ -127,14 +127,13 @@ def test_a_purge_is_a_loss(tmp_path, broker):
 def test_a_disk_alarm_is_named_and_loses_nothing(tmp_path, broker):
     limit = shutil.disk_usage(tmp_path).free - (300 << 20)
     with (broker(tmp_path, 1, f"disk_free_limit.absolute={limit}") as cluster,
-          measuring(tmp_path, "--amqp", cluster[0].uri(), "--patience", 1) as measurement):
+          measuring(tmp_path, "--amqp", cluster[0].uri(), "--patience", 1, "--drain-timeout", 3) as measurement):
         with open(tmp_path / "ballast", "wb") as ballast:
             os.posix_fallocate(ballast.fileno(), 0, 600 << 20)
         wait_for(lambda: any(connection.get("state") == "blocked" for connection in cluster[0].get("connections")), 60)
-        (tmp_path / "ballast").unlink()
-        measurement.await_line("disk")
         status, results = measurement.finish()
-    assert (status, results["lost"]) == (0, 0) and "disk" in results["outages"][-1]["reason"]
+    (tmp_path / "ballast").unlink()
+    assert (status, results["lost"]) == (1, 0) and re.search(r"did not recover.*blocked.*disk", results["verdict"])
 
 
 @pytest.mark.long

@@ -222,9 +222,9 @@ private struct Run {
         #expect(counts.reordered == late)
     }
 
-    @Test func bitSetMatchesASet() {
+    @Test(arguments: [0, 4_000] as [UInt64]) func bitSetMatchesASet(first: UInt64) {
         var (random, bits, reference) = (SeededRandom(seed: 1), BitSet(), Set<UInt64>())
-        for number in Array(4_000..<13_000 as Range<UInt64>) + (0..<5_000).map({ _ in random.next(below: 20_000) }) {
+        for number in Array(first..<13_000) + (0..<5_000).map({ _ in random.next(below: 20_000) }) {
             let isNew = bits.insert(number)
             #expect(isNew == reference.insert(number).inserted)
         }

@@ -56,9 +56,13 @@ import Testing
     @Test func theWaitOfOneLaneIsNoOutage() {
         var (log, ofLane) = (OutageLog(), wait(0, 2_000))
         ofLane.lane = (1, "b:5672")
+        for (text, time) in [("pause", 0), ("kill", 1_990 as UInt64)] {
+            log.add(Announcement(.fault, text, at: at(time)))
+        }
         for wait in [ofLane, wait(0, 200)] { log.record(wait) }
         _ = log.settle(before: .distantFuture)
         #expect(log.outages.map(\.length) == [.milliseconds(200)] && log.clientWaits.map(\.length) == [.seconds(2)])
+        #expect(log.clientWaits.first?.cause == "pause")
     }
 
     @Test func reportOfManyOutagesKeepsTheLongestAndStaysSmall() throws {

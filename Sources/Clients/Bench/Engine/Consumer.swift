@@ -48,17 +48,16 @@ package final class Consumer: @unchecked Sendable {
     private let load: Load
     private let firstGroup: Int
     private var unacknowledged = Ring<(tag: UInt64, send: Send?, time: Instant)>()
+    private var readsStreams = false
     private var nextOffsets: [UInt64?]
 
     package init(_ plan: ClientPlan, _ options: Options, of load: Load) {
         (self.options, self.load, firstGroup) = (options, load, load.reserveGroups(options.queues.count))
         nextOffsets = options.queues.map { _ in nil }
         client = LoadClient(plan, of: load)
-        client.observe = { [self] in $0.onMessage = receive }
+        client.observe = { [self] in ($0.onMessage, readsStreams) = (receive, load.streams[options.queues[0]] != nil) }
         client.prepare = { [self] connection in
-            let offsets = try await connection.eventLoop.submit { [self] in
-                load.streams[options.queues[0]] == nil ? nil : nextOffsets
-            }.get()
+            let offsets = try await connection.eventLoop.submit { self.readsStreams ? self.nextOffsets : nil }.get()
             try await connection.subscribe(
                 Subscriptions(queues: options.queues.map { load.queues[$0] }, offsets: offsets, options: options))
         }
@@ -94,7 +93,7 @@ package final class Consumer: @unchecked Sendable {
         let queue = options.queues[arrival.subscription]
         var (arrival, stamp, send, isFirst) = (arrival, load.stamp(of: arrival.body), Send?.none, false)
         var ownGroup: Int? = firstGroup + arrival.subscription
-        if load.streams[queue] != nil {
+        if readsStreams {
             guard let offset = arrival.offset else { return client.fail("a delivery has no x-stream-offset header") }
             nextOffsets[arrival.subscription] = offset &+ 1
             // Only the first read of an offset is a delivery. A slow reader may be the first to get what a faster one

@@ -8,6 +8,8 @@ final class AMQPLoadConnection: ConnectionEvents, LoadConnection, @unchecked Sen
     private(set) var channel: AMQPChannel?
     private var connection: AMQPConnection?
     private var routes: [PublishRoute] = []
+    /// A copy, because asking the socket for each message would cost a tenth of a publisher's time.
+    private var isSocketWritable = true
     private var consumerTags: [String] = []
 
     override var repeatedConfirms: UInt64 { channel?.repeatedConfirms ?? 0 }
@@ -16,7 +18,10 @@ final class AMQPLoadConnection: ConnectionEvents, LoadConnection, @unchecked Sen
         let connection = try await AMQPConnection.connect(address, on: eventLoop)
         await connection.onLoop { [self] in
             self.connection = $0
-            $0.onWritabilityChanged = { if $0 { self.onWritable?() } }
+            $0.onWritabilityChanged = {
+                self.isSocketWritable = $0
+                if $0 { self.onWritable?() }
+            }
             $0.onBlocked = { self.onBlocked?($0) }
         }
         let channel = try await connection.openChannel()
@@ -83,10 +88,10 @@ final class AMQPLoadConnection: ConnectionEvents, LoadConnection, @unchecked Sen
         }
     }
 
-    func isWritable(route: Int) -> Bool { channel?.isOpen == true && connection?.isWritable == true }
+    func isWritable(route: Int) -> Bool { isSocketWritable }
 
     func publish(_ body: UnsafeRawBufferPointer, route: Int, confirm: UInt64?) {
-        channel?.publish(routes[route], body: body)
+        routes.withUnsafeBufferPointer { _ = channel?.publish($0[route], body: body) }
     }
 
     func acknowledge(_ first: UInt64, through last: UInt64) { channel?.ack(last, multiple: first < last) }

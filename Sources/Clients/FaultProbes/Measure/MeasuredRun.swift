@@ -103,9 +103,10 @@ package struct MeasuredRun: Sendable {
             + (outage.wait.lane != nil && outage.wait.hasLostConnection ? "; a client lost its connection" : "")
     }
 
-    /// False for a lane's wait that says no more than the queue's outage at the same time.
+    /// False for noise, and for a lane's wait that says no more than the queue's outage at the same time.
     func isWorthALine(_ outage: OutageLog.Outage) -> Bool {
-        guard outage.wait.lane != nil, !outage.wait.hasLostConnection else { return true }
+        guard !outage.wait.hasLostConnection else { return true }
+        guard outage.wait.lane != nil, outage.length >= resolution else { return outage.length >= resolution }
         let ofQueue = log.outages.last { $0.wait.coincides(with: outage.wait) }?.length ?? .zero
         return outage.length >= ofQueue + options.minimumOutage
     }

@@ -131,7 +131,9 @@ package final class Measurement: @unchecked Sendable {
             + (wait >= options.minimumOutage ? "; OUTAGE for \(wait.phrase) so far" : "")
     }
 
-    private func poll(isLast: Bool = false) async throws {
+    /// - Parameter end: makes this the last poll, in which the waits from before that time have not ended.
+    private func poll(end: Instant? = nil) async throws {
+        let isLast = end != nil
         let (readAt, announcements) = (Instant.now(), host.announcements())
         let nodes = options.cluster?.members.map { ("node \($0.number)", $0.state != .running) }
         let lines = try await load.ask { [self] () -> [String] in
@@ -143,17 +145,17 @@ package final class Measurement: @unchecked Sendable {
             for (name, isDown) in nodes ?? lanes { run.downTimes[name, default: Spans()].set(isDown, at: now) }
             if let nodes, 2 * nodes.count(where: \.1) >= nodes.count { lastWithoutMajority = now }
             let waits = queues[0].waits(at: now)
-            for var wait in waits
-            where isLast && wait.length >= min(options.minimumOutage, OutageLog.defaultMinimumOutage) {
+            for var wait in waits where wait.from <= end ?? .zero && wait.length >= OutageLog.defaultMinimumOutage {
                 (wait.hasEnded, wait.reason) = (false, wait.reason ?? queues[0].obstacle)
                 record(wait)
             }
             for announcement in announcements { run.log.add(announcement) }
             let outages = run.log.settle(before: isLast ? .distantFuture : readAt, ongoing: isLast ? [] : waits)
             if isLast { (isTiming, run.end, run.longestHold) = (false, now, queues[0].longestHold) }
-            let lines = outages.filter(run.isWorthALine).map { ($0.began, run.text(of: $0)) }
-            return (announcements.map { ($0.time, $0.description) } + lines).sorted { $0.0 < $1.0 }
-                .map { "\(run.timeOfDay($0.0))  \($0.1)" }
+            // A wait may begin a moment before its fault, so it is placed by its end.
+            let lines = outages.filter(run.isWorthALine).map { ($0.wait.to, $0.began, run.text(of: $0)) }
+            return (announcements.map { ($0.time, $0.time, $0.description) } + lines).sorted { $0.0 < $1.0 }
+                .map { "\(run.timeOfDay($0.1))  \($0.2)" }
         }
         lines.forEach(host.print)
     }
@@ -208,7 +210,7 @@ package final class Measurement: @unchecked Sendable {
                     "Waiting up to \(options.drainTimeout.phrase) until every client is served. Ctrl-C gives up.")
             }
         }
-        try await poll(isLast: true)
+        try await poll(end: began)
         return isServed
     }
 

@@ -142,7 +142,9 @@ package struct OutageLog: Sendable {
             let inside = events.lastIndex {
                 !$0.announcement.isRepair && (outage.began..<outage.wait.to).contains($0.announcement.time)
             }
-            let cause = outage.length >= minimum ? inside ?? first : first
+            // A later fault may prolong the queue's outage, but a lane waits for its own node.
+            let isExplained = side == 1 && first.map { isDirectEffect(outage, of: events[$0]) } == true
+            let cause = outage.length >= minimum && !isExplained ? inside ?? first : first
             // A failover after a crash takes milliseconds, so only the preceding fault distinguishes it from noise.
             let isFailover = cause.map {
                 outage.length > events[$0].longest[side] && isDirectEffect(outage, of: events[$0])
