@@ -181,7 +181,7 @@ def test_series_of_runs_are_compared_by_fault(cluster, tmp_path):
     done, _ = measure(tmp_path / "none.json", "--for", "100ms", "--", "sleep", 60)
     assert done.returncode == 0 and "--for ended the command" in done.stdout
     done = run(BINARY, "compare", files[0], tmp_path / "none.json", "--max-ratio", 1000, check=False)
-    assert done.returncode == 1 and "none has not measured pause-node (leader)" in done.stdout
+    assert done.returncode == 1 and "none has not measured pause-node (leader)" in " ".join(done.stdout.split())
     assert "named twice" in run(BINARY, "compare", *files, "--report", files[0], check=False).stderr
 
 

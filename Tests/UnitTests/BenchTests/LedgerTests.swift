@@ -166,6 +166,7 @@ private struct Run {
         _ = run.send(other)
         let horizon = run.now
         _ = run.send(7, on: first)
+        run.ledger.record(.closed(first, isResent: true))
         for stamp in early.dropFirst(3) { run.deliver(stamp) }
         #expect(run.ledger.pending(in: 0) == 10 && run.ledger.pending(in: 1) == 1)
         #expect(run.ledger.pending(in: 0, confirmedBefore: horizon) == 3)

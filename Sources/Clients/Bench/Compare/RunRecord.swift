@@ -11,6 +11,8 @@ package struct RunRecord: Sendable {
     private(set) var isOk = true
     private var lostCount: UInt64 = 0
     private var isUnchecked = false
+    /// Causes of outages that were no faults, such as a restart.
+    private var otherCauses: Set<String> = []
     private(set) var confirmed: UInt64 = 0
     /// The run's settings, in display order. Files of earlier releases lack some values.
     private(set) var conditions: [Condition] = []
@@ -19,7 +21,7 @@ package struct RunRecord: Sendable {
     private(set) var timeline: Timeline?
 
     /// The kinds of fault, or the loads of a benchmark.
-    var subjects: Set<String> { Set(figures.compactMap(\.subject)).subtracting([Figure.noFault]) }
+    var subjects: Set<String> { Set(figures.compactMap(\.subject)).subtracting(otherCauses) }
 
     /// Nil if no loss was seen, but not all messages could be checked.
     var lost: UInt64? { lostCount == 0 && isUnchecked ? nil : lostCount }
@@ -120,6 +122,7 @@ package struct RunRecord: Sendable {
             runs.map { $0["resolution_ms"].number ?? 5 + 1_000 / max(1, $0["rate"].number ?? 1) }.max() ?? 0
         let faults = runs.flatMap { $0["faults"].items }.filter { !["repair", "heal"].contains($0["kind"].text) }
         let causes = runs.flatMap { $0["outages"].items }.map { kind($0["cause"]) ?? Figure.noFault }
+        otherCauses = Set(causes).subtracting(faults.compactMap { kind($0["text"]) })
         var seen: Set<String> = []
         let kinds: [String?] = (faults.compactMap { kind($0["text"]) } + causes).filter { seen.insert($0).inserted }
         // Before there were lanes, an outage was the wait of a single client.

@@ -41,12 +41,16 @@ package struct Ledger: Codable, Sendable {
         var seenUnconfirmed: UInt64 = 0
         /// Whether the unconfirmed sends were repeated on another connection.
         var isResent = false
+        var isClosed = false
         /// The latest confirms, oldest first.
         var marks: [Mark] = []
         /// For each ordering group, one more than the highest number among its first deliveries.
         var nextByGroup: [UInt64] = []
 
         func isPending(_ sequence: UInt64) -> Bool { confirmed.contains(sequence) && !finished.contains(sequence) }
+
+        /// The times of confirms are needed for as long as a message may turn out to be overdue.
+        mutating func dropMarksIfDone() { if isClosed && pending == 0 { marks = Array(marks.suffix(1)) } }
 
         /// The first mark that meets a condition which all later ones meet too.
         func firstMark(where condition: (Mark) -> Bool) -> Int {
@@ -110,8 +114,8 @@ package struct Ledger: Codable, Sendable {
             }
             connections[index].marks.append(Connection.Mark(answered: answered, nanoseconds: time.nanoseconds))
         case .closed(let number, let isResent):
-            connections[Int(number)].isResent = isResent
-            connections[Int(number)].marks = Array(connections[Int(number)].marks.suffix(1))
+            (connections[Int(number)].isResent, connections[Int(number)].isClosed) = (isResent, true)
+            connections[Int(number)].dropMarksIfDone()
         }
     }
 
@@ -188,6 +192,7 @@ package struct Ledger: Codable, Sendable {
         guard connections[index].finished.insert(send.sequence) else { return false }
         guard connections[index].confirmed.contains(send.sequence) else { return true }
         connections[index].pending -= 1
+        connections[index].dropMarksIfDone()
         pendingByQueue[connections[index].queue ?? 0] -= 1
         return true
     }

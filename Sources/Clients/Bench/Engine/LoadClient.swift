@@ -110,7 +110,7 @@ package final class LoadClient: @unchecked Sendable {
             }.get()
         } catch {
             let reason = try await eventLoop.submit { self.end(self.setupFailure ?? "\(error)") }.get()
-            throw BenchError.setupFailed("\(plan.name) at \(address): \(reason)")
+            throw BenchError.setupFailed("\(plan.name) cannot connect with \(plan.wire.name) to \(address): \(reason)")
         }
     }
 

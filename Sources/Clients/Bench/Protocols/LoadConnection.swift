@@ -13,6 +13,16 @@ package enum WireProtocol: Sendable {
     /// The largest body that fits into a stream protocol frame of the default maximum size, which is 1 MiB.
     package static let maximumStreamBodySize = 1_000_000
 
+    var name: String {
+        switch self {
+        case .amqp: "AMQP 0-9-1"
+        case .amqp10: "AMQP 1.0"
+        case .stomp: "STOMP"
+        case .stream: "the stream protocol"
+        case .mqtt: "MQTT"
+        }
+    }
+
     func makeConnection(named name: String, on eventLoop: any EventLoop) -> any LoadConnection {
         switch self {
         case .amqp: AMQPLoadConnection(on: eventLoop)

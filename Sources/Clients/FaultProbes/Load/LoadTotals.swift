@@ -63,7 +63,7 @@ package struct LoadTotals: Codable, Equatable, Sendable {
         guard accounts(for: after) else {
             return ("\(atRiskText). The verdict is unknown, because some have not been delivered yet.", false)
         }
-        return ("\(atRiskText), all delivered, 0 lost.", true)
+        return ("\(atRiskText), all delivered, \(lost > 0 ? "but \(lost.withCommas) lost earlier" : "0 lost").", true)
     }
 
     package func json(isRunning: Bool, isPaused: Bool) -> String {

@@ -62,7 +62,7 @@ package final class Measurement: @unchecked Sendable {
             try await fill()
             try await load.ask { [self] in
                 run = MeasuredRun(options: options, start: .now(), removals: run.removals)
-                (run.server, run.machineLoad, isTiming) = (server, machineLoad, true)
+                (run.server, run.machineLoad, isTiming, lastTick) = (server, machineLoad, true, .now())
                 run.downAtStart = unreachable.map { "\(options.name(of: $0)) was already down" }.sorted()
                 queues[0].onWait = { [self] in record($0) }
                 queues[0].onConfirm = { [self] in if isTiming { run.confirms.record($0, at: $1) } }
