@@ -56,7 +56,8 @@ package struct Integrity: Codable, Sendable {
     /// `lost L, duplicates D, reordered R`, followed by any other failed check.
     package var verdict: String {
         var text =
-            "lost \(knownLosses.map(String.init) ?? "unknown"), duplicates \(duplicatesUnexplained), reordered \(reordered)"
+            "lost \(knownLosses.map(String.init) ?? "unknown"), duplicates \(duplicatesUnexplained), "
+            + "reordered \(reordered)"
         for check in offsets?.checks ?? [] { text += ", \(check.name) \(check.count)" }
         if corrupt > 0 { text += ", corrupt \(corrupt)" }
         if unconfirmed > 0 { text += ", unconfirmed \(unconfirmed)" }

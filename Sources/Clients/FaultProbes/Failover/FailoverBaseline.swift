@@ -58,7 +58,8 @@ package struct FailoverComparison: Sendable {
         var text: String {
             let change = before > 0 ? (now / before - 1) * 100 : 0
             return
-                "\(name): \(before.fixed(1)) ms before, \(now.fixed(1)) ms now (\(change >= 0 ? "+" : "")\(change.fixed(0)) %), "
+                "\(name): \(before.fixed(1)) ms before, \(now.fixed(1)) ms now "
+                + "(\(change >= 0 ? "+" : "")\(change.fixed(0)) %), "
                 + "limit \(limit.fixed(1)) ms" + (isWorse ? ": REGRESSION" : "")
         }
     }
@@ -89,7 +90,8 @@ package struct FailoverComparison: Sendable {
             for (name, value) in now.conditions.sorted(by: <) where name.hasPrefix("--") {
                 try require(
                     before.conditions[name] ?? value == value,
-                    "cannot compare with the baseline: \(name) was \(before.conditions[name] ?? "") there and is \(value) here; "
+                    "cannot compare with the baseline: \(name) was \(before.conditions[name] ?? "") there "
+                        + "and is \(value) here; "
                         + "'warren compare' shows runs with different conditions")
             }
             guard before.times != nil else { throw noRecovery }
@@ -159,7 +161,8 @@ package struct FailoverComparison: Sendable {
     /// The tolerance, and a line for each metric.
     package var text: String {
         let head =
-            "Fault \(title) compared with the baseline (tolerance for the median: \(tolerance.fixed(0)) % + \(Self.floor.fixed(0)) ms):"
+            "Fault \(title) compared with the baseline "
+            + "(tolerance for the median: \(tolerance.fixed(0)) % + \(Self.floor.fixed(0)) ms):"
         return ([head] + lines.map { "  " + $0.text } + warnings).joined(separator: "\n")
     }
 }

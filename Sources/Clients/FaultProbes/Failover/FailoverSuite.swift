@@ -10,7 +10,7 @@ package enum FailoverProgress: Sendable {
 }
 
 /// Measures failover as clients see it: traffic at a fixed rate, a fault on the node that leads the queue, and the time
-/// until new messages are confirmed and delivered again. A run has several faults, each on one cluster or on two in turn.
+/// until new messages are confirmed and delivered again. Each fault runs on one cluster, or on two in turn.
 package struct FailoverSuite: Sendable {
     package var faults: [FaultKind]
     /// Overrides `cluster.trials` for individual faults.

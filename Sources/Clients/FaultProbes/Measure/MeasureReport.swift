@@ -118,7 +118,8 @@ package struct MeasureReport: Sendable {
     package var verdictText: String {
         let (counts, outages) = (integrity, runs.reduce(0) { $0 + $1.log.count })
         return TerminalText.wrap(result)
-            + "\nlost \(counts.knownLosses.map(String.init) ?? "unknown"), confirmed \(counts.confirmed), outages \(outages)"
+            + "\nlost \(counts.knownLosses.map(String.init) ?? "unknown"), confirmed \(counts.confirmed), "
+            + "outages \(outages)"
     }
 
     package var json: String { document(verdict: result).description }
@@ -172,7 +173,8 @@ package struct MeasureReport: Sendable {
     func addTimeline(to page: inout ReportPage) {
         let run = worst(\.longestOutage)
         let caption =
-            "Faults and outages\(runs.count > 1 ? " of the worst run" : "") from \(run.timeOfDay(run.start).dropLast(4))"
+            "Faults and outages\(runs.count > 1 ? " of the worst run" : "") "
+            + "from \(run.timeOfDay(run.start).dropLast(4))"
         page.charts([.timeline(caption, Timeline(measurement: SavedValue(.object(run.members))))])
     }
 

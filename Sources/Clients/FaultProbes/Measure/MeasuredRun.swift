@@ -119,7 +119,8 @@ package struct MeasuredRun: Sendable {
         var (failures, counts) = ([String](), integrity)
         if exchange(&counts.lost, with: 0) > 0 {
             failures.append(
-                "\(server.name) lost \(integrity.lost.withCommas) of \(integrity.confirmed.counted("confirmed message"))"
+                "\(server.name) lost \(integrity.lost.withCommas) "
+                    + "of \(integrity.confirmed.counted("confirmed message"))"
             )
         }
         if !counts.isClean { failures.append("\(server.name) delivered \(counts.violations.listed())") }

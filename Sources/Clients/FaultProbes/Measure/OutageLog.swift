@@ -2,7 +2,8 @@ import Bench
 package import LocalCluster
 package import Primitives
 
-/// Merges the waits of a queue, and those of each of its lanes, into outages, and attributes each to an announced fault. Its size is bounded.
+/// Merges the waits of a queue, and those of each of its lanes, into outages, and attributes each to an announced
+/// fault. Its size is bounded.
 package struct OutageLog: Sendable {
     /// A period in which a client waited for a confirm or a delivery.
     package struct Wait: Sendable {

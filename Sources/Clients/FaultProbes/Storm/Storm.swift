@@ -89,7 +89,8 @@ package final class Storm: @unchecked Sendable {
             let skipRemark =
                 injected.count < round.faults.count ? "; fault skipped because the cluster was degraded" : ""
             logProgress(
-                "  ended; failover time \(run.phrase(outage))\(outage?.wait.reason.map { " (\($0))" } ?? "")\(skipRemark)"
+                "  ended; failover time \(run.phrase(outage))\(outage?.wait.reason.map { " (\($0))" } ?? "")"
+                    + skipRemark
             )
         } while !history.isInterrupted && (Instant.now() - start).inSeconds < options.seconds
     }

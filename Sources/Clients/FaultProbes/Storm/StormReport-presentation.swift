@@ -13,7 +13,8 @@ extension StormReport {
         let caveat = disturbances.isEmpty ? "" : ", but another command disturbed the run"
         return """
             \(history.isInterrupted ? "INTERRUPTED: " : "")\(server.name) lost none of \(integrity.sent.withCommas) \
-            messages during \(storm), and its worst failover time was \(run.explanation(of: run.longestOutage))\(caveat).
+            messages during \(storm), and its worst failover time was \
+            \(run.explanation(of: run.longestOutage))\(caveat).
             """
     }
 
@@ -34,7 +35,8 @@ extension StormReport {
     private var details: [String] {
         let kinds = FaultKind.ofStorms.compactMap { kind in history.faults[kind].map { "\(kind.rawValue) \($0)" } }
         var lines = [
-            "\(faultCount.counted("fault")) in \(history.seconds.fixed(1)) s, seed \(options.seed): \(kinds.joined(separator: ", ")).",
+            "\(faultCount.counted("fault")) in \(history.seconds.fixed(1)) s, seed \(options.seed): "
+                + "\(kinds.joined(separator: ", ")).",
             "Clients used all nodes, and lost \(connectionsLost.counted("connection")).",
         ]
         lines += run.warnings + run.remarks
