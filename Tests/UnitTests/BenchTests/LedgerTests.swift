@@ -173,6 +173,28 @@ private struct Run {
         #expect(run.ledger.pending(in: 0, confirmedBefore: .zero) == 0)
     }
 
+    @Test func expiryExplainsAtMostAsManyLossesAsExpiredOffsets() {
+        var run = Run()
+        for queue in [0, 1] { _ = run.send(3, on: run.open(queue: queue)) }
+        run.ledger.expire(2, in: 1)
+        #expect(run.ledger.integrity.lost == 4)
+        run.ledger.expire(5, in: 1)
+        #expect(run.ledger.integrity.lost == 3)
+    }
+
+    /// A publisher that the broker deduplicates repeats its send, and any other makes a new one.
+    @Test(arguments: [false, true]) func resendMayBeStoredTwiceOnlyWithoutDeduplication(isDeduplicated: Bool) {
+        var (run, checker) = (Run(), OffsetChecker(readers: 2))
+        let first = run.send(run.open(), confirmed: isDeduplicated)
+        let stream = [first, isDeduplicated ? first : run.send(run.open(), isResend: true)]
+        for reader in 0..<2 {
+            for (offset, stamp) in zip(UInt64(0)..., stream) {
+                if checker.record(stamp, offset: offset, reader: reader, now: run.now) { run.deliver(stamp) }
+            }
+        }
+        #expect(checker.isCaughtUp && run.ledger.pending == 0 && run.ledger.integrity.isClean != isDeduplicated)
+    }
+
     @Test func aSavedLedgerKeepsItsMessagesInFlight() throws {
         var run = Run()
         let connection = run.open()

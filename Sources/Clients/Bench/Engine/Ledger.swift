@@ -197,6 +197,11 @@ package struct Ledger: Codable, Sendable {
         return true
     }
 
+    /// Finishes one pending send for each offset of a stream that expired before any reader got it.
+    package mutating func expire(_ count: UInt64, in queue: Int) {
+        for send in Array(pendingSends(in: queue).prefix(Int(count))) { finish(send) }
+    }
+
     /// The pending sends to a queue that were confirmed before `time`.
     package func pending(in queue: Int, confirmedBefore time: Instant) -> UInt64 {
         connections.reduce(0) { sum, connection in

@@ -220,11 +220,7 @@ final class StormClients: @unchecked Sendable {
     }
 
     private func finishReport() -> StormReport {
-        for queue in streams {
-            let expired = Array(
-                load.ledger.pendingSends(in: queue).prefix(Int(load.streams[queue]?.expiredUnread ?? 0)))
-            for send in expired { load.ledger.finish(send) }
-        }
+        for queue in streams { load.ledger.expire(load.streams[queue]?.expiredUnread ?? 0, in: queue) }
         for queue in features.indices { checks.apply(in: queue) { [report] in $0.judge(after: .now() - report.began) } }
         (report.integrity, report.checks) = (load.integrity, checks)
         report.nacks = publishers.reduce(0) { $0 + $1.refusals }

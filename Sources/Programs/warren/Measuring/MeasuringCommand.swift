@@ -27,9 +27,7 @@ struct AMQPAddresses {
 }
 
 extension Cluster {
-    var amqpAddresses: [ClientSettings] {
-        (try? ClientSettings.list(urls: members.map(\.amqpURL).joined(separator: ","))) ?? []
-    }
+    var amqpAddresses: [ClientSettings] { (try? LocalLoad.addresses(of: members)) ?? [] }
 }
 
 extension FaultList: ExpressibleByArgument {
