@@ -21,8 +21,11 @@ struct ReportOptions: ParsableArguments {
         var used = Set(inputs.compactMap { $0.map(resolved) })
         for case let path? in [report] + otherPaths {
             try ReportFile.checkWritable(path)
+            // A device or a pipe, such as /dev/stdout, takes any number of documents.
+            var status = stat()
+            if stat(path, &status) == 0 && status.st_mode & S_IFMT != S_IFREG { continue }
             try require(
-                path.hasPrefix("/dev/") || used.insert(resolved(path)).inserted,
+                used.insert(resolved(path)).inserted,
                 "\(path) is named twice, and would be overwritten")
         }
         var arguments =
