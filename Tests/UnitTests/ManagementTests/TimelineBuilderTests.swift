@@ -60,6 +60,12 @@ import Testing
         #expect(try timeline(winner).began_microseconds == 4_980_000)
     }
 
+    @Test func aSuspicionThatFollowsTheLossOfTheLeaderIsItsCause() throws {
+        let loss: [(UInt64, ElectionStep)] = [(5_219, .leaderLost(old, lastAppend: at(5_010)))]
+        let winner = history(2, loss + suspicion(at: 5_220, lastAppend: 0).prefix(1) + election(at: 5_220))
+        #expect(try timeline(winner).reason == "silence" && timeline(winner).began_microseconds == 5_010_000)
+    }
+
     @Test func anIdleQueueHasNoConfirmStage() throws {
         let winner = history(
             2, suspicion(at: 5_220, lastAppend: 10) + election(at: 5_220) + [(9_000, .firstConfirm(Term(2)))])

@@ -9,8 +9,6 @@ package import Replication
 package struct FailoverTracker: Sendable {
     /// A leader that hands over to another node within this time has not failed.
     private static let handoverLimit = Interval.seconds(1)
-    /// A suspicion explains the loss of a leader only if it came at most this long before.
-    private static let causeWindow = Interval.seconds(2)
     private static let suspicionLimit = 256
 
     private struct Suspicion {
@@ -78,25 +76,21 @@ package struct FailoverTracker: Sendable {
 
     /// Splits a failover into its stages. Returns nil for an orderly handover.
     private func analyze(_ election: Election, endedAt: Instant) -> (reason: String, stages: Failover.Stages)? {
-        let lost = election.lost
-        // Times are signed microseconds before the election, because `Instant` differences cannot be negative.
-        func microsecondsBeforeElection(_ instant: Instant) -> Int {
-            Int((election.at - instant).nanoseconds / 1_000) - Int((instant - election.at).nanoseconds / 1_000)
+        func microseconds(_ instant: Instant) -> Int { Int(instant.nanoseconds / 1_000) }
+        let (lost, electedAt) = (election.lost, microseconds(election.at))
+        let lostAt = electedAt - Int(lost.gap.nanoseconds / 1_000)
+        let unended = suspicions.filter { $0.node == lost.node && $0.endedAt.map(microseconds) ?? lostAt >= lostAt }
+        let candidates = unended.map {
+            let (reason, duration) = EventView.words(for: $0.reason)
+            return FailoverCause(
+                reason: reason, suspectedAt: microseconds($0.at), duration: Int(min(duration ?? 0, 1 << 50)))
         }
-        let leaderlessMicroseconds = Int(lost.gap.nanoseconds / 1_000)
-        let earliest = leaderlessMicroseconds + Int(FailoverTracker.causeWindow.nanoseconds / 1_000)
-        let cause = suspicions.first { suspicion in
-            suspicion.node == lost.node && microsecondsBeforeElection(suspicion.at) <= earliest
-                && (suspicion.endedAt.map { microsecondsBeforeElection($0) <= leaderlessMicroseconds } ?? true)
-        }
-        let hasFailed = !lost.isUp || cause.map { $0.reason != .stopping } ?? false
+        let cause = FailoverCause.among(candidates, lostAt: lostAt, electedAt: electedAt)
+        let hasFailed = !lost.isUp || cause.map { $0.reason != "stopping" } ?? false
         guard hasFailed || lost.gap >= FailoverTracker.handoverLimit else { return nil }
-        let causeDescription = cause.map { EventView.words(for: $0.reason) }
-        let failureMicroseconds =
-            cause.map { microsecondsBeforeElection($0.at) + Int(clamping: min(causeDescription?.1 ?? 0, 1 << 50)) } ?? 0
         let stages = Failover.Stages(
-            detection: max(failureMicroseconds - leaderlessMicroseconds, 0), election: leaderlessMicroseconds,
-            recovery: max(-microsecondsBeforeElection(endedAt), 0))
-        return (causeDescription?.0 ?? (lost.isUp ? "stepped_down" : "lost"), stages)
+            detection: max(lostAt - (cause?.lastSeenAlive ?? lostAt), 0), election: electedAt - lostAt,
+            recovery: max(microseconds(endedAt) - electedAt, 0))
+        return (cause?.reason ?? (lost.isUp ? "stepped_down" : "lost"), stages)
     }
 }

@@ -80,6 +80,13 @@ package struct ElectionHistory: Codable, Sendable {
         }
     }
 
+    func suspicions(of peer: String) -> [FailoverCause] {
+        events.filter { $0.kind == .suspected && $0.peer == peer }.map {
+            FailoverCause(
+                reason: $0.reason ?? "", suspectedAt: $0.microseconds, duration: $0.duration_microseconds ?? 0)
+        }
+    }
+
     func event(_ kind: RaftEvent.Kind, in term: UInt64) -> RaftEvent? {
         events.first { $0.term == term && $0.event == kind.rawValue }
     }

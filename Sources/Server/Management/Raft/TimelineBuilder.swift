@@ -73,15 +73,13 @@ package struct TimelineBuilder {
             lastAppendTime = max(lastAppendTime, followerLoss.lastAppend ?? 0)
             // A follower that was cut off long before has not caused this election.
             guard followerLoss.at >= loss.at - TimelineBuilder.causeWindow else { continue }
-            let causes = followerLoss.at - TimelineBuilder.causeWindow...followerLoss.at
-            let suspicion = history.events.last {
-                $0.peer == followerLoss.leader && $0.kind == .suspected && causes.contains($0.microseconds)
-            }
-            guard let suspicion, suspicion.microseconds > start else { continue }
-            failure.reason = failure.reason ?? suspicion.reason
+            let suspicions = history.suspicions(of: loss.leader).filter { $0.suspectedAt > start }
+            guard let cause = FailoverCause.among(suspicions, lostAt: followerLoss.at, electedAt: leadership.elected)
+            else { continue }
+            failure.reason = failure.reason ?? cause.reason
             // A slower node may read the leader's last message after this one has already suspected it.
-            failure.began = min(failure.began, suspicion.microseconds)
-            heartbeat = max(heartbeat, suspicion.microseconds - (suspicion.duration_microseconds ?? 0))
+            failure.began = min(failure.began, cause.suspectedAt)
+            heartbeat = max(heartbeat, cause.lastSeenAlive)
         }
         let lastSeenAlive = heartbeat - lastAppendTime <= TimelineBuilder.heartbeatLag ? lastAppendTime : heartbeat
         if failure.reason != nil { failure.began = min(lastSeenAlive, failure.began) }
