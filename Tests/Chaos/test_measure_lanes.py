@@ -3,6 +3,7 @@ import contextlib
 import json
 import re
 import signal
+import subprocess
 
 import pytest
 from local_cluster import NODES, OFFSET, amqp_port, ask, connect, exchange, is_healthy, run, wait_for, warren
@@ -156,6 +157,38 @@ def test_a_length_limit_causes_no_false_loss(cluster, tmp_path):
     assert not results["lost"] and results["removed_by_policy"]["maxlen"] > 0
 
 
+def test_a_ttl_policy_causes_no_false_loss_while_a_node_is_frozen(cluster, tmp_path):
+    warren("policy", "set", "brief", "^warren.measure", '{"message-ttl": 300}')
+    _, results = measure(
+        tmp_path / "run.json", "--drain-timeout", 3, "--", "warren", "chaos", "pause-node", 2, "--for", 2)
+    warren("policy", "delete", "brief")
+    assert not results["lost"] and results["removed_by_policy"]["expired"] > 0
+
+
+def test_without_a_backlog_the_load_fits_below_a_length_limit(cluster, tmp_path):
+    warren("policy", "set", "short", "^warren.measure", '{"max-length": 400, "overflow": "reject-publish"}')
+    done = run(BINARY, "measure", "--for", "500ms", "--backlog", 0, check=False)
+    warren("policy", "delete", "short")
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@LONG
+def test_bench_does_not_call_the_messages_behind_a_frozen_node_lost(cluster, tmp_path):
+    bench = subprocess.Popen([
+        BINARY, "bench", "--amqp", addresses([1]), "--consume-from", addresses([3]), "--rate", "200", "--seconds", "3",
+        "--warmup", "0", "--json", tmp_path / "run.json"])
+    wait_for(lambda: any(queue.get("consumers") for queue in ask("queues") if "bench" in queue["name"]))
+    run("Chaos/pause-node", 3, "--for", 45)
+    assert bench.wait(120) == 1
+    counts = json.loads((tmp_path / "run.json").read_text())["integrity"]
+    assert counts["lost"] == 0 and counts["unchecked"] > 0
+
+
+def test_a_limit_below_the_resolution_is_refused(cluster):
+    done = run(BINARY, "measure", "--for", 1, "--rate", 3, "--max-outage", 0.1, check=False)
+    assert done.returncode == 64 and "higher --rate" in done.stderr
+
+
 def test_a_script_that_measures_another_cluster_cannot_break_the_local_one(cluster, tmp_path):
     with WarrenCluster(tmp_path) as other:
         done, _ = measure(tmp_path / "run.json", "--amqp", other[0].uri(), "--", "warren", "chaos", "kill-node", 1)
@@ -190,6 +223,8 @@ def test_compare_refuses_a_number_in_quotes_by_name(tmp_path, member):
     summary = {"unavailability_ms": {"p50": 158.3}, "integrity": {"lost": 3, "confirmed": 900}}
     text = json.dumps({"fault": "kill", "summary": summary})
     (tmp_path / "a.json").write_text(text)
+    (tmp_path / "b.json").write_text(json.dumps({"fault": "kill", "summary": summary, "verdict": "FAILED: why"}))
+    assert "b: FAILED: why" in run(BINARY, "compare", tmp_path / "b.json").stdout
     assert "lost 3 messages" in run(BINARY, "compare", tmp_path / "a.json").stdout
     (tmp_path / "a.json").write_text(re.sub(rf'("{member}": )([\d.]+)', r'\1"\2"', text))
     done = run(BINARY, "compare", tmp_path / "a.json", check=False)

@@ -270,6 +270,7 @@ package final class LoadBench: @unchecked Sendable {
     private func collectResults() async throws {
         report.failure = try await counts().failure
         try await load.publisherLoop.submit { [self] in
+            for publisher in publishers { publisher.stop() }
             (report.confirmLatency, report.longestConfirmGap) = (
                 confirms.latencies.summary, confirms.gaps.longest.length
             )
@@ -282,10 +283,28 @@ package final class LoadBench: @unchecked Sendable {
             (report.longestDeliveryGap, report.integrity) = (deliveries.gaps.longest.length, load.integrity)
         }
         if options.confirmWindow == 0 { report.integrity.confirmed = 0 }
+        if report.failure == nil && options.consumers > 0 && report.integrity.lost > 0 {
+            report.failure = await reasonForMissingMessages()
+        }
         // A message that is missing after a client has failed may well be in its queue.
         if report.failure != nil && options.consumers > 0 { report.integrity.unchecked = report.integrity.lost }
         if report.failure != nil || options.consumers == 0 {
             (report.integrity.lost, report.integrity.firstLost) = (0, nil)
         }
+    }
+
+    /// Why the broker may still have the messages that have not arrived; nil if they are lost.
+    private func reasonForMissingMessages() async -> String? {
+        let names = options.usesMQTT || options.usesStreams ? [] : load.queues
+        for address in Set(options.addresses + options.consumerAddresses) {
+            var queues = QueueSet(names: names, addresses: [address])
+            queues.timeout = .seconds(5)
+            guard let count = try? await queues.messageCount() else { return "\(address) does not answer" }
+            if count > 0 { return "deliveries stopped with \(count.counted("message")) in the queues" }
+        }
+        for consumer in consumers where await !consumer.client.close() {
+            return "\(consumer.client.plan.name): the broker does not answer"
+        }
+        return nil
     }
 }

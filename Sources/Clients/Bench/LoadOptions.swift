@@ -117,7 +117,7 @@ package struct LoadOptions: Hashable, Sendable {
             (MessageBody.minimumSize...16 << 20).contains(bodySize),
             "--size must be between \(MessageBody.minimumSize) bytes and 16 MiB")
         try require((0...1_000_000).contains(confirmWindow), "--window must be between 0 and 1000000")
-        try require(rate >= 0 && rate <= 1e8, "--rate must be between 0 and 100000000")
+        try require(rate == 0 || (0.001...1e8).contains(rate), "--rate must be 0, or between 0.001 and 100000000")
         try require(
             backlog <= 1_000_000_000 && backlog % UInt64(publishers) == 0,
             "--backlog must be at most 1000000000 and a multiple of --publishers")

@@ -254,4 +254,14 @@ private struct Run {
         #expect(
             bits.count == reference.count && (0..<30_000).allSatisfy { bits.contains($0) == reference.contains($0) })
     }
+
+    @Test func aNumberThatWasNeverSentOrAMessageOfAnotherQueueFailsTheRun() {
+        for (sequence, queue, violation) in [(7, 0, "1 unexplained duplicate"), (0, 1, "1 misrouted message")] {
+            var run = Run()
+            let stamp = run.send(run.open())
+            run.deliver(stamp)
+            run.deliver(MessageStamp(run: 1, publisher: 0, sequence: UInt64(sequence), time: run.now), queue: queue)
+            #expect(!run.ledger.integrity.isClean && run.ledger.integrity.violations == [violation])
+        }
+    }
 }

@@ -30,6 +30,14 @@ package struct RunRecord: Sendable {
     ///
     /// - Parameter name: replaced by the run's label, if it has one.
     package static func all(in file: SavedValue, name: String) -> [RunRecord] {
+        clusters(in: file, name: name).map { record in
+            var record = record
+            if !record.isOk, let verdict = file["verdict"].text { record.warnings.insert(verdict, at: 0) }
+            return record
+        }
+    }
+
+    private static func clusters(in file: SavedValue, name: String) -> [RunRecord] {
         let name = file["label"].text.flatMap { $0.isEmpty ? nil : $0 } ?? name
         let parts = file["runs"].exists ? file["runs"].items : [file]
         if parts.first?["outages"].exists == true { return [RunRecord(measurement: file, name: name)] }
@@ -46,9 +54,9 @@ package struct RunRecord: Sendable {
             }
         }
         let series = parts.filter { $0["fault"].exists && $0["summary"].exists }
-        let clusters = [false, true].map { isCompared in series.filter { $0["compared"].flag ?? false == isCompared } }
-        let isComparison = !clusters.contains(where: \.isEmpty)
-        return zip(clusters, ["", " (compared)"]).filter { !$0.0.isEmpty }.map {
+        let sides = [false, true].map { isCompared in series.filter { $0["compared"].flag ?? false == isCompared } }
+        let isComparison = !sides.contains(where: \.isEmpty)
+        return zip(sides, ["", " (compared)"]).filter { !$0.0.isEmpty }.map {
             RunRecord(trials: $0, in: file, name: name + $1, isComparison: isComparison)
         }
     }

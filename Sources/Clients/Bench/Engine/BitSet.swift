@@ -15,6 +15,11 @@ package struct BitSet: Codable, Sendable {
         return blocks[block].isEmpty || blocks[block][Int(number >> 6 & 63)] >> (number & 63) & 1 != 0
     }
 
+    /// How many numbers are at least `start`.
+    func count(from start: UInt64) -> UInt64 {
+        UInt64((start..<max(start, prefix, UInt64(blocks.count) << 12)).count(where: contains))
+    }
+
     /// Adds `number`, and returns false if it was already present.
     @discardableResult
     package mutating func insert(_ number: UInt64) -> Bool {

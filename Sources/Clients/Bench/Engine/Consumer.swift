@@ -73,6 +73,7 @@ package final class Consumer: @unchecked Sendable {
     package convenience init(_ plan: ClientPlan, deadLettersIn queue: Int, of load: Load) {
         self.init(plan, Options(queues: [queue], prefetch: 0), of: load)
         intercept = { [self] arrival, stamp in
+            guard !load.isStranger(arrival.body) else { return }
             // The newest `x-death` entry comes first.
             var death = FieldTable()
             let headers = arrival.properties.flatMap { try? BasicProperties(decoding: $0) }?.headers

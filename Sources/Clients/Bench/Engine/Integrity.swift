@@ -27,7 +27,7 @@ package struct Integrity: Codable, Sendable {
     package var reorderedFlagged: UInt64 = 0
     /// Bodies that differ from what was sent.
     package var corrupt: UInt64 = 0
-    /// Intact messages that do not belong to this run.
+    /// Intact messages that do not belong in the queue that delivered them.
     package var foreign: UInt64 = 0
     /// The offset checks; nil without streams. The counts above include each offset of a stream only once.
     package var offsets: OffsetFindings?
@@ -35,7 +35,7 @@ package struct Integrity: Codable, Sendable {
     package init() {}
 
     package var isClean: Bool {
-        lost == 0 && duplicatesUnexplained == 0 && reordered == 0 && corrupt == 0 && offsets?.isClean != false
+        lost + duplicatesUnexplained + reordered + corrupt + foreign == 0 && offsets?.isClean != false
     }
 
     /// Nil if no loss was seen, but not all messages could be checked.
@@ -48,7 +48,7 @@ package struct Integrity: Codable, Sendable {
     package var violations: [String] {
         let counts = [
             (lost, "lost message"), (duplicatesUnexplained, "unexplained duplicate"), (reordered, "reordered message"),
-            (corrupt, "corrupt message"),
+            (corrupt, "corrupt message"), (foreign, "misrouted message"),
         ]
         return counts.filter { $0.0 > 0 }.map { $0.0.counted($0.1) } + (offsets?.violations ?? [])
     }

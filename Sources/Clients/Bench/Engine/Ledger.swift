@@ -76,7 +76,7 @@ package struct Ledger: Codable, Sendable {
     private var counts = Integrity()
     private var pendingByQueue: [UInt64]
     /// The number of sends that were delivered at least once.
-    package private(set) var seen: UInt64 = 0
+    private var seen: UInt64 = 0
     /// The first violations, one line each.
     package private(set) var notes: [String] = []
 
@@ -249,6 +249,10 @@ package struct Ledger: Codable, Sendable {
         result.duplicatesFlagged = counts.deliveries - seen - counts.duplicatesUnexplained
         result.duplicatesUnflagged = connections.reduce(counts.duplicatesUnexplained) {
             $0 + ($1.isResent ? $1.seenUnconfirmed : 0)
+        }
+        // A number that was never sent can only be a faulty copy of another message.
+        for connection in connections where connection.seenUnconfirmed > 0 {
+            result.duplicatesUnexplained += connection.seen.count(from: connection.sent)
         }
         return result
     }

@@ -107,7 +107,7 @@ package struct QueueSet: Sendable {
     ///
     /// - Throws: `setupFailed`.
     package func messageCount() async throws -> UInt64 {
-        try await Self.perform("read the lengths of the queues", at: addresses) { channel in
+        try await Self.perform("read the lengths of the queues", at: addresses, timeout: timeout) { channel in
             var count: UInt64 = 0
             for name in names { count += UInt64(try await channel.declareQueue(name, passive: true).messageCount) }
             return count

@@ -53,7 +53,7 @@ final class MQTTClient: ClientSocket, LoadConnection, @unchecked Sendable {
 
     /// Subscribes only once, which checks that the session keeps its subscriptions.
     func subscribe(_ subscriptions: Subscriptions) async throws {
-        guard subscriptionCount == 0 else { return }
+        guard subscriptionCount == 0 || awaitedSubscriptions > 0 else { return }
         try await sendRequest("SUBSCRIBE") { [self] in
             // A packet has only one subscription identifier.
             for (identifier, topic) in zip(UInt16(1)..., subscriptions.queues) {

@@ -12,6 +12,7 @@ final class STOMPClient: ClientSocket, LoadConnection, @unchecked Sendable {
     private var lastID = ByteWriter()
     private var lastSubscription: UInt64 = 0
     private var subscriptionCount: UInt64 = 0
+    private var needsAck = false
 
     func open(_ address: ClientSettings) async throws {
         parser.version = .v1_2
@@ -39,7 +40,7 @@ final class STOMPClient: ClientSocket, LoadConnection, @unchecked Sendable {
         let options = subscriptions.options
         let mode = options.noAck ? "auto" : options.acknowledgeEvery == 1 ? "client-individual" : "client"
         let prefetch: [(StaticString, String)] = options.noAck ? [] : [("prefetch-count", "\(options.prefetch)")]
-        subscriptionCount = UInt64(subscriptions.queues.count)
+        (subscriptionCount, needsAck) = (UInt64(subscriptions.queues.count), !options.noAck)
         for (index, queue) in subscriptions.queues.enumerated() {
             try await sendRequest("SUBSCRIBE") {
                 self.write(
@@ -86,7 +87,11 @@ final class STOMPClient: ClientSocket, LoadConnection, @unchecked Sendable {
         // A cumulative ACK covers only one subscription.
         if exchange(&lastSubscription, with: subscription) != subscription { acknowledge(0, through: 0) }
         lastID.removeAll()
-        if let id = frame["ack"] { lastID.write(id) }
+        if let id = frame["ack"] {
+            lastID.write(id)
+        } else if needsAck {
+            return end("a MESSAGE frame has no ack header")
+        }
         let redelivered = frame["redelivered"]?.equals("true") == true
         onMessage?(Arrival(body: frame.body, subscription: Int(subscription), redelivered: redelivered))
     }

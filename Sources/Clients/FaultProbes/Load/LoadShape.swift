@@ -16,9 +16,9 @@ package struct LoadShape: Sendable {
     /// The load of the demo and of `warren local load`, and the default of each lane.
     package static let light = steadyFlow(at: 200, lanes: 1)
 
-    /// A steady flow whose consumers lag one second behind.
-    static func steadyFlow(at rate: Double, lanes: Int) -> LoadShape {
-        let backlog = max(2 * lanes, Int(rate))
+    /// A steady flow whose consumers lag this many seconds behind.
+    static func steadyFlow(at rate: Double, lanes: Int, lag: Double = 1) -> LoadShape {
+        let backlog = max(2 * lanes, Int(rate * lag))
         return LoadShape(rate: rate, backlog: backlog, prefetch: min(backlog / 2 / lanes, 1_000), lanes: lanes)
     }
 

@@ -41,7 +41,9 @@ package struct MeasureOptions: Sendable {
 
     /// Those of the measured queue and of the backlog's.
     var shapes: [LoadShape] {
-        [LoadShape.steadyFlow(at: totalRate, lanes: lanes), .fixedBacklog(backlogCount)].filter { $0.backlog > 0 }.map {
+        // Without a backlog, the measured queue stays short too, so that it fits below a length limit.
+        let flow = LoadShape.steadyFlow(at: totalRate, lanes: lanes, lag: backlog == 0 ? 1 / Double(lanes) : 1)
+        return [flow, .fixedBacklog(backlogCount)].filter { $0.backlog > 0 }.map {
             var shape = $0
             shape.patience = patience
             return shape
@@ -81,6 +83,11 @@ package struct MeasureOptions: Sendable {
         try require(
             (.milliseconds(50) ... .seconds(3_600)).contains(patience),
             "--patience must be between 0.05 and 3600 seconds")
+        for case let limit? in [maximumOutage, maximumClientWait] where !addresses.isEmpty {
+            try require(
+                limit >= shapes[0].interval,
+                "a lane sends every \(shapes[0].interval.phrase), so a limit of \(limit.phrase) needs a higher --rate")
+        }
     }
 
     /// Logs in at every address, and returns those that do not answer.

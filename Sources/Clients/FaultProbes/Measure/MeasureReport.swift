@@ -72,7 +72,10 @@ package struct MeasureReport: Sendable {
         {
             time.1 = "worst of \(run.log.count.withCommas) outages; median \(spread.median.phrase)"
         }
-        if let reason = run.longestOutage?.wait.reason { time.1 += "; \(reason)" }
+        if let worst = run.longestOutage, worst.length >= run.resolution {
+            let isUnexplained = worst.cause == nil && !worst.wait.hasLostConnection
+            time.1 += worst.wait.reason.map { "; \($0)" } ?? (isUnexplained ? "; no known fault" : "")
+        }
         let node = run.longestClientWait.flatMap(run.node).map { "on \($0)" } ?? "on every node"
         let isCutShort = run.longestClientWait?.wait.hasGivenUp == true
         var wait = (run.phrase(run.longestClientWait), node + (isCutShort ? "; ended by --patience" : ""))
@@ -82,7 +85,9 @@ package struct MeasureReport: Sendable {
         let atRisk = options.shapes.reduce(0) { $0 + $1.backlog }
         let rest =
             counts.unchecked > 0
-            ? "\(counts.unchecked.withCommas) not checked" : "\(atRisk.withCommas) at risk throughout"
+            ? "\(counts.unchecked.withCommas) not checked"
+            : counts.removed > 0
+                ? "\(counts.removed.withCommas) removed by a policy" : "\(atRisk.withCommas) at risk throughout"
         let hold = runs.map(\.longestHold).max() ?? .zero
         let held = KeyMetric("Held messages", hold.phrase, note: "by the consumer of a failed or slow node")
         return [

@@ -62,11 +62,13 @@ package struct MeasuredRun: Sendable {
         confirms = ConfirmTimeline(start: start)
     }
 
-    /// A new leader is taken to have begun with the end of the last outage, if there was one since the last answer.
+    /// A new leader is taken to have begun with the end of the longest outage since the last answer, if any.
     mutating func noteLeader(_ name: String, at time: Instant) {
         defer { lastLeader = (name, time) }
         guard name != lastLeader?.name else { return }
-        let outage = lastLeader.flatMap { last in log.outages.last { $0.wait.to > last.seenAt } }
+        let outage = log.outages.filter { $0.wait.to > lastLeader?.seenAt ?? .distantFuture }.max {
+            $0.length < $1.length
+        }
         if let lastLeader { leaderships[lastLeader.name]?.set(false, at: outage?.began ?? time) }
         leaderships[name, default: Spans()].set(true, at: lastLeader == nil ? start : outage?.wait.to ?? time)
     }

@@ -28,7 +28,8 @@ package final class Measurement: @unchecked Sendable {
     private let load: Load
     /// The first one is timed.
     private let queues: [CheckedQueue]
-    private let deadLetters: Consumer
+    /// One for each lane, because a policy would also remove the dead letters that wait for a silent node.
+    private let deadLetters: [Consumer]
     private var run: MeasuredRun
     private var tasks: [Task<Void, any Error>] = []
     private var ticks: RepeatedTask?
@@ -45,9 +46,13 @@ package final class Measurement: @unchecked Sendable {
         (self.load, load.ignoresStrangers) = (load, true)
         queues = options.shapes.enumerated().map { CheckedQueue($0, of: load, at: options.addresses, shape: $1) }
         for queue in queues { queue.holdTime = max(options.holdTime, options.drainTimeout) }
-        let plan = ClientPlan("\(names[2]) consumer", options.addresses, first: 1, patience: options.patience)
-        deadLetters = Consumer(plan, deadLettersIn: 2, of: load)
-        deadLetters.onDeadLetter = { [self] _, _, reason, isNew in if isNew { run.removals[reason, default: 0] += 1 } }
+        deadLetters = (0..<options.lanes).map { lane in
+            let plan = ClientPlan("\(names[2]) consumer", options.addresses, first: lane, patience: options.patience)
+            return Consumer(plan, deadLettersIn: 2, of: load)
+        }
+        for consumer in deadLetters {
+            consumer.onDeadLetter = { [self] _, _, reason, isNew in if isNew { run.removals[reason, default: 0] += 1 } }
+        }
     }
 
     /// Returns once every lane is served and the backlogs are confirmed, so that they are in place at the first fault.
@@ -80,7 +85,7 @@ package final class Measurement: @unchecked Sendable {
     }
 
     private func fill() async throws {
-        deadLetters.client.start()
+        for consumer in deadLetters { consumer.client.start() }
         try await load.ask { [self] in for queue in queues { queue.start() } }
         let began = Instant.now()
         while try await !load.wait(seconds: 0.05, until: { self.queues.allSatisfy(\.isFilled) }) {
@@ -160,17 +165,15 @@ package final class Measurement: @unchecked Sendable {
         lines.forEach(host.print)
     }
 
-    /// Asks the local cluster for the queue's leader after each outage, and otherwise every two seconds.
+    /// Asks the local cluster for the queue's leader twice a second.
     private func watchLeader() async throws {
         while let cluster = options.cluster {
-            let (askedAt, outageCount) = (Instant.now(), try await load.ask { self.run.log.count })
+            let askedAt = Instant.now()
             let leader = try? await cluster.leader(of: load.queues[0], vhost: options.addresses[0].virtualHost)
             try await load.ask { [self] in
                 if let leader, isTiming { run.noteLeader("node \(leader.number)", at: askedAt) }
             }
-            for _ in 0..<20 where try await load.ask({ self.run.log.count }) == outageCount {
-                try await pause(seconds: 0.1)
-            }
+            try await pause(seconds: 0.5)
         }
     }
 
@@ -225,11 +228,8 @@ package final class Measurement: @unchecked Sendable {
             // The probes of a node that is down are no messages of the load.
             counts.unconfirmed = UInt64(queues.reduce(0) { $0 + $1.unconfirmedCount })
             (counts.sent, counts.removed) = (counts.confirmed + counts.unconfirmed, run.removals.values.reduce(0, +))
-            // A queue may expire during a long outage, a length limit applies to the queue of dead letters too, and
-            // RabbitMQ may lose a dead letter in a failover.
-            let isExplained =
-                run.longestOutage?.length ?? .zero >= MeasureOptions.expiry || run.removals["maxlen"] != nil
-                || counts.removed > 0 && load.clients.contains { $0.losses > 0 }
+            // A queue may expire during a long outage. A policy that removes messages also removes dead letters.
+            let isExplained = run.longestOutage?.length ?? .zero >= MeasureOptions.expiry || counts.removed > 0
             counts.lost = isExplained ? 0 : queues.reduce(0) { $0 + $1.lostCount }
             counts.unchecked = load.ledger.pending - counts.lost
             (result.integrity, result.obstacle) = (counts, queues.compactMap(\.obstacle).first)

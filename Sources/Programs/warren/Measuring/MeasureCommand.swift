@@ -120,7 +120,10 @@ struct MeasureCommand: AsyncParsableCommand {
             let series = try await reportingLocalFailures {
                 let cluster = try isLocal ? Cluster.current() : Cluster.forAnnouncements()
                 if isLocal { _ = try cluster.requireMembers() }
-                let options = options(for: explicitAddresses ?? cluster.amqpAddresses, localCluster: cluster)
+                // Another broker may use the ports of a local cluster that is down.
+                let mayBeLocal = isLocal || cluster.members.contains(where: \.isRunning)
+                let options = options(
+                    for: explicitAddresses ?? cluster.amqpAddresses, localCluster: mayBeLocal ? cluster : nil)
                 try options.validate()
                 return MeasureSeries(
                     options, script: ChaosScript(command: command, cluster: cluster), limit: seconds?.interval)

@@ -30,6 +30,8 @@ final class MeasureSeries: Sendable {
     /// - Throws: if the first run cannot begin. A later failure ends the series, and is in the report.
     func run(times: Int) async throws -> MeasureReport {
         Interruption.trap()
+        // The later runs begin on a healed cluster, and the first must be comparable with them.
+        if times > 1, let problem = await heal().first { throw BenchError.setupFailed(problem) }
         let downAtStart = try await options.unreachableAddresses()
         var (runs, interruption): ([MeasuredRun], String?) = ([], nil)
         while runs.count < times, interruption == nil, runs.last?.commandStatus ?? 0 == 0 {
@@ -77,8 +79,8 @@ final class MeasureSeries: Sendable {
         if script.command.isEmpty { host.status = MeasuringOutput.status }
         let measurement = Measurement(options, queues: [queue, queue + ".backlog", queue + ".removed"], host: host)
         try await measurement.begin(unreachable: unreachable)
-        let (deadline, outcome): (Instant, ChaosScript.Outcome)
-        deadline = limit.map { .now() + $0 } ?? .distantFuture
+        let outcome: ChaosScript.Outcome
+        let deadline: Instant = limit.map { .now() + $0 } ?? .distantFuture
         if script.command.isEmpty {
             if limit == nil { MeasuringOutput.print("Ctrl-C ends the measurement and checks every message.") }
             while .now() < deadline, !takeSignal() { try await pause(seconds: 0.02) }
