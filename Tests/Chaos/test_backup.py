@@ -6,6 +6,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import threading
 import time
@@ -20,6 +21,7 @@ from local_cluster import BINARY, NODES, OFFSET, ask, connect, ensure_up, exchan
 from machine import needs_root
 from single import ROOT
 from traffic import Publisher, drain, fill, judge
+from waiting import waiter
 
 
 def test_a_backup_comes_back_in_another_cluster(alone, tmp_path):
@@ -343,6 +345,32 @@ def test_a_queue_with_other_arguments_gets_no_messages(queue, tmp_path):
 def test_a_backup_goes_into_files_only(cluster):
     done = warren("backup", "/dev/null", check=False)
     assert (done.returncode, done.stderr) == (1, "warren: /dev/null is no file\n")
+
+
+def test_an_image_that_has_been_read_soon_stops_pinning_the_log(queue):
+    path, node = f"queues/%2F/{queue}/image", leader(queue)
+    path += f"/{ask(path, node, b'{}')['image']}"
+    assert exchange(node, path)[0] == 200
+    # Each question renews the image, so the pauses between them must exceed its remaining life.
+    waiter(20, pause=3)(lambda: exchange(node, path, b"{}")[0] == 410)
+
+
+def test_an_interrupted_backup_leaves_no_file(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        command = [BINARY, "backup", tmp_path / "nightly", "--node", f"http://127.0.0.1:{silent.getsockname()[1]}"]
+        backup = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+        wait_for(lambda: list(tmp_path.iterdir()))
+        backup.terminate()
+        assert "interrupted" in backup.communicate(timeout=20)[1]
+    assert list(tmp_path.iterdir()) == []
+
+
+@needs_root
+def test_a_backup_to_a_full_disk_names_the_cause(cluster, tmp_path):
+    line = f'mount -t tmpfs -o size=4k none {tmp_path}; head -c 4096 /dev/zero >{tmp_path}/full; exec "$@"'
+    command = [BINARY, "backup", tmp_path / "nightly", "--node", f"http://127.0.0.1:{http_port(1)}"]
+    done = subprocess.run(["unshare", "--mount", "sh", "-ec", line, "-", *command], capture_output=True, text=True)
+    assert done.stderr.endswith("cannot be written: No space left on device\n")
 
 
 def test_a_file_that_is_not_whole_changes_nothing(alone, tmp_path):

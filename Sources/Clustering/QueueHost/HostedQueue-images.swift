@@ -159,6 +159,8 @@ extension HostedQueue {
         }
         let madeNoProgress = position == reading.ranges.lowerBound && position < image.ranges.count
         if position < image.ranges.count { part.next = position }
+        self.image?.isRead = part.next == nil
+        if part.next == nil { imageTimerFired() }
         service.output.images.append((reading.requestID, madeNoProgress ? .unreadable : .part(part)))
     }
 
@@ -172,8 +174,7 @@ extension HostedQueue {
     }
 
     func imageTimerFired() {
-        guard let image else { return }
-        let end = image.lastUse + QueueImage.idleTimeout
+        guard let end = image?.expiry else { return }
         if end <= host.now { dropImage() } else { service.timers.images.insert(replica.group, at: end) }
     }
 

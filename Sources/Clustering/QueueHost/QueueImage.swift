@@ -51,6 +51,10 @@ struct QueueImage {
     let clockLead: UInt64
     var lastUse: Instant
     var reading: Reading?
+    /// Whether its last part has been read. It is then kept only for a repetition of that request.
+    var isRead = false
+
+    var expiry: Instant { lastUse + (isRead ? .seconds(2) : QueueImage.idleTimeout) }
 
     struct Reading {
         var requestID: UInt64

@@ -173,7 +173,7 @@ package struct BackupFile {
             try handle.truncate(atOffset: offset)
             self.offset = offset
         } catch {
-            throw BackupFailure(path, "cannot be written: \(error)")
+            throw BackupFailure(path, "cannot be written: \(error.systemText)")
         }
     }
 
@@ -191,7 +191,7 @@ package struct BackupFile {
             try handle.synchronize()
             try handle.close()
         } catch {
-            throw BackupFailure(path, "cannot be written: \(error)")
+            throw BackupFailure(path, "cannot be written: \(error.systemText)")
         }
     }
 
@@ -202,7 +202,7 @@ package struct BackupFile {
             try handle.write(contentsOf: bytes.toArray())
             offset += UInt64(bytes.count)
         } catch {
-            throw BackupFailure(path, "cannot be written: \(error)")
+            throw BackupFailure(path, "cannot be written: \(error.systemText)")
         }
     }
 

@@ -22,7 +22,7 @@ package final class PartialFile {
         do {
             try handle.write(contentsOf: Data(text.utf8))
         } catch {
-            throw MessageFileFailure("\(target) cannot be written: \(error.localizedDescription)")
+            throw MessageFileFailure("\(target) cannot be written: \(error.systemText)")
         }
     }
 

@@ -19,7 +19,9 @@ struct BackupCommand: ReadingCommand {
     @OptionGroup var connection: NodeOptions
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-        try await printingSummary { try await ClusterBackup(client).write(to: file) }
+        try await printingSummary {
+            try await cancellingOnSignal { [file] in try await ClusterBackup(client).write(to: file) }
+        }
     }
 }
 
@@ -84,7 +86,7 @@ extension NodeCommand {
         } catch let failure as ManagementFailure {
             throw failure
         } catch {
-            printError("\(error)")
+            printError(error is CancellationError ? "interrupted" : "\(error)")
             return false
         }
     }

@@ -106,8 +106,23 @@ struct ExchangeCommand: AsyncParsableCommand {
                 "Message properties as JSON, such as '{\"delivery_mode\": 2, \"headers\": {}}'.", valueName: "json"))
         var properties: JSONObject?
 
+        /// In Base64, this fills the largest request.
+        private static let sizeLimit = 15_000_000
+
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let body = payload.map { Data($0.utf8) } ?? FileHandle.standardInput.readDataToEndOfFile()
+            let body: Data
+            do {
+                body =
+                    try payload.map { Data($0.utf8) } ?? FileHandle.standardInput.read(upToCount: Self.sizeLimit + 1)
+                    ?? Data()
+            } catch {
+                printError("standard input cannot be read: \(error.systemText)")
+                return false
+            }
+            guard body.count <= Self.sizeLimit else {
+                printError("the message is larger than the \(Self.sizeLimit) bytes that the HTTP API takes")
+                return false
+            }
             let answer = try await namingNotFound(exchange.description) { () throws(ManagementFailure) in
                 try await client.post(
                     exchange.path + ["publish"],

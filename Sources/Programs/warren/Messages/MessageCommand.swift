@@ -2,7 +2,6 @@ import ArgumentParser
 import Foundation
 import ManagementClient
 import ManagementFormat
-import UnixSignals
 
 struct MessageOutputOptions: ParsableArguments {
     @OptionGroup var format: FormatOption
@@ -73,18 +72,5 @@ extension MessageCommand {
         guard case .object(var counts)? = try? await messages.get([], [:]) else { return nil }
         counts[state == .parked ? "messages_dlx" : "messages_\(state.rawValue)"] = nil
         return QueueListing.contents(of: QueueSummary(json: .object(counts)))
-    }
-
-    /// Runs `work`, and cancels it on SIGINT or SIGTERM, so that it can clean up and say how to resume.
-    func cancellingOnSignal(_ work: @escaping @Sendable () async throws -> Bool) async throws -> Bool {
-        let signals = await UnixSignalsSequence(trapping: [.sigint, .sigterm])
-        let task = Task { try await work() }
-        let signalWatcher = Task { for await _ in signals { task.cancel() } }
-        defer { signalWatcher.cancel() }
-        do {
-            return try await task.value
-        } catch {
-            throw task.isCancelled ? CancellationError() : error
-        }
     }
 }
