@@ -26,6 +26,26 @@ package struct BackupMessages: Sendable {
         }
     }
 
+    /// Splits encoded messages into runs of at most `count`, without decoding them.
+    ///
+    /// - Throws: as `init(decoding:)`.
+    package static func split(_ bytes: Bytes, every count: Int) throws -> [Bytes] {
+        try bytes.withUnsafeBytes { buffer in
+            var reader = ByteReader(buffer)
+            var runs: [Bytes] = []
+            repeat {
+                let start = reader.offset
+                for _ in 0..<count {
+                    guard !reader.isAtEnd else { break }
+                    try reader.skip(8)
+                    try reader.skip(Int(try reader.read(UInt32.self)))
+                }
+                runs.append(bytes[start..<reader.offset])
+            } while !reader.isAtEnd
+            return runs
+        }
+    }
+
     package func encode(into writer: inout ByteWriter) {
         for (message, due) in messages {
             writer.write(due.milliseconds)

@@ -12,7 +12,7 @@ package struct ManagementListener: Sendable {
     /// The local addresses at which other machines may read the metrics. A wildcard stands for all.
     package var metricsHosts: [String]
 
-    package init(address: ListenAddress, certificates: TLSCertificates? = nil, metricsHosts: [String]) {
+    package init(address: ListenAddress, certificates: TLSCertificates? = nil, metricsHosts: [String] = []) {
         self.address = address
         self.certificates = certificates
         self.metricsHosts = metricsHosts
@@ -37,14 +37,19 @@ private struct ManagementChannel: ServerChildChannel {
     let certificates: TLSCertificates?
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<HTTP1Channel.Value> {
-        channel.eventLoop.makeCompletedFuture { try certificates?.addHandlers(to: channel, logger: logger) }
-            .flatMap { _ in base.setup(channel: channel, logger: logger) }
-            .flatMapThrowing { value in
-                let pipeline = channel.pipeline.syncOperations
-                let decoder = try pipeline.handler(type: ByteToMessageHandler<HTTPRequestDecoder>.self)
-                try pipeline.addHandler(HTTPConnectionRules(idleLimit: Self.idleLimit), position: .after(decoder))
-                return value
-            }
+        channel.eventLoop.makeCompletedFuture {
+            // Hummingbird reads ten buffers ahead of a request's handler, which a waiting upload then holds.
+            let buffers = AdaptiveRecvByteBufferAllocator(minimum: 512, initial: 2_048, maximum: 8_192)
+            try channel.syncOptions?.setOption(.recvAllocator, value: buffers)
+            try certificates?.addHandlers(to: channel, logger: logger)
+        }
+        .flatMap { _ in base.setup(channel: channel, logger: logger) }
+        .flatMapThrowing { value in
+            let pipeline = channel.pipeline.syncOperations
+            let decoder = try pipeline.handler(type: ByteToMessageHandler<HTTPRequestDecoder>.self)
+            try pipeline.addHandler(HTTPConnectionRules(idleLimit: Self.idleLimit), position: .after(decoder))
+            return value
+        }
     }
 
     func handle(value: HTTP1Channel.Value, logger: Logger) async { await base.handle(value: value, logger: logger) }

@@ -26,6 +26,8 @@ struct Backups {
     let view: NodeView
 
     private static let holdSeconds: ClosedRange<UInt64> = 1...60
+    /// How many messages a restore decodes at a time. Small ones take many times their size in memory.
+    private static let messagesPerStep = 16_384
 
     private struct RoutesView: ResponseEncodable {
         var generation: UInt64
@@ -107,10 +109,14 @@ struct Backups {
                 throw HTTPError(
                     .badRequest, message: "the 'publisher' and 'first' parameters are required and must be numbers")
             }
-            let body = try await request.bytes(context, upTo: BackupMessages.partLimit)
-            return try await restore(
-                Bytes(body), from: PublishingID(publisher: publisher, number: first),
-                into: queue)
+            let body = Bytes(try await request.bytes(context, upTo: BackupMessages.partLimit))
+            var total = RestoreResult(messages: 0, refused: 0)
+            for run in try Backups.decode({ try BackupMessages.split(body, every: Backups.messagesPerStep) }) {
+                let id = PublishingID(publisher: publisher, number: first + UInt64(total.messages))
+                let step = try await restore(run, from: id, into: queue)
+                total = RestoreResult(messages: total.messages + step.messages, refused: total.refused + step.refused)
+            }
+            return total
         }
         group.post("queues/:vhost/:name/restore/pause") { request, context in
             let queue = try await restoreTarget(context)
@@ -220,19 +226,22 @@ struct Backups {
         return writer.withUnsafeBytes { ByteBuffer(bytes: $0) }
     }
 
+    private static func decode<Value>(_ body: () throws -> Value) throws -> Value {
+        do { return try body() } catch {
+            throw HTTPError(.badRequest, message: "the body does not contain valid backup messages: \(error)")
+        }
+    }
+
     private func restore(
         _ bytes: Bytes, from first: PublishingID, into queue: QueueRecord
     ) async throws -> RestoreResult {
         let now = try await view.read { $0.clusterTime }
-        let messages: [RestoredMessage]
-        do {
-            messages = try BackupMessages(decoding: bytes).messages.enumerated().map { position, entry in
+        let messages = try Backups.decode {
+            try BackupMessages(decoding: bytes).messages.enumerated().map { position, entry in
                 try RestoredMessage(
                     entry.message, due: entry.due, now: now,
                     id: PublishingID(publisher: first.publisher, number: first.number + UInt64(position)))
             }
-        } catch {
-            throw HTTPError(.badRequest, message: "the body does not contain valid backup messages: \(error)")
         }
         let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }

@@ -14,7 +14,8 @@ struct BodyAdmission: RouterMiddleware {
         next: (Request, ManagementContext) async throws -> Response
     ) async throws -> Response {
         guard request.method != .get, request.method != .head else { return try await next(request, context) }
-        let quota = BodyQuota(of: budget, user: context.principal.name) { [context] in
+        let quota = BodyQuota(of: budget, user: context.principal.name, memoryLimit: { try await view.memoryLimit() }) {
+            [context] in
             try await checkPermission(for: request, context)
         }
         var context = context
@@ -50,9 +51,12 @@ struct BodyAdmission: RouterMiddleware {
 }
 
 extension NodeView {
+    fileprivate func memoryLimit() async throws -> Int {
+        Int(clamping: try await read { $0.loop?.alarms.resources(of: $0.nodeID)?.limits.memory } ?? .max)
+    }
+
     /// The number of JSON values that fit into the memory limit divided by `parts`.
-    func valueLimit(dividingMemoryBy parts: UInt64 = 1) async throws -> Int {
-        let memory = try await read { broker in broker.loop?.alarms.resources(of: broker.nodeID)?.limits.memory }
-        return max(Request.defaultValueLimit, Int(clamping: (memory ?? .max) / parts) / BodyQuota.bytesPerValue)
+    func valueLimit(dividingMemoryBy parts: Int = 1) async throws -> Int {
+        max(Request.defaultValueLimit, try await memoryLimit() / parts / BodyQuota.bytesPerValue)
     }
 }

@@ -6,6 +6,9 @@ actor BodyQuota {
     /// A body below both of these limits is not charged to the budget.
     static let freeBytes = 64 << 10
     static let freeValues = 1_000
+    /// A body up to this size is charged whole when it begins, so that many cannot each hold a part and wait. A larger
+    /// one is charged for the bytes received, so that a stalled upload with a large `Content-Length` blocks no others.
+    static let prepaidBytes = 2 << 20
     /// The memory of a parsed JSON value.
     static let bytesPerValue = 140
     /// The limits on an upload's total time and idle time, which apply while other requests are waiting.
@@ -14,37 +17,48 @@ actor BodyQuota {
 
     private let budget: BodyBudget
     private let user: String
+    private let memoryLimit: @Sendable () async throws -> Int
     private var checkPermission: (@Sendable () async throws -> Void)?
     private var reservedBytes = 0
+    private var isSmall = true
     private var hasExclusiveSlot = false
-    /// Nil while the request waits for the exclusive slot, whose holder may exceed the budget.
+    /// Nil while the request waits for the budget.
     private var upload: (began: ContinuousClock.Instant, lastInput: ContinuousClock.Instant)?
 
-    init(of budget: BodyBudget, user: String, checkPermission: @escaping @Sendable () async throws -> Void) {
+    init(
+        of budget: BodyBudget, user: String, memoryLimit: @escaping @Sendable () async throws -> Int,
+        checkPermission: @escaping @Sendable () async throws -> Void
+    ) {
         self.budget = budget
         self.user = user
+        self.memoryLimit = memoryLimit
         self.checkPermission = checkPermission
     }
 
     /// Waits until the budget covers this many bytes, one copy of them, and this many parsed JSON values.
-    func grow(toBytes bytes: Int, values: Int = 0) async throws {
+    ///
+    /// - Parameter announced: the size of the whole body, if it is known.
+    func grow(toBytes bytes: Int, values: Int = 0, of announced: Int? = nil) async throws {
         try await checkPermission.take()?()
-        let extraBytes = max(0, 2 * bytes + Self.bytesPerValue * values - reservedBytes)
+        let need = 2 * bytes + Self.bytesPerValue * values
+        isSmall = isSmall && max(need, 2 * min(announced ?? 0, Self.prepaidBytes)) <= BodyBudget.smallRequestLimit
         defer { upload = (upload?.began ?? .now, .now) }
-        guard !hasExclusiveSlot else { return }
-        if await budget.take(extraBytes, ofNeed: reservedBytes + extraBytes) {
-            reservedBytes += extraBytes
-        } else {
+        guard !hasExclusiveSlot, need > reservedBytes else { return }
+        let claim = BodyBudget.Claim(user: user, bytes: need - reservedBytes, isSmall: isSmall)
+        if await !budget.take(claim) {
             upload = nil
-            await budget.acquireExclusiveSlot(of: user)
-            await budget.giveBack(reservedBytes)
-            (reservedBytes, hasExclusiveSlot) = (0, true)
+            hasExclusiveSlot = try await budget.wait(for: claim, memoryLimit: try await memoryLimit()) == .exclusiveSlot
         }
+        if hasExclusiveSlot { await giveBack() } else { reservedBytes = need }
     }
 
     func end() async {
-        if reservedBytes > 0 { await budget.giveBack(reservedBytes) }
+        await giveBack()
         if hasExclusiveSlot { await budget.releaseExclusiveSlot() }
+    }
+
+    private func giveBack() async {
+        if reservedBytes > 0 { await budget.giveBack(exchange(&reservedBytes, with: 0), of: user) }
     }
 
     /// Runs an upload, and ends it with 503 if it keeps others waiting for too long. Warren's commands then try again.
@@ -64,8 +78,8 @@ actor BodyQuota {
         guard let upload, .now > min(upload.began + Self.uploadTimeout, upload.lastInput + Self.idleTimeout) else {
             return false
         }
-        // Aborting a small upload would free too little of the budget to help other requests.
-        return hasExclusiveSlot || reservedBytes > BodyBudget.smallRequestLimit ? await budget.isContended : false
+        guard hasExclusiveSlot || reservedBytes > 0 else { return false }
+        return await budget.isContended(forSmall: !hasExclusiveSlot && reservedBytes <= BodyBudget.smallRequestLimit)
     }
 
     /// An upper bound on the number of values in a JSON text, capped at `limit`.

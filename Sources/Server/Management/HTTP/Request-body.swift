@@ -28,8 +28,8 @@ extension Request {
                 guard max(size, total) <= limit else {
                     throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
                 }
-                if let quota, total > BodyQuota.freeBytes {
-                    try await quota.grow(toBytes: total)
+                if let quota, total > BodyQuota.freeBytes || size <= BodyQuota.prepaidBytes {
+                    try await quota.grow(toBytes: size <= BodyQuota.prepaidBytes ? size : total, of: announced)
                     bytes.reserveCapacity(size)
                 }
                 part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
