@@ -76,6 +76,23 @@ def test_probes_follow_the_state_of_the_node(container):
     container.expect(1, "rabbitmq-upgrade drain")
 
 
+def test_the_hooks_of_charts_and_of_the_operator_succeed(container):
+    synchronized = "rabbitmq-diagnostics check_if_new_quorum_queue_replicas_have_finished_initial_sync"
+    container.expect(0, "rabbitmqctl force_boot")
+    container.expect(69, synchronized)
+    container.start()
+    container.expect(
+        0, "rabbitmqadmin declare queue name=q durable=true", synchronized, 'rabbitmq-queues rebalance "all"',
+        "rabbitmq-queues rebalance all -p /", "rabbitmq-upgrade post_upgrade", "rabbitmqctl enable_feature_flag all",
+        "rabbitmq-diagnostics -q check_if_node_is_mirror_sync_critical", "rabbitmq-queues quorum_status q",
+        "rabbitmq-queues grow warren@127.0.0.1 all --queue-pattern q",
+        "rabbitmq-upgrade has_reached_target_cluster_size")
+    assert container.expect(0, "rabbitmqctl eval 'rabbit_nodes:reached_target_cluster_size().'") == "true\n"
+    container.expect(0, "rabbitmqctl stop_app")
+    container.expect(69, *READINESS)
+    container.expect(0, "rabbitmqctl start_app", "rabbitmqctl await_startup", *READINESS)
+
+
 def test_probes_report_the_faults_of_a_node_that_has_only_https(container, tmp_path):
     certificate, key = Authority(tmp_path).sign("node", "/CN=localhost")
     container.start(
@@ -206,10 +223,10 @@ def test_definitions_can_be_switched_off_as_in_rabbitmq(script, tmp_path):
     ("rabbitmqctl add_user alice sesame --pre-hashed-password", "'warren user add'"),
     ("rabbitmqctl -p shop list_consumers", "'warren connection consumers'"),
     ("""rabbitmqctl set_policy ha . '{"ha-mode":"all"}' """, "is replicated"),
-    ("rabbitmqctl stop_app", "classic_config.nodes"),
+    ("rabbitmqctl reset", "classic_config.nodes"),
     ("rabbitmqctl join_cluster rabbit@seed", "classic_config.nodes"),
     ("rabbitmqctl status --formatter json", "'warren status'"),
-    ("rabbitmq-queues rebalance all", "'warren queue rebalance'"),
+    ("rabbitmq-queues rebalance all --queue-pattern a", "'warren queue rebalance'"),
     ("rabbitmq-plugins directories", "enable, disable"),
     ("rabbitmq-plugins enable --offline rabbitmq_sharding", "rabbitmq_sharding"),
     ("rabbitmqadmin get queue=jobs", "Only import"),

@@ -7,14 +7,12 @@ enum RabbitMQEquivalents {
         if let command = commands[subcommand] { return "Use 'warren \(command)' instead." }
         return switch subcommand {
         case "stop", "shutdown": "Send SIGTERM to stop the node, or use 'warren drain' instead."
-        case "stop_app", "reset", "force_reset":
+        case "reset", "force_reset":
             "Send SIGTERM to stop the node, or use 'warren drain'. \(clusteringAdvice)"
         case "listeners": "GET /api/overview lists the listeners, and 'warren check ports' checks them."
         case "await_online_nodes": "Use 'warren cluster join NODE', which waits until that node is up."
-        case "start_app": "Use 'warren revive' instead."
         case "join_cluster": clusteringAdvice
         case "set_parameter": "Use 'warren shovel create' or 'warren federation set' instead."
-        case "enable_feature_flag": "The cluster enables a feature by itself when all nodes support it."
         default: "It has no direct equivalent. See 'warren --help' and the HTTP API."
         }
     }

@@ -74,8 +74,14 @@ struct RabbitMQTool: AsyncParsableCommand {
                     try localNode.withToolLogin.client(timeout: .seconds(try seconds(default: 60)), logsIn: true))
             } else if ["stop", "shutdown"].contains(subcommand) {
                 try await stop(localNode)
-            } else if let arguments = try warrenArguments() {
+            } else if let arguments = try MaintenanceCommand.arguments(for: words, vhost: vhost, timeout: seconds) {
                 try await runWarren(arguments, on: localNode)
+            } else if let reason = MaintenanceCommand.reasonToSkip(subcommand) {
+                if !quiet && !silent { print("Nothing to do. \(reason)") }
+            } else if words == ["eval", "rabbit_nodes:reached_target_cluster_size()."] {
+                // The startup probe of RabbitMQ's operator.
+                let client = try localNode.client(timeout: .seconds(try seconds(default: 60)))
+                print(try await client.check(["reached-target-cluster-size"]).isOk)
             } else {
                 let isKnownProbe = RabbitMQProbe([subcommand]) != nil || RabbitMQProbe([subcommand, ""]) != nil
                 let hasOption = words.contains { $0.hasPrefix("--") }
@@ -115,19 +121,12 @@ struct RabbitMQTool: AsyncParsableCommand {
         try await command?.run()
     }
 
-    /// Returns the `warren` command that does the same, if the subcommand is supported.
-    private func warrenArguments() throws -> [String]? {
-        switch words {
-        case ["await_online_quorum_plus_one"]:
-            ["await-online-quorum-plus-one", "--before-stop", "--timeout=\(try seconds(default: 120))"]
-        case ["drain"], ["revive"]: words + ["--request-timeout=\(try seconds(default: 600))"]
-        default: nil
-        }
-    }
-
     private func check(_ probe: RabbitMQProbe, on localNode: LocalNode) async throws {
         let limit = try seconds(default: probe == .startup ? 300 : 60)
-        let client = try localNode.client(timeout: .seconds(limit))
+        let client =
+            try probe == .synchronized
+            ? localNode.withToolLogin.client(timeout: .seconds(limit), logsIn: true)
+            : localNode.client(timeout: .seconds(limit))
         var failure: String?
         _ = try await Polling.wait(seconds: limit) {
             failure = await probe.failure(of: client, configuration: localNode.configuration)
