@@ -7,7 +7,7 @@ import time
 import pytest
 
 from fault_scripts import interrupted, start
-from local_cluster import CLUSTER, NODES, OFFSET, connect, run, wait_for
+from local_cluster import BINARY, CLUSTER, NODES, OFFSET, connect, http_port, run, wait_for
 from machine import needs_root
 
 
@@ -199,6 +199,19 @@ def test_a_stalled_disk(cluster, end):
     rest, _ = process.communicate(timeout=20)
     assert process.returncode == {"time": 0, "interrupt": 130, "heal": 143, "killed and healed": -9}[end]
     os.unlink(f"{data}/.probe")
+
+
+@needs_root
+def test_status_names_a_stalled_disk(queue):
+    run("Chaos/slow-disk", 3, "--prepare")
+    process, _ = start("Chaos/slow-disk", 3, "--for", 60, "--stall")
+    with connect(1) as connection:
+        def status():
+            connection.channel().basic_publish("", queue, b"m")
+            return run(BINARY, "status", "--node", f"http://127.0.0.1:{http_port(1)}", check=False).stdout
+
+        wait_for(lambda: "warren-3 has a stalled disk" in " ".join(status().split()))
+    assert "thawed" in interrupted(process)
 
 
 @needs_root

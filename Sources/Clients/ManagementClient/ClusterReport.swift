@@ -142,6 +142,10 @@ package struct ClusterReport: Sendable {
         if !foreignNodes.isEmpty { parts.append("DNS shows another cluster: \(foreignNodes.joined(separator: ", "))") }
         if case let down = nodes(.down), !down.isEmpty { parts.append(clause(down, "down")) }
         for node in nodes(.unreachable) {
+            if let part = nodes.first(where: { $0.name == node })?.stalled {
+                parts.append("\(names[node]) has a stalled \(part.printable)")
+                continue
+            }
             let reachingPeers = names.list(view.reachingPeers(of: node))
             parts.append("\(names[node]) is reachable from \(reachingPeers) but not from \(names[view.observer])")
         }

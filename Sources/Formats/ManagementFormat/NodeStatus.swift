@@ -47,6 +47,8 @@ package struct NodeListing: Codable, Sendable {
     package var running = false
     /// The `NodeState` as the answering node sees it.
     package var state: String?
+    /// `disk` or `event loop`, if the answering node has given this one up because that has stalled.
+    package var stalled: String?
     package var cluster_leader = false
     /// Whether the node is one of those that vote on the metadata.
     package var metadata_voter: Bool?

@@ -83,7 +83,7 @@ struct Nodes {
     private static func list(_ broker: NodeBroker) -> [NodeStatus] {
         let leader = broker.shard.topologyLeader
         let topology = broker.topology
-        let voters = broker.intendedVoters
+        let (voters, peers) = (broker.intendedVoters, broker.replication.peerStatus)
         return broker.clusterMembers.map { id in
             let record = topology.node(id)
             var status = NodeStatus()
@@ -95,6 +95,11 @@ struct Nodes {
             status.peer_address = record?.peerAddress ?? ""
             status.id = id.rawValue
             status.state = broker.shard.states[id].rawValue
+            switch peers.first(where: { $0.endpoint.node == id })?.liveness {
+            case .suspected(.diskStall): status.stalled = "disk"
+            case .suspected(.loopStall): status.stalled = "event loop"
+            default: break
+            }
             status.metadata_voter = voters.contains(id)
             status.zone = topology.zone(of: id)
             if let resources = broker.loop?.alarms.resources(of: id) { status.show(resources) }
