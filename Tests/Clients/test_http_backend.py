@@ -77,9 +77,9 @@ def test_http_backend_decides_logins_and_permissions(node, service, protocol, op
     assert "secret" not in server.text() and "wrong-password" not in server.text()
 
 
-@pytest.mark.parametrize("method", ["get", "post"])
+@pytest.mark.parametrize("method", ["get", "post", None])
 def test_backend_requests_have_the_same_parameters_as_in_rabbitmq(node, service, method):
-    server = node(*BACKEND_CHAIN, *service.settings, f"auth_http.http_method={method}")
+    server = node(*BACKEND_CHAIN, *service.settings, *[f"auth_http.http_method={method}"] * bool(method))
     assert not logs_in(server, "a&b=c é+", "p%20&username=alice")
     name = "orders & más?"
     with connect(server) as connection:
@@ -93,7 +93,7 @@ def test_backend_requests_have_the_same_parameters_as_in_rabbitmq(node, service,
         with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="topic 'a.c'"):
             channel.basic_publish("amq.topic", "a.c", b"x")
     common = {"username": "alice", "vhost": "/", "tags": "management"}
-    assert {each[0] for each in service.requests} == {method.upper()}
+    assert {each[0] for each in service.requests} == {(method or "post").upper()}
     assert service.asked("user") == [
         {"username": "a&b=c é+", "password": "p%20&username=alice"}, {"username": "alice", "password": "secret"}]
     assert service.asked("vhost") == [{**common, "ip": "127.0.0.1"}]

@@ -145,6 +145,21 @@ def test_tls_verifies_the_server(broker, slapd, tmp_path, monkeypatch, mode, cas
         wait_for_log(server, "TLS failed")
 
 
+@pytest.mark.parametrize("is_trusted", [True, False])
+def test_a_server_beyond_loopback_gets_passwords_only_with_tls(broker, slapd, tmp_path, is_trusted):
+    Authority(tmp_path)
+    # This address reaches the local server, but is no loopback address.
+    server = broker(
+        PATTERN, "servers.1=0.0.0.0", "ssl_options.sni=127.0.0.1",
+        f"ssl_options.cacertfile={slapd.authority if is_trusted else tmp_path / 'ca.pem'}")
+    assert logs_in(server, "alice") == is_trusted
+    if is_trusted:
+        assert "TLS established" in slapd.log.read_text()
+    else:
+        assert "uid=alice" not in slapd.log.read_text()
+        wait_for_log(server, "auth_ldap.use_starttls = false")
+
+
 def test_group_settings_follow_nested_groups(broker):
     server = broker(
         PATTERN, f"group_lookup_base={GROUPS}", "groups.nested=true", f"groups.tags.administrator={dn('admins')}",

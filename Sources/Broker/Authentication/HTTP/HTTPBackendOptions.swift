@@ -17,7 +17,7 @@ package struct HTTPBackendOptions: BackendOptions {
     package static let keyPrefix = "auth_http."
 
     private(set) var urls: [Path: HTTPURL] = [:]
-    private(set) var usesPost = false
+    private(set) var usesPost = true
     /// Shorter than the clients' handshake timeout, so that there is time to try the next backend of the chain.
     private(set) var timeout = Interval.seconds(5)
     private(set) var tls = ClientTLSOptions()

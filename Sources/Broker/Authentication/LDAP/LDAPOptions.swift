@@ -50,7 +50,8 @@ package struct LDAPOptions: BackendOptions {
     private(set) var timeout = Interval.seconds(5)
     private(set) var idleTimeout = Interval.seconds(300)
     private(set) var usesLDAPS = false
-    private(set) var usesStartTLS = false
+    /// Nil unless `use_starttls` is set.
+    private(set) var wantsStartTLS: Bool?
     private(set) var tls = ClientTLSOptions()
     private(set) var userDNPattern = "${username}"
     private(set) var userBindPattern: String?
@@ -67,6 +68,9 @@ package struct LDAPOptions: BackendOptions {
     /// The hosts, in the order of the numbers in their keys.
     var servers: [String] { serversByKey.sorted { ($0.key.count, $0.key) < ($1.key.count, $1.key) }.map(\.value) }
     var groupBase: String? { groupLookupBase ?? lookupBase }
+
+    func usesStartTLS(with host: String) -> Bool { !usesLDAPS && wantsStartTLS ?? !host.isLoopbackHost }
+    func usesTLS(with host: String) -> Bool { usesLDAPS || usesStartTLS(with: host) }
 
     package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
         let parts = key.split(separator: ".", maxSplits: 1)
@@ -92,7 +96,10 @@ package struct LDAPOptions: BackendOptions {
         case ("idle_timeout", nil): return .milliseconds(value, from: 0, &idleTimeout)
         case ("log", nil): return .ignored(reason: "the cause of every refused login is logged")
         case ("use_ssl", nil): return .flag(value, &usesLDAPS)
-        case ("use_starttls", nil): return .flag(value, &usesStartTLS)
+        case ("use_starttls", nil):
+            var isOn = false
+            defer { wantsStartTLS = isOn }
+            return .flag(value, &isOn)
         case ("anon_auth", nil): return .flag(value, &allowsAnonymous)
         case ("ssl_options", let name?): return applyTLSKey(String(name), value)
         case ("user_dn_pattern", nil) where !LDAPOptions.namesUser(value),
@@ -138,7 +145,7 @@ package struct LDAPOptions: BackendOptions {
     package var problems: [String] {
         let conditions = [
             (serversByKey.isEmpty, "servers.1 is not set, but auth_backends lists ldap"),
-            (usesLDAPS && usesStartTLS, "use_starttls cannot be combined with auth_ldap.use_ssl"),
+            (usesLDAPS && wantsStartTLS == true, "use_starttls cannot be combined with auth_ldap.use_ssl"),
             (lookupAttribute != nil && lookupBase == nil, "dn_lookup_attribute needs auth_ldap.dn_lookup_base"),
             (rules.usesNestedGroups && groupBase == nil, "group_lookup_base is not set, but nested groups need it"),
             (

@@ -75,18 +75,22 @@ final class HTTPBackend: Authenticator {
         let request =
             options.usesPost ? HTTPRequest(post: url, form: parameters) : HTTPRequest(get: url.appending(parameters))
         limiter.submit(for: user) { [client] deadline in client.send(request, deadline: deadline) }
-            .flatMapThrowing { try HTTPBackend.verdict(of: $0, from: url) }
+            .flatMapThrowing { [options] in try HTTPBackend.verdict(of: $0, from: url, isPost: options.usesPost) }
             .answerOnCurrentLoop(answer)
     }
 
     /// An unexpected body is not shown, because an error page may repeat the request with its password.
-    private static func verdict(of response: HTTPResponse, from url: HTTPURL) throws(BackendFailure) -> Verdict {
+    private static func verdict(of response: HTTPResponse, from url: HTTPURL, isPost: Bool) throws(BackendFailure)
+        -> Verdict
+    {
         // Some services deny with a status code. If the URL has credentials, a 401 may refer to those instead.
         if response.status == 403 || (response.status == 401 && url.login == nil) {
             return .deny(reason: "the status \(response.status)")
         }
         guard response.status == 200 || response.status == 201 else {
-            throw BackendFailure("\(url) answered with the status \(response.status)")
+            let mayExpectGet = isPost && [400, 404, 405, 415, 422, 501].contains(response.status)
+            let step = mayExpectGet ? "; if it expects GET, set auth_http.http_method = get" : ""
+            throw BackendFailure("\(url) answered with the status \(response.status)\(step)")
         }
         let text = String(decoding: response.body.prefix(4_096), as: UTF8.self)
         let words = text.drop { $0 == "\u{FEFF}" }.split(whereSeparator: \.isWhitespace)

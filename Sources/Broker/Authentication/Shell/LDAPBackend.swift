@@ -1,6 +1,7 @@
 import Gateway
 import Logging
 import NIOCore
+import Primitives
 
 /// Checks passwords with a bind to an LDAP server, and decides tags and permissions with queries.
 final class LDAPBackend: Authenticator {
@@ -18,7 +19,7 @@ final class LDAPBackend: Authenticator {
         constantDecisions = LDAPRules.Subject.allCases.reduce(into: [:]) { constantDecisions, subject in
             if case .constant(let value) = options.rules.query(subject) { constantDecisions[subject] = value }
         }
-        if !options.usesLDAPS && !options.usesStartTLS {
+        if options.servers.contains(where: { !options.usesTLS(with: $0) && !$0.isLoopbackHost }) {
             logger.warning("passwords are sent to LDAP unencrypted; set auth_ldap.use_ssl or auth_ldap.use_starttls")
         }
     }

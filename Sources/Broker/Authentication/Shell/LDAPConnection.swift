@@ -72,7 +72,8 @@ final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
             ? "; check the files of auth_ldap.ssl_options"
             : result < 0 && tls.verifiesPeer
                 ? "; the server's certificate may be untrusted, expired or for another name, or the port wrong" : ""
-        throw BackendFailure("TLS failed: \(describe(result))\(hint)")
+        let step = withStartTLS ? "; to send passwords unencrypted, set auth_ldap.use_starttls = false" : ""
+        throw BackendFailure("TLS failed: \(describe(result))\(hint)\(step)")
     }
 
     /// Checks that the server still answers, by reading its root entry. An error result also counts as an answer.

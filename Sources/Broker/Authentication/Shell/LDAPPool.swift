@@ -33,7 +33,7 @@ final class LDAPPool: Sendable {
                 "auth_backends lists ldap, which needs OpenLDAP's library libldap, but \(String(cString: cause)); "
                     + "install the package libldap2, libldap-2.5-0 or openldap")
         }
-        tls = options.usesLDAPS || options.usesStartTLS ? try LDAPPool.withSystemAuthorities(options.tls) : nil
+        tls = options.servers.contains(where: options.usesTLS) ? try LDAPPool.withSystemAuthorities(options.tls) : nil
         self.options = options
         limiter = RequestLimiter(concurrency: options.poolSize, timeout: options.timeout)
         threads = NIOThreadPool(numberOfThreads: options.poolSize)
@@ -97,9 +97,9 @@ final class LDAPPool: Sendable {
                     }
                 }
                 let connection = try LDAPConnection(host: servers[position], options, deadline: deadline)
-                if let tls {
+                if let tls, options.usesTLS(with: servers[position]) {
                     try connection.limited(to: deadline) {
-                        try connection.secure(tls, withStartTLS: options.usesStartTLS)
+                        try connection.secure(tls, withStartTLS: options.usesStartTLS(with: servers[position]))
                     }
                 }
                 return try use(connection, to: position, until: deadline, work)
