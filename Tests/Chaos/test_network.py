@@ -147,7 +147,7 @@ def check_survives_faults(cluster):
     pytest.param(Machines, marks=pytest.mark.long), IPv6OnlyMachines, MachinesWithTwoAddresses,
     pytest.param(MachinesWithRouter, marks=pytest.mark.long)])
 def test_cluster_with_host_names_survives_node_faults(start, kind):
-    check_survives_faults(start(kind, "cluster.allow_unencrypted = true"))
+    check_survives_faults(start(kind))
 
 
 def test_cluster_with_tls_survives_node_faults(start, tmp_path):
@@ -161,7 +161,7 @@ def test_cluster_with_tls_survives_node_faults(start, tmp_path):
 def test_peer_connections_dropped_by_a_firewall_are_replaced(start):
     """Simulates a firewall that has lost its state: it drops the packets of existing connections, and allows new ones.
     """
-    cluster = start(Machines, "cluster.allow_unencrypted = true")
+    cluster = start(Machines)
     cluster.await_healthy()
     with cluster.on_machine(1):
         connection = connect(1)

@@ -1,11 +1,11 @@
 """Replicas are spread over zones, and the queues that depend on one zone are reported."""
 import json
-import urllib.request
 
 from cluster_state import have_three_voters
 from local_cluster import CLUSTER, ask, exchange, http_port, wait_for, warren, zone_of
 from placement import await_zones, placement
 from traffic import drain, fill, judge
+from scraping import open_page
 
 
 def test_queues_are_spread_and_a_bad_spread_is_reported_and_repaired(new_cluster):
@@ -18,8 +18,8 @@ def test_queues_are_spread_and_a_bad_spread_is_reported_and_repaired(new_cluster
     def spreads():
         return [sorted(nodes[name]["zone"] for name in queue["members"]) for queue in ask("queues", 1)]
 
-    def metrics():
-        with urllib.request.urlopen(f"http://127.0.0.1:{http_port(1)}/metrics", timeout=20) as answer:
+    def metrics(page="metrics"):
+        with open_page(f"http://127.0.0.1:{http_port(1)}/{page}") as answer:
             return answer.read().decode().splitlines()
 
     published = fill(["orders", "mail"], 10)
@@ -41,7 +41,8 @@ def test_queues_are_spread_and_a_bad_spread_is_reported_and_repaired(new_cluster
     text = " ".join(warren("status", node=1, check=False).stdout.split())
     assert "'orders' in '/' (zone-1)" in text and "1 queue would not survive the loss of a zone" in text
     assert "warren_queues_without_zone_tolerance 1" in metrics()
-    assert 'warren_queue_critical_zones{vhost="/",queue="orders"} 1' in metrics()
+    assert 'warren_queue_critical_zones{vhost="/",queue="orders"} 1' in metrics("metrics/per-object")
+    assert not any("orders" in line for line in metrics())
 
     warren("queue", "rebalance", node=1)
     assert spreads() == everywhere

@@ -10,6 +10,7 @@ import urllib.request
 import pytest
 from mqtt_wire import MQTT
 from nameserver import private_network
+from scraping import GUEST
 from single import BINARY, free_port
 from waiting import wait_for
 
@@ -40,8 +41,9 @@ def assert_closed(server, reason):
     ("stream.listeners.tcp.1=555two", "the stream protocol stays off"),
     ("stomp.listeners.tcp.1=127.0.0.1:{0} mqtt.listeners.tcp.1=127.0.0.1:{0}", "is used by another listener"),
     ("stomp.listeners.ssl.1=127.0.0.1:{0}", "needs ssl_options.certfile"),
-    ("mqtt.listeners.ssl.1=127.0.0.1:{0} ssl_options.certfile=missing ssl_options.keyfile=missing", "stays closed")],
-    ids=["value", "address", "clash", "no certificate", "unreadable certificate"])
+    ("mqtt.listeners.ssl.1=127.0.0.1:{0} ssl_options.certfile=missing ssl_options.keyfile=missing", "stays closed"),
+    ("prometheus.ssl.port={0}", "needs prometheus.ssl.certfile")],
+    ids=["value", "address", "clash", "no certificate", "unreadable certificate", "metrics"])
 def test_listener_closed_by_invalid_settings_is_reported(node, settings, reason):
     settings = settings.format(free_port()).split()
     assert_closed(node(*settings), reason)
@@ -56,10 +58,19 @@ def test_port_in_use_by_another_program_is_reported(node):
         assert_closed(server, f"the MQTT listener on 127.0.0.2:{port} could not be opened")
 
 
+def test_a_taken_metrics_port_is_reported_and_does_not_stop_the_node(node):
+    port = free_port()
+    with socket.create_server(("127.0.0.1", port)):
+        server = node("prometheus.tcp.ip=127.0.0.1", f"prometheus.tcp.port={port}")
+        wait_for(lambda: "Server startup complete" in server.text())
+        assert_closed(server, f"the metrics listener on 127.0.0.1:{port} could not be opened")
+
+
 def test_harmless_settings_fail_no_check(node):
     server = node(
         f"mqtt.listeners.tcp.1=localhost:{free_port()}", "stomp.listeners.tcp.1=127.0.0.1:0", "stream.frame_max=5",
-        "mqtt.num_acceptors.tcp=10", "ssl_options.depth=2", "prometheus.tcp.ip=127.0.0.1")
+        "mqtt.num_acceptors.tcp=10", "ssl_options.depth=2", "prometheus.tcp.ip=127.0.0.1",
+        f"prometheus.tcp.port={free_port()}")
     wait_for(lambda: server.get("health/checks/listeners")[0] == 200)
     assert health_report(server)[:2] == ([], [])
     assert warren("config", "check", "--strict", "--set=mqtt.listeners.tcp.1=1883").returncode == 0
@@ -90,9 +101,9 @@ def test_misspelt_default_user_key_refuses_anonymous_clients(node):
 def test_ignored_restrictions_are_reported(node, monkeypatch):
     monkeypatch.setenv("WARREN_AUTH_LDAP_COLOUR", "red")
     monkeypatch.setenv("WARREN_ENABLED_PLUGINS", "rabbitmq_mqt")
-    failing, kinds, status = health_report(node("mqtt.anonymous=false", "amqp_client.ssl_options.crl_check=true"))
+    failing, kinds, status = health_report(node("mqtt.anonymous=false", "ssl_options.depth=deep"))
     assert (failing, kinds) == (["check config"], ["ignored_setting"])
-    for name in ("WARREN_AUTH_LDAP_COLOUR", "mqtt.anonymous", "crl_check", "rabbitmq_mqt"):
+    for name in ("WARREN_AUTH_LDAP_COLOUR", "mqtt.anonymous", "depth", "rabbitmq_mqt"):
         assert name in status
 
 
@@ -106,12 +117,12 @@ def test_metrics_can_be_limited_to_this_machine(node, setting, remote):
     def status(source, path):
         client = http.client.HTTPConnection(source, server.http, source_address=(source, 0))
         with contextlib.closing(client):
-            client.request("GET", path)
+            client.request("GET", path, headers=GUEST)
             return client.getresponse().status
 
     with private_network():
         subprocess.run(["ip", "address", "add", "192.0.2.1", "dev", "lo"], check=True)
-        server = node(setting, "management.tcp.ip=::")
+        server = node(setting, "management.tcp.ip=::", "loopback_users=none")
         for path in ("/metrics", "/metrics/per-object", "/metrics/detailed"):
             assert (status("127.0.0.1", path), status("192.0.2.1", path)) == (200, remote)
 

@@ -3,7 +3,6 @@ import json
 import re
 import subprocess
 import urllib.parse
-import urllib.request
 import uuid
 
 import pytest
@@ -14,6 +13,7 @@ from local_cluster import NODES, amqp_port
 from manual import sections
 from prometheus_client.parser import text_string_to_metric_families
 from single import BINARY, Node
+from scraping import open_page
 
 ALL_PERMISSIONS = {"configure": ".*", "write": ".*", "read": ".*"}
 SECRET = "s3cr3t-password"
@@ -375,7 +375,7 @@ def test_link_metrics_are_served_by_the_node_that_runs_the_link(api, host):
     address = next(one["management_address"] for one in api.get("nodes") if one["name"] == runner)
 
     def values(page, **labels):
-        with urllib.request.urlopen(f"http://{address}/{page}", timeout=20) as answer:
+        with open_page(f"http://{address}/{page}") as answer:
             families = text_string_to_metric_families(answer.read().decode())
         return {sample.name: sample.value for family in families for sample in family.samples
                 if labels.items() <= sample.labels.items()}

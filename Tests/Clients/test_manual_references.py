@@ -54,7 +54,7 @@ def test_every_metric_is_listed():
         served_types = dict(re.findall(r"(?m)^# TYPE (\S+) (\S+)", answer.read().decode()))
     documented_types = dict(re.findall(r"(?m)^\| `(warren_\w+)` \| (\w+) ", page("reference/metrics")))
     assert documented_types == {name: kind for name, kind in served_types.items() if name.startswith("warren_")}
-    patterns = re.findall(r"`(rabbitmq_[\w*]+)`", page("reference/metrics"))
+    patterns = re.findall(r"`((?:rabbitmq|process)_[\w*]+)`", page("reference/metrics"))
     assert [name for name in served_types.keys() - documented_types
             if not any(fnmatch.fnmatch(name, one) for one in patterns)] == []
 

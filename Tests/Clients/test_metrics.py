@@ -8,7 +8,7 @@ import pytest
 from conftest import Management, process_until, take
 from debian_packages import program
 from local_cluster import NODES, http_port
-from scraping import scrape_port, total
+from scraping import open_page, scrape_port, total
 
 # By the two Grafana dashboards of RabbitMQ: Overview, and Quorum Queues Raft.
 GAUGES = """
@@ -53,7 +53,7 @@ def promtool(tmp_path_factory):
 
 @pytest.mark.parametrize("path", ["metrics", "metrics/per-object", "metrics/detailed?family=ra_metrics"])
 def test_prometheus_own_tool_finds_nothing_wrong(path, promtool):
-    with urllib.request.urlopen(f"http://127.0.0.1:{http_port(1)}/{path}", timeout=10) as answer:
+    with open_page(f"http://127.0.0.1:{http_port(1)}/{path}") as answer:
         done = subprocess.run([promtool, "check", "metrics"], input=answer.read(), capture_output=True)
     assert (done.returncode, done.stdout + done.stderr) == (0, b"")
 

@@ -24,6 +24,7 @@ class Certificate:
     names: str = "DNS:{}"
     days: int = 2
     is_trusted: bool = True
+    has_intermediate: bool = False
 
 
 CERTIFICATES = {
@@ -46,8 +47,11 @@ class Server(socketserver.ThreadingTCPServer):
         super().__init__(("127.0.0.1", 0), None)
         signer = Authority(directory)
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        issuer = "intermediate" if certificate.has_intermediate else "ca"
+        if certificate.has_intermediate:
+            signer.sign(issuer, "/CN=intermediate", is_authority=True)
         self.context.load_cert_chain(
-            *signer.sign("server", "/CN=server", certificate.names.format(name), certificate.days))
+            *signer.sign("server", "/CN=server", certificate.names.format(name), certificate.days, issuer))
         if not certificate.is_trusted:
             # This replaces the authority's key and certificate.
             Authority(directory)
@@ -113,6 +117,18 @@ def test_link_trusts_the_ca_certificates_configured_on_its_node(node, tmp_path, 
         broker = node(f"{section}.ssl_options.cacertfile={server.trusted}")
         assert broker.put("parameters/shovel/%2F/s", {"value": value})[0] == 201
         assert server.is_accepted()
+
+
+@pytest.mark.parametrize("query, setting, case, is_valid", [
+    ("&depth=0", "", "right name", False), ("&depth=1", "", "right name", True), ("", "0", "right name", False),
+    ("&depth=1", "", "other name and resolved address", False), ("&depth=1", "", "other authority", False)])
+def test_depth_limits_the_chain_of_a_links_server(node, tmp_path, query, setting, case, is_valid):
+    with Server(tmp_path, dataclasses.replace(CERTIFICATES[case], has_intermediate=True), "localhost") as server:
+        uri = f"amqps://localhost:{server.port}?cacertfile={server.trusted}{query}"
+        broker = node(*[f"amqp_client.ssl_options.depth={setting}"] * bool(setting))
+        value = {"src-uri": uri, "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}
+        assert broker.put("parameters/shovel/%2F/s", {"value": value})[0] == 201
+        assert server.is_accepted() == is_valid
 
 
 def command_line(_, server):

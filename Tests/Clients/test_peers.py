@@ -1,5 +1,6 @@
 """Two nodes with a wire between them that the test listens to."""
 import contextlib
+import os
 import pathlib
 import re
 import socket
@@ -12,18 +13,23 @@ import pika
 import pytest
 
 from authority import Authority
+from nameserver import private_network
 from single import BINARY, free_port
 
 NAMES = {1: "one", 2: "two"}
 
 
+def first_host(second_host):
+    return second_host[:-1] + "1"
+
+
 class Wire:
     """Passes on what node 1 sends to node 2, and remembers each connection's bytes."""
 
-    def __init__(self, target):
+    def __init__(self, target, host=None):
         self.target, self.recorded = target, []
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
+        self.listener = socket.create_server((host or first_host(target[0]), 0))
+        self.address = "{}:{}".format(*self.listener.getsockname())
         threading.Thread(target=self.accept, daemon=True).start()
 
     def accept(self):
@@ -31,7 +37,8 @@ class Wire:
             while True:
                 near, _ = self.listener.accept()
                 try:
-                    near, far = self.join(near, socket.create_connection(self.target))
+                    near, far = self.join(near, socket.create_connection(
+                        self.target, source_address=(first_host(self.target[0]), 0)))
                 except OSError:
                     near.close()
                     continue
@@ -118,14 +125,14 @@ def pair(tmp_path):
     """Starts two nodes, each with settings of its own; gives them and the wire."""
     members, wires = [], []
 
-    def start(first, second, wire=Wire):
+    def start(first, second, wire=Wire, host="127.0.0.2"):
         ports = free_port(), free_port()
-        wires.append(wire(("127.0.0.2", ports[1])))
-        own = {1: f"127.0.0.1:{ports[0]}", 2: f"127.0.0.2:{ports[1]}"}
+        wires.append(wire((host, ports[1])))
+        own = {1: f"{first_host(host)}:{ports[0]}", 2: f"{host}:{ports[1]}"}
         members.append(Member(tmp_path, 2, own, *second))
         # After a failed dial, node 1 would try the address that node 2 announces, and so bypass the wire.
         members[0].wait_until_listening(ports[1])
-        members.insert(0, Member(tmp_path, 1, {**own, 2: f"127.0.0.1:{wires[0].port}"}, *first))
+        members.insert(0, Member(tmp_path, 1, {**own, 2: wires[0].address}, *first))
         return (*members, wires[0])
 
     yield start
@@ -194,12 +201,44 @@ def test_another_authoritys_node_is_refused_with_a_reason(pair, tmp_path, tmp_pa
     second.wait_for_log("a peer connection from 127.0.0.1 failed: .*CERTIFICATE_VERIFY_FAILED")
 
 
-def test_plain_text_does_not_leave_the_machine_unasked(tmp_path):
-    command = [BINARY, "server"]
-    node = "cluster_formation.classic_config.nodes.1=warren@10.0.0.1"
-    for setting in (f"data_dir={tmp_path}", "cluster.secret=a", node):
-        command += ["--set", setting]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=20)
-    assert done.returncode != 0
-    assert "cluster.allow_unencrypted = true" in done.stderr
-    assert not any(tmp_path.iterdir())
+@pytest.fixture
+def remote_host():
+    """An address beyond loopback."""
+    if os.geteuid() != 0:
+        pytest.skip("a network namespace needs root")
+    with private_network():
+        for host in ("192.0.2.1", "192.0.2.2"):
+            subprocess.run(["ip", "address", "add", host, "dev", "lo"], check=True)
+        yield host
+
+
+@pytest.mark.parametrize("setting", ["shards=2", "cluster.allow_unencrypted=true"])
+def test_nodes_beyond_loopback_encrypt_without_any_set_up(remote_host, pair, setting):
+    first, _, wire = pair(*[["cluster.secret=a", setting]] * 2, host=remote_host)
+    publish(first, b"for nobody else")
+    data = [record for record in wire.recorded if record[7:8] not in (b"", b"\2")]
+    assert data and all(record[8:10] == b"\x16\3" and b"for nobody else" not in record for record in data)
+
+
+def test_a_proxy_cannot_terminate_generated_tls(remote_host, pair, tmp_path):
+    own = Authority(tmp_path).sign("proxy", "/CN=proxy")
+    _, second, _ = pair(*[["cluster.secret=a"]] * 2, lambda target: TerminatingProxy(target, *own), remote_host)
+    second.wait_for_log("a peer connection from .* failed: .*does not share a secret")
+
+
+def test_a_node_refuses_a_plain_connection_from_a_new_node(remote_host, pair):
+    class Tunnel(Wire):
+        """Node 1 reaches it on loopback, and so does not encrypt."""
+
+        def __init__(self, target):
+            super().__init__(target, "127.0.0.1")
+
+    _, second, _ = pair(*[["cluster.secret=a", "cluster.allow_unencrypted=true"]] * 2, Tunnel, remote_host)
+    second.wait_for_log("a peer connection from .* failed: .*the connection is not encrypted")
+
+
+def test_a_node_with_certificates_refuses_a_generated_one(remote_host, pair, tmp_path):
+    authority = Authority(tmp_path)
+    options = peer_options(authority, *authority.sign("node", "/CN=node"))
+    _, second, _ = pair(["cluster.secret=a"], options, host=remote_host)
+    second.wait_for_log("a peer connection from .* failed: .*(CERTIFICATE|certificate)")

@@ -7,14 +7,18 @@ import urllib.parse
 import pytest
 
 from scraping import scrape_port, total
-from single import BINARY, Node
+from single import BINARY, Node, free_port
 from waiting import wait_for
+
+METRICS_PORT = free_port()
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
     """A node with one client, which has published three messages and acknowledged one."""
-    node = Node(tmp_path_factory.mktemp("node"), "prometheus.return_per_object_metrics=true")
+    node = Node(
+        tmp_path_factory.mktemp("node"), "prometheus.return_per_object_metrics=true", "prometheus.tcp.ip=127.0.0.1",
+        f"prometheus.tcp.port={METRICS_PORT}")
     try:
         channel = node.connect().channel()
         channel.confirm_delivery()
@@ -34,7 +38,9 @@ def detailed_metrics(node, query):
 
 
 def test_return_per_object_metrics_adds_per_object_series(node):
-    wait_for(lambda: total(scrape_port(node.http)[0], "rabbitmq_queue_messages", queue="orders.eu") == 2)
+    wait_for(lambda: total(scrape_port(METRICS_PORT)[0], "rabbitmq_queue_messages", queue="orders.eu") == 2)
+    with pytest.raises(urllib.error.HTTPError, match="401"):
+        scrape_port(node.http)
 
 
 @pytest.mark.parametrize("value, names", [
@@ -78,10 +84,11 @@ def test_each_detailed_metrics_family_serves_its_series(node, family):
     assert is_served(*FAMILIES, "queue_metrics", "queue_consumer_count")
 
 
-def test_unknown_metrics_family_is_logged_once(node):
-    assert not any(
-        name.startswith("rabbitmq_detailed") for name, _ in detailed_metrics(node, "family=exchange_metrics"))
-    assert detailed_metrics(node, "family=exchange_metrics&family=other_metrics&family=node_metrics")
+def test_unknown_metrics_family_is_logged_once_and_refused_if_it_is_alone(node):
+    with pytest.raises(urllib.error.HTTPError, match="400"):
+        detailed_metrics(node, "family=exchange_metrics")
+    samples = detailed_metrics(node, "family=exchange_metrics&family=other_metrics&family=node_metrics")
+    assert total(samples, "rabbitmq_detailed_process_max_fds") > 0
     wait_for(lambda: "other_metrics" in node.text())
     assert node.text().count("exchange_metrics") == 1
 

@@ -240,6 +240,17 @@ def test_leftover_advanced_config_neither_loosens_access_nor_stops_the_start(che
     assert f"warning: advanced.config: {key}" in stderr
 
 
+@pytest.mark.parametrize("is_global", ["false", "true"])
+def test_the_default_prefetch_count_is_read(check, is_global):
+    terms = f"[{{rabbit, [{{default_consumer_prefetch, {{{is_global}, 1}}}}]}}]."
+    for files, variables in [
+            ({"etc/advanced.config": terms}, {}), ({"advanced.config": terms}, {}),
+            ({}, {"SERVER_ADDITIONAL_ERL_ARGS": f"-rabbit default_consumer_prefetch {{{is_global},1}}"})]:
+        empty = dict.fromkeys(["etc/advanced.config", "advanced.config"], "")
+        settings, stderr = check(empty | files, **variables)
+        assert settings["default_consumer_prefetch"] == "1" and "prefetch" not in stderr
+
+
 def test_a_leftover_file_keeps_the_configured_backends(check):
     keys = LDAP.replace("1 = ldap", "1.authn = ldap\nauth_backends.1.authz = internal")
     terms = "[{rabbit, [{auth_backends, [rabbit_auth_backend_ldap]}]}]."
@@ -445,7 +456,7 @@ def start_proxied_node(prepare, tmp_path):
     """Runs a node that expects the PROXY protocol. Yields a function that tests a `guest` login from an address."""
     port = free_port()
     base_conf = "\n".join([
-        "loopback_users.guest = false", "stomp.proxy_protocol = true", f"stomp.listeners.tcp.1 = 127.0.0.1:{port}",
+        "guest_access = subnet", "stomp.proxy_protocol = true", f"stomp.listeners.tcp.1 = 127.0.0.1:{port}",
         f"listeners.tcp.1 = 127.0.0.1:{free_port()}", "management.tcp.ip = 127.0.0.1",
         f"management.tcp.port = {free_port()}", f"{NODES}1 = warren@127.0.0.1:{free_port()}"])
 
@@ -480,12 +491,13 @@ def test_definitions_without_a_login_keep_guest_local(start_proxied_node, tmp_pa
 
 
 def test_a_node_with_data_keeps_its_guest_and_starts_without_its_seed(start_proxied_node, tmp_path):
-    with start_proxied_node("") as admits_guest:
+    chosen = "default_pass = guest\n"
+    with start_proxied_node(chosen) as admits_guest:
         assert admits_guest("192.0.2.1")
     with start_proxied_node(
-            f"{NODES}0 = other@127.0.0.1:{free_port()}\ncluster.secret = a long enough secret") as admits_guest:
+            f"{chosen}{NODES}0 = other@127.0.0.1:{free_port()}\ncluster.secret = a long enough secret") as admits_guest:
         assert admits_guest("192.0.2.1")
-    with start_proxied_node("load_definitions = shop.json", CLUSTER_NODE_NAME="rabbit@192.0.2.1") as admits_guest:
+    with start_proxied_node(
+            f"{chosen}load_definitions = shop.json", CLUSTER_NODE_NAME="rabbit@192.0.2.1") as admits_guest:
         assert admits_guest("192.0.2.1")
     assert "runs as a cluster of its own" in (tmp_path / "log").read_text()
-    assert "guest can log in from other machines" in (tmp_path / "log").read_text()

@@ -1,6 +1,5 @@
 """What restricted users may do and see in the management API, and which cross-site requests are refused."""
 import urllib.parse
-import urllib.request
 
 import pika
 import pytest
@@ -8,6 +7,7 @@ from api_users import User
 from local_cluster import NODES, http_port
 from prometheus_client.parser import text_string_to_metric_families
 from waiting import wait_for
+from scraping import open_page
 
 
 @pytest.fixture
@@ -151,7 +151,7 @@ PAGES = ["metrics", "metrics/per-object", "metrics/detailed?family=queue_coarse_
 
 def samples(page, node):
     """Returns all samples that Prometheus would scrape from a page. Raises if the page cannot be parsed."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{http_port(node)}/{page}", timeout=20) as answer:
+    with open_page(f"http://127.0.0.1:{http_port(node)}/{page}") as answer:
         families = text_string_to_metric_families(answer.read().decode())
         return [sample for family in families for sample in family.samples]
 

@@ -4,12 +4,12 @@ import json
 import signal
 import subprocess
 import time
-import urllib.request
 
 import pytest
 from broker import Consumer, bodies, is_empty, path, take, wait_for, x
 from channels import numbered, publish_in_transaction
 from single import BINARY
+from scraping import open_page
 
 
 @pytest.fixture(autouse=True)
@@ -52,7 +52,7 @@ def stream_route(name, *rest):
 
 
 def metric(http, endpoint, name, stream):
-    with urllib.request.urlopen(f"http://{http.address}/metrics/{endpoint}", timeout=20) as answer:
+    with open_page(f"http://{http.address}/metrics/{endpoint}") as answer:
         lines = answer.read().decode().splitlines()
     return [float(line.split()[-1]) for line in lines if line.startswith(name + "{") and f'"{stream}"' in line]
 

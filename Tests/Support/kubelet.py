@@ -103,8 +103,10 @@ class Manifest:
         # Replies pass: TCP segments that open no connection, and the answers of DNS.
         rules = ["-i lo", "-p tcp ! --syn", f"-s {GATEWAY} -p udp --sport 53"]
         for rule in policy["ingress"]:
-            assert all(self.selects(peer["podSelector"]["matchLabels"]) for peer in rule.get("from", []))
-            source = f"! -s {GATEWAY}" if "from" in rule else ""
+            # The tests also take the part of Prometheus.
+            peers = [peer for peer in rule.get("from", []) if "namespaceSelector" not in peer]
+            assert all(self.selects(peer["podSelector"]["matchLabels"]) for peer in peers)
+            source = f"! -s {GATEWAY}" if peers else ""
             rules += [f"{source} -p {port.get('protocol', 'TCP')} --dport {port['port']}" for port in rule["ports"]]
         return "\n".join(["*filter", ":INPUT DROP", *(f"-A INPUT {rule} -j ACCEPT" for rule in rules), "COMMIT\n"])
 
@@ -160,7 +162,10 @@ class Pod:
         root = self.directory / "root"
         self.write("root/etc/hosts", f"127.0.0.1 localhost\n{self.address} {self.name}.{self.manifest.domain}\n")
         self.write("root/etc/resolv.conf", f"nameserver {GATEWAY}\n")
-        self.write("root/etc/warren/warren.conf", (PACKAGING / "container.conf").read_text())
+        settings = (PACKAGING / "container.conf").read_text()
+        if self.manifest.binary != os.path.realpath(BINARY):
+            settings = settings.replace("guest_access = subnet", "loopback_users.guest = false")
+        self.write("root/etc/warren/warren.conf", settings)
         command = json.loads(re.search(r"(?m)^CMD (.*)", (PACKAGING / "Dockerfile").read_text())[1])
         command = self.manifest.container.get("command", command)
         with open(self.directory / "log", "a") as log:

@@ -39,7 +39,7 @@ final class ClientChannel {
     /// The tag of the consumer that takes the channel's direct replies.
     var replyTag: Bytes?
     /// The limit of unacknowledged deliveries per consumer; 0 leaves the limit to the queue.
-    var prefetch: UInt32 = 0
+    var prefetch: UInt32
 
     /// The token of the pending operation; 0 for none.
     private var pendingToken: UInt64 = 0
@@ -63,6 +63,7 @@ final class ClientChannel {
         self.connection = connection
         output = connection.output
         gateway = connection.gateway
+        prefetch = UInt32(connection.gateway.configuration.defaultPrefetch)
         gatewayChannel.adapter = self
     }
 

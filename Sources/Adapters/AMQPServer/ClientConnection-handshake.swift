@@ -8,7 +8,8 @@ extension ClientConnection {
     func handleHandshake(_ method: Method) throws(AMQPError) {
         if case .connectionClose = method { return confirmClose() }
         switch try handshake.receive(method) {
-        case .authenticate(let credentials): logIn { gatewayConnection.logIn(credentials, $0) }
+        case .authenticate(let credentials):
+            logIn({ gatewayConnection.logIn(credentials, $0) }, with: credentials)
         case .authenticateByCertificate: logIn(gatewayConnection.logInByCertificate)
         case .tuned(let tuned):
             tuning = tuned
@@ -28,17 +29,18 @@ extension ClientConnection {
         if gatewayConnection.isInMinority { gatewayConnection.announceMinority() }
     }
 
-    private func logIn(_ attempt: (@escaping (Refusal?) -> Void) -> Void) {
+    private func logIn(_ attempt: (@escaping (Refusal?) -> Void) -> Void, with credentials: Credentials? = nil) {
         gatewayConnection.mechanism = handshake.mechanism
         gatewayConnection.clientProperties = handshake.clientProperties
         attempt { [self] refusal in
             guard let refusal else { return send(.connectionTune(handshake.authenticated()), channel: 0) }
             if refusal.isUnavailable { return fail(AMQPError(.internalError, refusal.text, scope: .connection)) }
+            let advice = credentials.map(gatewayConnection.advice) ?? ""
             fail(
                 AMQPError(
                     .accessRefused,
                     "Login was refused using authentication mechanism \(handshake.mechanism). "
-                        + "For details see the broker logfile.", scope: .connection))
+                        + "For details see the broker logfile.\(advice)", scope: .connection))
         }
     }
 

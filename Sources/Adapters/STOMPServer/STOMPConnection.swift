@@ -227,7 +227,8 @@ package final class STOMPConnection: ProtocolAdapter {
             guard let refusal else { return gatewayConnection.prepareToOpen(vhost, open) }
             if refusal.isUnavailable { return close(with: STOMPFailure(refusal)) }
             let userDescription = usesCertificate ? "the certificate's user" : "user '\(credentials.user)'"
-            close(with: STOMPFailure("Bad CONNECT", "Access refused for \(userDescription)"))
+            let advice = usesCertificate ? "" : gatewayConnection.advice(onRefusalOf: credentials)
+            close(with: STOMPFailure("Bad CONNECT", "Access refused for \(userDescription)\(advice)"))
         }
         gatewayConnection.mechanism = usesCertificate ? "EXTERNAL" : "PLAIN"
         gatewayConnection.clientProperties = ["product": "STOMP client"]

@@ -65,7 +65,8 @@ final class STOMPSubscriptions {
             throw .invalid("ack", "auto, client or client-individual")
         }
         var options = SubscriptionOptions(tag: tag, acknowledgement: mode)
-        options.prefetch = UInt32(try frame.number("prefetch-count") as UInt16? ?? 0)
+        let defaultPrefetch = connection.gatewayConnection.gateway.configuration.defaultPrefetch
+        options.prefetch = UInt32(try frame.number("prefetch-count") as UInt16? ?? defaultPrefetch)
         options.arguments["x-priority"] = try frame.number("x-priority").map { .int32($0) }
         STOMPSubscriptions.addStreamArguments(of: frame, to: &options.arguments)
         let request = try destination.queueRequest(frame, connection.gatewayConnection.gateway)

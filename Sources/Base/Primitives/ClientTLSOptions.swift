@@ -13,5 +13,8 @@ package struct ClientTLSOptions: Hashable, Sendable {
     /// Whether the handshake names the server (SNI). A name that is verified is always sent.
     package var sendsServerName = true
 
+    /// The most intermediate CAs between the server's certificate and the root. Only links set it.
+    package var depth: UInt8?
+
     package init() {}
 }

@@ -63,6 +63,10 @@ package struct BrokerConfiguration: Sendable {
     package var stream = StreamProtocolOptions()
 
     package var eventVirtualHost = "/"
+    /// Whether users without the tag `monitoring` may subscribe to the events, which are about all virtual hosts.
+    package var opensEventsToAll = false
+    /// The prefetch count of a consumer whose client sets none; 0 for no limit.
+    package var defaultPrefetch: UInt16 = 0
 
     /// How the server was compiled, which clients learn from its server properties. Nil leaves the property out.
     package var build: BuildKind?

@@ -214,6 +214,7 @@ package final class GatewayLoop {
         guard connections.removeValue(forKey: connection.id) != nil else { return }
         reschedule(connection, at: nil)
         statistics.churn.connectionsClosed += 1
+        statistics.closedClients.addBytes(of: connection)
         connectionCount.leave()
     }
 

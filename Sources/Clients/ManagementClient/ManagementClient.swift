@@ -113,7 +113,8 @@ package actor ManagementClient {
     }
 
     package func metrics() async throws(ManagementFailure) -> String {
-        let exchange = HTTPExchange(method: .GET, path: "/metrics", headers: [:], body: ByteBuffer())
+        let exchange = HTTPExchange(
+            method: .GET, path: "/metrics", headers: ["authorization": authorization], body: ByteBuffer())
         return String(decoding: try await run(exchange, .none), as: UTF8.self)
     }
 

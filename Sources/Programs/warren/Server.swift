@@ -72,7 +72,9 @@ struct Server: Service {
         let definitions =
             try configuration.definitions.path.isEmpty ? nil : BootDefinitions(configuration.definitions.path)
         var nodeConfiguration = try nodeConfiguration(localNode, among: configuration.nodes)
-        nodeConfiguration.encryption = certificates.peers?.peerEncryption
+        nodeConfiguration.encryption =
+            certificates.peers?.peerEncryption
+            ?? .generated(exempting: configuration.peers.allowsUnencrypted ? .loopbackAndOlderReleases : .loopback)
         let openedDirectory =
             if let openedDirectory { OpenedDirectory(openedDirectory, configuration: nodeConfiguration) } else {
                 try OpenedDirectory(configuration: nodeConfiguration, logger: logger)
@@ -121,8 +123,10 @@ struct Server: Service {
                 node.value.broker, eventLoop: loop, historyMemory: options.historyMemory, faults: configuration.faults,
                 settings: options.settings.json)
         }.get()
+        let managementListeners = certificates.managementListeners(configuration)
+        let metricsListeners = certificates.metricsListeners(configuration)
         let management = ManagementServer(
-            view: view, listeners: certificates.managementListeners(configuration),
+            view: view, listeners: managementListeners, metricsListeners: metricsListeners,
             certificates: certificates.all, trustedOrigins: configuration.managementOptions.trustedOrigins,
             logins: managementLogins, connectionLimit: managementConnectionLimit,
             targetClusterSize: configuration.managementOptions.targetClusterSize,
@@ -151,7 +155,7 @@ struct Server: Service {
             tasks.addTask {
                 for await _ in restarts { exitSink.yield(.restart("it received SIGUSR2")) }
             }
-            tasks.addTask { [count = certificates.managementListeners(configuration).count] in
+            tasks.addTask { [count = managementListeners.count + metricsListeners.count] in
                 // Testcontainers waits for RabbitMQ's text.
                 for await _ in listenerEvents.dropFirst(count).prefix(1) { logger.info("Server startup complete") }
                 listenerEventSink.finish()
@@ -262,6 +266,7 @@ final class RunningNode {
         var brokerConfiguration = configuration.broker
         // Even without an MQTT listener, this node's publishers must reach the MQTT clients of other nodes.
         brokerConfiguration.topicBridge = MQTTRouter.self
+        if configuration.admitsGuestFromSubnet { brokerConfiguration.logins.isNeighbour = AttachedSubnets.contain }
         brokerConfiguration.mqtt.hasListener = configuration.clientListeners.contains { $0.clientProtocol == .mqtt }
         broker = NodeBroker(
             replication: replication, configuration: brokerConfiguration, record: record,
@@ -270,12 +275,10 @@ final class RunningNode {
         broker.awaitsDefinitions = definitions != nil
         let listeners = certificates.clientListeners(configuration)
         broker.onReady = { [unowned broker] in
-            if let limit = first.guestLimit, let guest = broker.topology.user("guest") {
-                if guest.tags.contains(LoginOptions.loopbackTag) {
-                    logger.warning("guest may only connect via loopback, because \(limit.rawValue); see default_user")
-                } else if limit == .hiddenDefaults || isDefaultUser {
-                    logger.warning("guest can log in from other machines; loopback_users.guest = true forbids that")
-                }
+            if let limit = first.guestLimit,
+                broker.topology.user("guest")?.tags.contains(LoginOptions.loopbackTag) == true
+            {
+                logger.warning("guest may only connect via loopback, because \(limit.rawValue); see default_user")
             }
             // A node that is revived after a drain becomes ready again.
             if let loop = broker.loop, loop.linkSupervisor == nil {

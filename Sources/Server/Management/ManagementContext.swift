@@ -1,5 +1,6 @@
 import Foundation
 import Gateway
+import HTTPTypes
 import Hummingbird
 import NIOCore
 import Primitives
@@ -38,7 +39,10 @@ struct ManagementContext: RequestContext {
         return address.hasPrefix(prefix) && address.contains(".") ? String(address.dropFirst(prefix.count)) : address
     }
 
-    var isLoopback: Bool { host.isLoopbackHost }
+    func origin(of request: Request) -> ClientOrigin {
+        let isForwarded = request.headers.contains { ClientOrigin.isForwardingHeader($0.name.canonicalName) }
+        return isForwarded ? .forwarded : ClientOrigin(host: host)
+    }
 
     var responseEncoder: AnswerEncoder { AnswerEncoder() }
 

@@ -16,34 +16,40 @@ package struct ManagementServer: Sendable {
     package let routes: [String]
     private let view: NodeView
     private let patterns: PatternWatch
-    private let applications: [(listener: ManagementListener, application: any ApplicationProtocol)]
+    private let applications: [(listener: ManagementListener, isRequired: Bool, application: any ApplicationProtocol)]
+    private let logger: Logger
+    private let onListening: @Sendable () -> Void
 
     /// - Parameters:
+    ///   - metricsListeners: serve only the metrics, without a login.
     ///   - certificates: all of the node's certificates, for the expiry check.
     ///   - trustedOrigins: the other origins whose pages may make changes.
     ///   - connectionLimit: divided among the listeners. Further clients wait until a connection closes.
     ///   - targetClusterSize: the number of nodes that the cluster size check expects.
-    ///   - onListening: called once for each listener.
+    ///   - onListening: called once for each listener, also for a metrics listener that cannot be opened.
     package init(
-        view: NodeView, listeners: [ManagementListener], certificates: [TLSCertificates], trustedOrigins: [String] = [],
+        view: NodeView, listeners: [ManagementListener], metricsListeners: [ManagementListener] = [],
+        certificates: [TLSCertificates], trustedOrigins: [String] = [],
         logins: ManagementLogins, connectionLimit: Int = .max, targetClusterSize: Int, hasPerObjectMetrics: Bool,
         logger: Logger, onListening: @escaping @Sendable () -> Void
     ) {
-        self.view = view
+        (self.view, self.logger, self.onListening) = (view, logger, onListening)
         patterns = PatternWatch(view: view, logger: logger)
         let router = Router(context: ManagementContext.self, options: .autoGenerateHeadEndpoints)
         router.add(middleware: BrowserProtection())
         router.add(middleware: Refusals())
         Console().addRoutes(to: router)
-        Metrics(view: view, listeners: listeners, isPerObject: hasPerObjectMetrics).addRoutes(to: router)
+        let origins = TrustedOrigins(trustedOrigins)
+        let login = RequestAuthentication(view: view, origins: origins, logins: logins)
+        let metrics = Metrics(view: view, isPerObject: hasPerObjectMetrics)
+        metrics.addRoutes(to: router, behind: MetricsAccess(listeners: listeners, login: login))
         let api = router.group("api")
         let checks = HealthChecks(view: view, managementListeners: listeners, certificates: certificates)
         checks.addOpenRoutes(to: api)
         StopObstacles(view: view).addOpenRoutes(to: api)
         ClusterSizeCheck(view: view, target: targetClusterSize).addRoutes(to: api)
-        let origins = TrustedOrigins(trustedOrigins)
         LoginRoutes(logins: logins, origins: origins).addRoutes(to: router)
-        let restricted = api.add(middleware: RequestAuthentication(view: view, origins: origins, logins: logins))
+        let restricted = api.add(middleware: login)
         restricted.add(middleware: CurrentMetadata(view: view))
         restricted.add(middleware: ScanAdmission(view: view))
         restricted.add(middleware: BodyAdmission(view: view))
@@ -102,18 +108,26 @@ package struct ManagementServer: Sendable {
         Definitions(view: view, passwordRule: logins.passwordRule).addRoutes(to: restricted)
         routes = router.routes.map(\.description)
         AllowedMethods.addRoutes(to: router)
-        let responder = PathRewriter(next: router.buildResponder())
-        applications = listeners.map { listener in
-            let address = listener.address
-            let application = Application(
+        let metricsRouter = Router(context: ManagementContext.self, options: .autoGenerateHeadEndpoints)
+        metricsRouter.add(middleware: BrowserProtection())
+        metricsRouter.add(middleware: Refusals())
+        metrics.addRoutes(to: metricsRouter, behind: nil)
+        let limit = max(connectionLimit / max(listeners.count + metricsListeners.count, 1), 1)
+        func application(
+            _ listener: ManagementListener, _ responder: some HTTPResponder<ManagementContext>
+        ) -> any ApplicationProtocol {
+            Application(
                 responder: responder, server: listener.server,
                 configuration: .init(
-                    address: .hostname(address.host, port: address.port), serverName: "Warren",
-                    availableConnectionsDelegate: .maximum(max(connectionLimit / listeners.count, 1), logger: logger)),
+                    address: .hostname(listener.address.host, port: listener.address.port), serverName: "Warren",
+                    availableConnectionsDelegate: .maximum(limit, logger: logger)),
                 onServerRunning: { _ in onListening() },
                 eventLoopGroupProvider: .shared(MultiThreadedEventLoopGroup.singleton), logger: logger)
-            return (listener, application)
         }
+        let responder = PathRewriter(next: router.buildResponder())
+        applications =
+            listeners.map { ($0, true, application($0, responder)) }
+            + metricsListeners.map { ($0, false, application($0, metricsRouter.buildResponder())) }
     }
 
     /// Serves until the task is cancelled or the process shuts down gracefully.
@@ -130,10 +144,16 @@ package struct ManagementServer: Sendable {
             watch.cancel()
         }
         try await withThrowingTaskGroup(of: Void.self) { tasks in
-            for (listener, application) in applications {
+            for (listener, isRequired, application) in applications {
                 tasks.addTask {
                     do {
                         try await application.run()
+                    } catch  where !isRequired {
+                        guard !Task.isCancelled else { return }
+                        let reason = "the metrics listener on \(listener.address) could not be opened: \(error)"
+                        logger.error("\(reason)")
+                        view.faults.add(closedListener: reason)
+                        onListening()
                     } catch {
                         throw Failure(
                             description: "cannot serve \(listener.protocolName.uppercased()) on \(listener.address): "

@@ -136,6 +136,6 @@ extension ManagementContext {
     fileprivate var endpoints: ConnectionEndpoints {
         ConnectionEndpoints(
             peerHost: peer?.ipAddress ?? "unknown", peerPort: peer?.port ?? 0, host: local?.ipAddress ?? "unknown",
-            port: local?.port ?? 0, isLoopback: isLoopback)
+            port: local?.port ?? 0, origin: ClientOrigin(host: host))
     }
 }

@@ -22,6 +22,8 @@ package final class NIOLinkDialer: LinkDialer {
             let file = uri.amqp10 == nil ? authorities.amqp091 : authorities.amqp10
             uri.tls?.authorityFile = file
         }
+        let depth = uri.tls?.depth ?? (uri.amqp10 == nil ? authorities.amqp091Depth : authorities.amqp10Depth)
+        uri.tls?.depth = depth
         let socket = NIOLinkSocket(uri, delegate: delegate, eventLoop: eventLoop)
         eventLoop.assumeIsolated().execute { socket.start() }
         return socket
@@ -38,6 +40,7 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
     private var delegate: (any LinkSocketDelegate)?
     private var channel: (any Channel)?
     private var timeout: Scheduled<Void>?
+    private var verifier: ChainVerifier?
     private var isReading = true
     /// NIO reads the remaining input inside a write that fails. The delegate must get it after the write has returned.
     private var defersInput = false
@@ -57,13 +60,17 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
         }
         guard let options = uri.tls else { return connect(tls: nil) }
         // The files are read for each connection, so that a link picks up renewed certificates.
-        NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { try TLSClient(options, paths: .remote) }
-            .assumeIsolated().whenComplete { result in
-                switch result {
-                case .success(let tls): self.connect(tls: tls)
-                case .failure(let error): self.fail(Self.describe(error))
-                }
+        NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) {
+            (try TLSClient(options, paths: .remote), try ChainVerifier(options: options))
+        }
+        .assumeIsolated().whenComplete { result in
+            switch result {
+            case .success(let (tls, verifier)):
+                self.verifier = verifier
+                self.connect(tls: tls)
+            case .failure(let error): self.fail(Self.describe(error))
             }
+        }
     }
 
     /// NIO resolves the host on another thread, and may try several of its addresses at once.
@@ -97,7 +104,8 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
             let pipeline = channel.pipeline.syncOperations
             try pipeline.addHandler(self)
             if let tls {
-                try pipeline.addHandler(tls.handler(for: uri.host ?? ""), position: .first)
+                try pipeline.addHandler(
+                    tls.handler(for: uri.host ?? "", acceptsChain: verifier?.accepts), position: .first)
             }
         } catch {
             return fail(Self.describe(error))

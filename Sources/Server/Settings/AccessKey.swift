@@ -25,7 +25,8 @@ struct AccessKey: Sendable {
     }
 
     private static let webSections = ["web_stomp", "web_mqtt", "web_amqp"]
-    private static let serverTLSSections = ["ssl_options", "management.ssl"] + webSections.map { $0 + ".ssl" }
+    private static let serverTLSSections =
+        ["ssl_options", "management.ssl", "prometheus.ssl"] + webSections.map { $0 + ".ssl" }
     static let backendTLSSections = ["auth_ldap.ssl_options", "auth_http.ssl_options", "auth_oauth2.https"]
 
     private static let loginKeys: [AccessKey] = [
@@ -82,8 +83,8 @@ struct AccessKey: Sendable {
         keys(qualifiedKeys(backendTLSSections, "verify") + ["auth_oauth2.https.peer_verification"]) {
             $0 == "verify_peer"
         },
-        keys(qualifiedKeys(serverTLSSections + ["prometheus.ssl"], "fail_if_no_peer_cert"), unless: "false"),
-        keys(qualifiedKeys(["amqp_client.ssl_options", "amqp10_client.ssl_options", "prometheus.ssl"], "cacertfile")),
+        keys(qualifiedKeys(serverTLSSections, "fail_if_no_peer_cert"), unless: "false"),
+        keys(qualifiedKeys(["amqp_client.ssl_options", "amqp10_client.ssl_options"], "cacertfile")),
         keys(qualifiedKeys(serverTLSSections, "depth")) { UInt8($0) != nil },
         keys(qualifiedKeys(serverTLSSections + backendTLSSections, "cacertfile")),
         keys(qualifiedKeys(serverTLSSections + backendTLSSections, "crl_check"), unless: "false"),

@@ -46,7 +46,7 @@ package struct ConfigurationReader {
 
     /// Whether earlier releases ignored a setting, so that a broken reference in it must not prevent the start.
     private static func mayBeUnresolved(_ setting: Setting) -> Bool {
-        ServerConfiguration.optionalSection(of: setting.key) != nil || setting.key.hasPrefix("prometheus.")
+        ServerConfiguration.optionalSection(of: setting.key) != nil
             || setting.key.hasPrefix("shovel.") || setting.key == "node_tags.az"
             || !ServerConfiguration.isSupportedRabbitMQKey(setting.key)
     }

@@ -2,6 +2,8 @@
 package enum EnabledPlugins {
     package static let fileName = "enabled_plugins"
     static let trustStore = "rabbitmq_trust_store"
+    package static let events = "rabbitmq_event_exchange"
+    package static let metrics = "rabbitmq_prometheus"
 
     /// The plugins whose features Warren provides, whether they are always on or have to be enabled.
     package static let served = [

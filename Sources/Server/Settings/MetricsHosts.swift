@@ -1,9 +1,7 @@
 import Gateway
 
-/// The addresses at which other machines may read the metrics.
-///
-/// RabbitMQ serves metrics on separate Prometheus listeners, and Warren on the management listeners. The `prometheus.*`
-/// restrictions therefore apply to `/metrics` on the management listeners.
+/// The addresses at which other machines may read the metrics from the management listeners, which must not bypass
+/// the restrictions of `prometheus.*`.
 package struct MetricsHosts: Hashable, Sendable {
     /// For HTTP. A wildcard stands for all addresses.
     package var plain = [ListenAddress.everywhere]
@@ -11,11 +9,6 @@ package struct MetricsHosts: Hashable, Sendable {
     package var secure = [ListenAddress.everywhere]
 
     static let none = MetricsHosts(plain: [], secure: [])
-
-    static let keys = [
-        "prometheus.tcp.ip", "prometheus.tcp.listener", "prometheus.ssl.ip", "prometheus.ssl.cacertfile",
-        "prometheus.ssl.fail_if_no_peer_cert",
-    ]
 }
 
 extension MetricsHosts {

@@ -12,8 +12,8 @@ package struct PeerOptions: Sendable {
     package var secretFile: String?
     /// `cluster.secrets.N`: further secrets that are accepted.
     var furtherSecrets: [UInt16: String] = [:]
-    /// `cluster.allow_unencrypted`: whether plain connections may cross a network.
-    var allowsUnencrypted = false
+    /// `cluster.allow_unencrypted`: whether plain connections to release 0.5.0 may cross a network.
+    package var allowsUnencrypted = false
     /// The error because of which `UpgradeFallback` has omitted settings that may describe the cluster.
     package var unusableSettings: ConfigurationError?
 }

@@ -5,7 +5,7 @@ extension RabbitMQKeys {
         refused(
             "use management.oauth_enabled, as in RabbitMQ 4", unless: "false", keys: ["management.enable_uaa"]),
         refused(
-            "metrics are served on the management port without authentication", unless: "false",
+            "the metrics listeners have no login; scrape the management port, which has one", unless: "false",
             keys: ["prometheus.authentication.enabled"]),
 
         // MARK: Objects created at startup

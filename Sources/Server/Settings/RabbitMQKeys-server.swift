@@ -89,7 +89,7 @@ extension RabbitMQKeys {
         ignored(
             "management.listener.ssl is not true", unless: "none",
             keys: ["management.listener.ssl_opts", "management.listener.ssl_opts.*"]),
-        ignored("metrics are served on the management port", keys: ["prometheus.*"]),
+        ignored("the metrics listeners have no such setting", keys: ["prometheus.*"]),
         ignored("use management.oauth_*, as in RabbitMQ 4", keys: ["management.uaa_*"]),
         ignored(
             "certificates are read only from trust_store.directory", unless: "file", keys: ["trust_store.*"]),

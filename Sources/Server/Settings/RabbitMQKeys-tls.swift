@@ -21,6 +21,8 @@ extension RabbitMQKeys {
     ]
 
     private static func keys(_ names: String...) -> [KeyPattern] {
-        ["ssl_options", "management.ssl"].flatMap { section in names.map { KeyPattern("\(section).\($0)") } }
+        ["ssl_options", "management.ssl", "prometheus.ssl"].flatMap { section in
+            names.map { KeyPattern("\(section).\($0)") }
+        }
     }
 }

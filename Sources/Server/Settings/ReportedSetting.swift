@@ -35,7 +35,8 @@ package struct ReportedSetting: Hashable, Sendable {
         cluster_formation.k8s.ordinal_start cluster_formation.peer_discovery_backend
         cluster_formation.target_cluster_size_hint cluster_name connection_max consumer_disconnected_timeout
         consumer_max_per_channel consumer_timeout credential_validator.min_length
-        credential_validator.validation_backend data_dir default_permissions.configure default_permissions.read
+        credential_validator.validation_backend data_dir default_consumer_prefetch guest_access
+        default_permissions.configure default_permissions.read
         default_permissions.write default_queue_type default_vhost definitions.import_backend definitions.local.path
         definitions.skip_if_unchanged definitions.skip_unsupported deprecated_features.permit.amqp_address_v1
         disk_free_limit.absolute disk_free_limit.relative distribution.listener.interface enabled_plugins event_loops
@@ -53,7 +54,8 @@ package struct ReportedSetting: Hashable, Sendable {
         mqtt.proxy_protocol mqtt.receive_maximum mqtt.retained_message_store mqtt.retained_message_store.max_messages
         mqtt.retained_message_store.max_size_bytes mqtt.session_overflow mqtt.ssl_cert_client_id_from
         mqtt.ssl_cert_login mqtt.topic_alias_maximum mqtt.vhost node.name node_tags.az
-        prometheus.return_per_object_metrics prometheus.ssl.cacertfile
+        prometheus.return_per_object_metrics prometheus.ssl.cacertfile prometheus.ssl.certfile prometheus.ssl.keyfile
+        prometheus.ssl.port prometheus.ssl.verify prometheus.tcp.port
         prometheus.ssl.fail_if_no_peer_cert prometheus.ssl.ip prometheus.tcp.ip prometheus.tcp.listener proxy_protocol
         quorum_queue.initial_cluster_size scrub_interval scrub_rate segment_size session_max_per_connection shards
         ssl_cert_login_from ssl_options.cacertfile ssl_options.certfile ssl_options.ciphers.N ssl_options.depth

@@ -35,13 +35,17 @@ extension ServerConfiguration {
         configuration.resolveAMQP10(effectiveSettings)
         configuration.resolveLogins(effectiveSettings, &problems)
         configuration.resolvePasswordRule(effectiveSettings, &problems)
+        configuration.resolveBuiltInPassword()
+        configuration.broker.opensEventsToAll = configuration.listeners.plugins.contains(EnabledPlugins.events)
         configuration.broker.clusterName = configuration.clusterName
         configuration.resolveDiscovery(effectiveSettings, on: machine, &problems)
         configuration.checkCombinedSettings(on: machine, &problems)
         configuration.resolvePeerInterface(on: machine)
+        configuration.resolveMetricsListeners(effectiveSettings)
         configuration.resolvePortClashes()
         configuration.reportDisabledSections(effectiveSettings)
         configuration.resolveRestrictions(effectiveSettings)
+        problems += unenforcedClientRestrictions(in: effectiveSettings)
         return (configuration, problems)
     }
 
@@ -88,7 +92,7 @@ extension ServerConfiguration {
     private mutating func checkCombinedSettings(on machine: Machine, _ problems: inout [ConfigurationError]) {
         do throws(ConfigurationError) { try resolveNodes(on: machine) } catch { problems.append(error) }
         var servers = listeners.amqp.encrypted.names.prefix(1).map { (tls, "listeners.ssl.\($0)") }
-        if encryptsPeers { servers.append((peerTLS, "cluster.ssl_options")) }
+        if hasPeerCertificate { servers.append((peerTLS, "cluster.ssl_options")) }
         if secureManagement != nil { servers.append((managementTLS, "management.ssl.port")) }
         for (options, key) in servers {
             do throws(ConfigurationError) {
@@ -96,9 +100,6 @@ extension ServerConfiguration {
             } catch {
                 problems.append(errorWithOrigin(error.description))
             }
-        }
-        if let origin = keyOrigins["default_user"], keyOrigins["default_pass"] == nil, firstUser.password == "guest" {
-            warnings.append("\(origin): default_user: the password is 'guest', because default_pass is not set")
         }
         if !log.console.isOn && log.filePath == nil {
             warnings.append(
@@ -136,15 +137,12 @@ extension ServerConfiguration {
 
     /// Drops the file settings that `precedences` overrides, with a warning for each.
     private mutating func withoutContradictions(_ settings: [Setting]) -> [Setting] {
-        let fromFiles = settings.filter(\.isFromFile)
+        let precedences = ServerConfiguration.precedences.filter { precedence in
+            settings.contains { $0.key == precedence.key && $0.isFromFile && $0.value == precedence.value ?? $0.value }
+        }
         return settings.filter { setting in
             guard setting.isFromFile, ServerConfiguration.flag(setting.value) != false else { return true }
-            let precedence = ServerConfiguration.precedences.first { precedence in
-                precedence.over.matches(setting.key)
-                    && fromFiles.contains {
-                        $0.key == precedence.key && (precedence.value == nil || $0.value == precedence.value)
-                    }
-            }
+            let precedence = precedences.first { $0.over.matches(setting.key) }
             guard let precedence else { return true }
             let winner = precedence.value.map { "\(precedence.key) = \($0)" } ?? precedence.key
             warnings.append(

@@ -36,6 +36,7 @@ extension ServerConfiguration {
         "connection_max": connectionMaxParser,
         "handshake_timeout": milliseconds(\.broker.handshakeTimeout, from: 1, never: .milliseconds(maxMilliseconds)),
         "consumer_timeout": milliseconds(\.broker.consumerTimeout, from: 0, never: .zero),
+        "default_consumer_prefetch": number(\.broker.defaultPrefetch, 0...65_535),
         "consumer_max_per_channel": { configuration, value in
             guard value == "infinity" || (Int(value) ?? 0) > 0 else { return "a number from 1, or infinity" }
             configuration.broker.consumersPerChannel = Int(value)

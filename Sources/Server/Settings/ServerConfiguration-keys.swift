@@ -38,7 +38,7 @@ extension ServerConfiguration {
     private static func isOwn(_ key: String) -> Bool {
         [
             "node.name", "data_dir", "enabled_plugins", "event_loops", "log.level", "management.trusted_origins",
-            "shards", "adaptive_batching",
+            "shards", "adaptive_batching", "guest_access", "default_consumer_prefetch",
         ].contains(
             key)
             || ["cluster.", "management.history_", "scrub_", "test."].contains { key.hasPrefix($0) }

@@ -62,9 +62,6 @@ extension ServerConfiguration {
         },
     ]
 
-    /// `resolveRestrictions` reads these keys together. Any value is accepted, as in earlier releases.
-    static let metricsKeys = Dictionary(uniqueKeysWithValues: MetricsHosts.keys.map { ($0, anyValue) })
-
     /// Enables HTTPS, by default on RabbitMQ's port.
     private mutating func enableHTTPS(host: String? = nil, port: Int? = nil) {
         secureManagement = ListenAddress(

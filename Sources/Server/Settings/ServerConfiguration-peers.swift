@@ -78,20 +78,8 @@ extension ServerConfiguration {
     /// Whether a cluster secret is configured. Without one, no peer can connect.
     package var hasPeerSecret: Bool { peers.secret != nil || peers.secretFile != nil || !peers.furtherSecrets.isEmpty }
 
-    /// Whether peer connections use TLS, which is the case if any peer TLS option is set.
-    package var encryptsPeers: Bool { peerTLS != TLSOptions(mutual: peerTLS.section) }
-
-    /// Checks at startup that peer traffic is not left unencrypted by accident.
-    ///
-    /// - Throws: if peer traffic would cross a network in plain text without `cluster.allow_unencrypted`.
-    package func checkPeerEncryption() throws(ConfigurationError) {
-        let ownPeer = try ownNode()
-        let hasPeers = nodes.count > 1 || hasPeerSecret
-        guard hasPeers && !ownPeer.address.isLoopback && !peers.allowsUnencrypted && !encryptsPeers else { return }
-        throw ConfigurationError(
-            "\(ownPeer.name) would connect to its peers at \(ownPeer.address) without encryption: set "
-                + "cluster.ssl_options, or set cluster.allow_unencrypted = true if the network is trusted")
-    }
+    /// Whether any peer TLS option is set. Incomplete options must not fall back on a generated certificate.
+    package var hasPeerCertificate: Bool { peerTLS != TLSOptions(mutual: peerTLS.section) }
 
     /// Refuses to run with fallback cluster settings unless the stored cluster agrees with them. The node would
     /// otherwise form a separate cluster, or run without its peers.

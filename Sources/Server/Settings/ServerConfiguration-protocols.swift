@@ -10,7 +10,7 @@ extension ServerConfiguration {
     private static let optionalSections = [
         "stomp": "STOMP stays off", "web_stomp": "Web STOMP stays off", "web_amqp": "Web AMQP stays off",
         "stream": "the stream protocol stays off", "mqtt": "MQTT stays off", "web_mqtt": "Web MQTT stays off",
-        amqp10Section: "the default applies",
+        "prometheus": "the metrics listeners stay closed", amqp10Section: "the default applies",
         anonymousLoginSection: "MQTT stays off, and AMQP 1.0 refuses anonymous clients",
     ]
 
@@ -192,6 +192,9 @@ extension ServerConfiguration {
             } else {
                 usedAddresses.append(address)
             }
+        }
+        closeMetricsListeners(because: "its port is used by another listener") {
+            usedAddresses.contains(where: $0.clashes)
         }
     }
 

@@ -32,7 +32,9 @@ extension ServerConfiguration {
         let section = String(key.prefix { $0 != "." })
         switch section {
         case "amqp_client", "amqp10_client", "cluster", "credential_validator", "distribution": break
-        case "prometheus": managementOptions.metricsHosts = .none
+        case "prometheus":
+            managementOptions.metricsHosts = .none
+            closeMetricsListeners(because: reason)
         case "management", "http_dispatch": restrictManagementToLoopback(because: reason)
         case "listeners", "proxy_protocol": closeListeners(because: reason, where: \.isRequired)
         case "web_stomp", "web_mqtt", "web_amqp":
@@ -43,6 +45,7 @@ extension ServerConfiguration {
             if secureManagement != nil && key.hasPrefix("ssl_options") { restrictManagementToLoopback(because: reason) }
         default:
             closeListeners(because: reason) { _ in true }
+            closeMetricsListeners(because: reason)
             restrictManagementToLoopback(because: reason)
         }
     }
@@ -116,6 +119,7 @@ extension ServerConfiguration {
         managementOptions.metricsHosts = MetricsHosts(settings, tls: managementTLS)
         if managementOptions.metricsHosts.plain.isEmpty
             && (secureManagement == nil || managementOptions.metricsHosts.secure.isEmpty)
+            && metricsListeners.secure == nil
         {
             let line = "prometheus: no management listener meets these restrictions, so metrics are served only locally"
             warnings.append(errorWithOrigin(line).description)
@@ -128,9 +132,6 @@ extension ServerConfiguration {
                 }
             } else if let expected = expectedValue(of: setting) {
                 report(ignored: "\(setting.origin): \(setting.redactedText): expected \(expected)")
-            } else if isUnenforced(setting) {
-                managementOptions.faults.ignored.append(
-                    "\(setting.origin): \(setting.key) restricts access in RabbitMQ, but Warren does not enforce it")
             }
         }
     }
@@ -147,9 +148,29 @@ extension ServerConfiguration {
         return isDepth && UInt8(setting.word) == nil ? "a number from 0 to 255" : nil
     }
 
-    /// Whether Warren ignores a restriction. These limit which servers the node trusts, not which clients it admits.
-    private func isUnenforced(_ setting: Setting) -> Bool {
-        if setting.key.hasPrefix("auth_") { return setting.key.hasSuffix(".depth") }
-        return KeyPattern("amqp*_client.ssl_options.crl_check").matches(setting.key) && setting.word != "false"
+    /// Refuses the limits on which servers a login backend, a shovel or a federation link trusts that have no effect.
+    static func unenforcedClientRestrictions(in settings: [Setting]) -> [ConfigurationError] {
+        let sections: [KeyPattern] = ["auth_*.ssl_options.*", "auth_oauth2.*https.*", "amqp*_client.ssl_options.*"]
+        let options = settings.filter { setting in sections.contains { $0.matches(setting.key) } }
+        return options.compactMap { setting in
+            func list(_ name: String) -> Substring? {
+                setting.key.firstRange(of: name).map { setting.key[..<$0.upperBound] }
+            }
+            let reason: String
+            if setting.key.hasPrefix("auth_") && setting.key.hasSuffix(".depth") {
+                reason = "remove it, and limit the path length in the CA's certificate"
+            } else if setting.key.hasPrefix("amqp") && setting.key.hasSuffix(".crl_check") && setting.word != "false" {
+                reason = "remove it, and take a CA that you no longer trust out of cacertfile"
+            } else if list(".ciphers.") != nil {
+                reason = "remove it, and limit the cipher suites on the server"
+            } else if let versions = list(".versions."), setting.word == TLSVersionName.tls13.rawValue,
+                !options.contains(where: { $0.key.hasPrefix(versions) && $0.word == TLSVersionName.tls12.rawValue })
+            {
+                reason = "remove it, and turn TLS 1.2 off on the server"
+            } else {
+                return nil
+            }
+            return ConfigurationError("\(setting.origin): \(setting.key) is not enforced; \(reason)")
+        }
     }
 }

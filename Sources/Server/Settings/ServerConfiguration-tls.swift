@@ -7,7 +7,7 @@ extension ServerConfiguration {
     private static let sections: [(name: String, options: Options)] = [
         ("ssl_options", \.tls), (managementTLSSection, \.managementTLS), ("cluster.ssl_options", \.peerTLS),
         ("web_stomp.ssl", \.listeners.webSTOMP.tls), ("web_amqp.ssl", \.listeners.webAMQP.tls),
-        ("web_mqtt.ssl", \.listeners.webMQTT.tls),
+        ("web_mqtt.ssl", \.listeners.webMQTT.tls), ("prometheus.ssl", \.metricsListeners.tls),
     ]
 
     static let managementTLSSection = "management.ssl"
@@ -16,6 +16,8 @@ extension ServerConfiguration {
         var keys: [String: Parser] = [
             "amqp_client.ssl_options.cacertfile": optionalText(\.linkAuthorities.amqp091),
             "amqp10_client.ssl_options.cacertfile": optionalText(\.linkAuthorities.amqp10),
+            "amqp_client.ssl_options.depth": depth(\.linkAuthorities.amqp091Depth),
+            "amqp10_client.ssl_options.depth": depth(\.linkAuthorities.amqp10Depth),
         ]
         for (name, options) in sections {
             keys["\(name).cacertfile"] = file(options, \.authorityFile)
@@ -42,6 +44,13 @@ extension ServerConfiguration {
         }
         return keys
     }()
+
+    private static func depth(_ path: Path<UInt8?>) -> Parser {
+        { configuration, value in
+            configuration[keyPath: path] = UInt8(value)
+            return UInt8(value) == nil ? "a number from 0 to 255" : nil
+        }
+    }
 
     private static func file(
         _ options: Options, _ path: any WritableKeyPath<TLSOptions, String?> & Sendable

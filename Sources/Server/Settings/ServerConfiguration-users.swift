@@ -11,10 +11,35 @@ extension ServerConfiguration {
         "default_permissions.configure": pattern(\.firstUser.configure),
         "default_permissions.write": pattern(\.firstUser.write),
         "default_permissions.read": pattern(\.firstUser.read),
+        "guest_access": { configuration, value in
+            configuration.admitsGuestFromSubnet = value == "subnet"
+            return ["loopback", "subnet"].contains(value) ? nil : "loopback or subnet"
+        },
         "credential_validator.validation_backend": anyValue,
         "credential_validator.min_length": anyValue,
         "credential_validator.regexp": anyValue,
     ]
+
+    /// Decides which users the built-in password admits only locally, because no setting has chosen it for them.
+    mutating func resolveBuiltInPassword() {
+        let admitsAll = keyOrigins["loopback_users"] != nil
+        let isChosen =
+            firstUser.password == LoginOptions.builtInPassword
+            && (keyOrigins["default_pass"] != nil || (keyOrigins["default_user"] != nil && firstUser.name == "guest"))
+        broker.logins.builtInUsers = Set(["guest", firstUser.name]).filter { user in
+            !admitsAll && keyOrigins["loopback_users.\(user)"] == nil && !(isChosen && user == firstUser.name)
+        }
+        if admitsGuestFromSubnet && keyOrigins["loopback_users.guest"] == nil {
+            broker.logins.loopbackUsers.remove("guest")
+        }
+        if let origin = keyOrigins["default_user"], keyOrigins["default_pass"] == nil,
+            broker.logins.builtInUsers.contains(firstUser.name)
+        {
+            warnings.append(
+                "\(origin): default_user: the password is 'guest', because default_pass is not set; it works only "
+                    + "locally")
+        }
+    }
 
     /// Sets the password rule. Only the keys of the selected validator are read.
     mutating func resolvePasswordRule(_ settings: [Setting], _ problems: inout [ConfigurationError]) {

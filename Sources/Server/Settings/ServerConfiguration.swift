@@ -24,15 +24,18 @@ package struct ServerConfiguration: Sendable {
     package var managementOptions = ManagementOptions()
     /// `management.ssl`. Unset options are inherited from `ssl_options`.
     package var managementTLS = TLSOptions(section: managementTLSSection)
+    package var metricsListeners = MetricsListeners()
     /// Sorted by number; a single node when nothing is configured.
     package var nodes: [ConfiguredNode] = []
     /// The settings of peer discovery by DNS; nil if the configuration lists the nodes.
     package var discovery: DiscoveryOptions?
     package var peers = PeerOptions()
-    /// `cluster.ssl_options`. Without a certificate, peer connections are not encrypted.
+    /// `cluster.ssl_options`. Without a certificate, the node generates one.
     package var peerTLS = TLSOptions(mutual: "cluster.ssl_options")
     /// `default_user` and related keys: the first user of a new cluster.
     package var firstUser = FirstUser()
+    /// `guest_access = subnet`: the built-in password also works from directly attached subnets.
+    package var admitsGuestFromSubnet = false
     package var log = LogOptions()
     /// `total_memory_available_override_value`: overrides the machine's detected memory, in bytes.
     package var memoryOverride: UInt64?
@@ -112,7 +115,7 @@ package struct DefinitionsOptions: Sendable {
 /// The first user of a new cluster, from the `default_*` keys, with permissions in its first virtual host.
 package struct FirstUser: Hashable, Sendable {
     package var name = "guest"
-    package var password = "guest"
+    package var password = LoginOptions.builtInPassword
     package var virtualHost = "/"
     package var tags: Set<String> = ["administrator"]
     package var configure = ".*"

@@ -108,8 +108,8 @@ package struct SettingsLoader {
         }
     }
 
-    /// A user is limited to loopback if Warren's files or RabbitMQ's say so. The image's own file opens `guest` to the
-    /// network, and `loopback_users = none` would win in any order.
+    /// A user is limited to loopback if Warren's files or RabbitMQ's say so. Otherwise `loopback_users = none` would
+    /// win in any order.
     private mutating func keepLoopbackUsers() {
         let fromRabbitMQ = merged.base.filter { $0.key.hasPrefix("loopback_users") && !merged.isOwn($0) }
         let limits = fromRabbitMQ.filter { limit in

@@ -26,7 +26,8 @@ struct StatefulSet {
         let limit = GroupDescriptor.nodeLimit
         guard let size = value(sizeKey).flatMap({ Int($0) }), 1...limit ~= size else {
             throw ConfigurationError(
-                "\(sizeKey): k8s discovery requires the number of pods that form a new cluster, from 1 to \(limit)")
+                "\(sizeKey): k8s discovery requires the number of pods that form a new cluster, from 1 to \(limit), "
+                    + "and a StatefulSet with podManagementPolicy: Parallel")
         }
         guard let start = UInt32(value(StatefulSet.startKey) ?? "0").map({ Int($0) }) else {
             throw ConfigurationError("\(StatefulSet.startKey): expected a number from 0")

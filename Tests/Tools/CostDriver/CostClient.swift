@@ -18,7 +18,7 @@ class CostClient: ConnectionTransport {
         self.cluster = cluster
         self.node = node
         let endpoints = ConnectionEndpoints(
-            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, isLoopback: true)
+            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, origin: .loopback)
         connection = node.gateway.accept(ClientConnection.self, transport: self, endpoints: endpoints)
         try ProtocolHeader.octets.withUnsafeBytes { try send($0) }
         try ask(

@@ -33,7 +33,7 @@ final class GrowthClient: ConnectionTransport {
         self.bench = bench
         self.channels = channels
         let endpoints = ConnectionEndpoints(
-            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, isLoopback: true)
+            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, origin: .loopback)
         connection = bench.node.gateway.accept(ClientConnection.self, transport: self, endpoints: endpoints)
         outgoing.write(ProtocolHeader.octets)
         unanswered = 1

@@ -38,7 +38,7 @@ private final class TransactionalReceiver: ConnectionTransport {
     init(_ bench: GrowthBench, taking count: Int) throws {
         self.bench = bench
         let endpoints = ConnectionEndpoints(
-            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, isLoopback: true)
+            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, origin: .loopback)
         connection = bench.node.gateway.accept(AMQP10Connection.self, transport: self, endpoints: endpoints)
         outgoing.write(AMQP10ProtocolHeader.amqp.bytes)
         send(.open(.init(containerID: "growth")))

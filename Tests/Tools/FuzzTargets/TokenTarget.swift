@@ -49,7 +49,7 @@ private enum TokenTarget {
         for key in SigningKey.read(keySet: input)?.values.flatMap(\.self) ?? [] {
             promise(!key.algorithms.contains(.hs256), "a published key is never a shared secret")
         }
-        let client = LoginClient(.http, address: "127.0.0.1", isLoopback: true)
+        let client = LoginClient(.http, address: "127.0.0.1", origin: .loopback)
         for text in [input, token(claims: input)] {
             guard let token = try? WebToken(parsing: text) else { continue }
             promise(key?.hasSigned(token) == false, "nobody signs a token without the key")

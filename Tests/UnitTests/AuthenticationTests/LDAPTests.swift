@@ -33,7 +33,7 @@ private final class FakeDirectory: LDAPDirectory {
 
 @Suite struct LDAPTests {
     private let directory = FakeDirectory()
-    private let client = LoginClient(.mqtt, address: "127.0.0.1", isLoopback: true)
+    private let client = LoginClient(.mqtt, address: "127.0.0.1", origin: .loopback)
 
     private func options(_ settings: KeyValuePairs<String, String>) -> LDAPOptions {
         var options = LDAPOptions()

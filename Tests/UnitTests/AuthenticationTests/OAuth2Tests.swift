@@ -5,7 +5,7 @@ import Testing
 import Topology
 
 @Suite struct OAuth2Tests {
-    private let client = LoginClient(.http, address: "127.0.0.1", isLoopback: true)
+    private let client = LoginClient(.http, address: "127.0.0.1", origin: .loopback)
 
     private func options(_ settings: [String: String]) -> OAuth2Options {
         var options = OAuth2Options()

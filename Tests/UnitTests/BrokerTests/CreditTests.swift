@@ -24,7 +24,7 @@ import Testing
         let publisher = TestClient.open(cluster)
         publisher.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         for number in 1...10 { publisher.publish("\(number)", key: "q") }
-        let ends = ConnectionEndpoints(peerHost: "::1", peerPort: 1, host: "::1", port: 2, isLoopback: true)
+        let ends = ConnectionEndpoints(peerHost: "::1", peerPort: 1, host: "::1", port: 2, origin: .loopback)
         let connection = try #require(cluster[2].gateway.accept(.http, endpoints: ends))
         try connection.open("/", as: Principal(name: "guest", tags: []))
         channel = try connection.openChannel()

@@ -10,7 +10,7 @@ import Topology
             cluster[1].gateway.accept(
                 .http,
                 endpoints: ConnectionEndpoints(
-                    peerHost: "10.0.0.9", peerPort: 1, host: "10.0.0.1", port: 2, isLoopback: false)))
+                    peerHost: "10.0.0.9", peerPort: 1, host: "10.0.0.1", port: 2, origin: .network(proxy: nil))))
     }
 
     @Test func opensAtOnceForAKnownUser() throws {

@@ -28,7 +28,7 @@ final class STOMPTestClient: ConnectionTransport {
     init(_ cluster: TestCluster, node: Int = 1) {
         self.cluster = cluster
         let socketEndpoints = ConnectionEndpoints(
-            peerHost: "::1", peerPort: 1, host: "::1", port: 61_613, isLoopback: true)
+            peerHost: "::1", peerPort: 1, host: "::1", port: 61_613, origin: .loopback)
         connection = cluster[node].gateway.accept(STOMPConnection.self, transport: self, endpoints: socketEndpoints)
     }
 

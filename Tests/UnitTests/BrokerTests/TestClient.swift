@@ -27,7 +27,7 @@ final class TestClient: ConnectionTransport {
         self.certificateSubject = certificateSubject
         let endpoints = ConnectionEndpoints(
             peerHost: isLoopback ? "127.0.0.1" : "10.0.0.9", peerPort: 40_000, host: "127.0.0.1", port: 5_672,
-            isLoopback: isLoopback, isEncrypted: isEncrypted)
+            origin: isLoopback ? .loopback : .network(proxy: nil), isEncrypted: isEncrypted)
         connection = cluster[node].gateway(on: loop).accept(
             ClientConnection.self, transport: self, endpoints: endpoints)
     }

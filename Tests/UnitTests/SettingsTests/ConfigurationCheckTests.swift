@@ -71,7 +71,7 @@ import Testing
         "cluster_partition_handling = pause_minority", "queue_master_locator = min-masters",
         "collect_statistics_interval = 5000", "mirroring_sync_batch_size = 4096", "raft.wal_max_size_bytes = 64000000",
         "quorum_queue.commands_soft_limit = 64", "distribution.listener.port_range.min = 1", "net_ticktime = 60",
-        "management.rates_mode = basic", "log.connection.level = debug", "prometheus.tcp.port = 15692",
+        "management.rates_mode = basic", "log.connection.level = debug", "prometheus.tcp.compress = true",
     ])
     func settingsWithoutEffectAreWarnings(line: String) throws {
         let warnings = try ServerConfiguration(settings([line])).warnings
@@ -89,10 +89,29 @@ import Testing
         ("default_pass = encrypted:abc", "default_pass = ********: expected the plain password"),
         ("ssl_options.password = encrypted:abc", "expected the plain password"),
         ("ssl_options.crl_check = true", "revocation lists are not checked"),
+        ("prometheus.ssl.crl_check = true", "revocation lists are not checked"),
+        ("amqp_client.ssl_options.crl_check = true", "is not enforced; remove it"),
+        ("auth_ldap.ssl_options.depth = 1", "is not enforced; remove it"),
+        ("auth_oauth2.https.depth = 1", "is not enforced; remove it"),
+        ("auth_http.ssl_options.versions.1 = tlsv1.3", "is not enforced; remove it"),
+        ("auth_http.ssl_options.ciphers.1 = AES256-SHA", "is not enforced; remove it"),
     ])
     func refusesSettingsThatAreUnsafeToIgnore(line: String, message: String) throws {
         let foundProblems = try problems(line)
         #expect(foundProblems.count == 1 && foundProblems.first?.contains(message) == true, "\(foundProblems)")
+    }
+
+    @Test(arguments: [
+        ([], ["guest"]), (["default_user = admin"], ["guest", "admin"]), (["default_user = guest"], []),
+        (["default_pass = guest"], []), (["default_user = admin", "default_pass = guest"], ["guest"]),
+        (["default_user = admin", "loopback_users = none"], []), (["loopback_users.guest = false"], []),
+        (["default_user = admin", "loopback_users.guest = false"], ["admin"]),
+        (["loopback_users.bob = true"], ["guest"]),
+        // A cluster that has formed already keeps its old password, which this one does not choose.
+        (["default_user = guest", "default_pass = sesame"], ["guest"]),
+    ])
+    func onlyASettingThatChoosesTheBuiltInPasswordOpensIt(lines: [String], users: [String]) throws {
+        #expect(try ServerConfiguration(settings(lines)).broker.logins.builtInUsers == Set(users))
     }
 
     @Test func readsLogDestinations() throws {

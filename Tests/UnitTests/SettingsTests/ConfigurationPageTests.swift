@@ -9,7 +9,9 @@ import Testing
     /// The sections that the page abbreviates as `WEB`.
     private static let webSections = ["web_stomp", "web_mqtt", "web_amqp"]
     /// The sections that have every key of `ssl_options`, and inherit its values.
-    private static let tlsSections = ["management.ssl", "web_stomp.ssl", "web_mqtt.ssl", "web_amqp.ssl"]
+    private static let tlsSections = [
+        "prometheus.ssl", "management.ssl", "web_stomp.ssl", "web_mqtt.ssl", "web_amqp.ssl",
+    ]
 
     private struct Row {
         var key: String

@@ -15,42 +15,17 @@ import Testing
         #expect(try load([]).peerSecrets(file: "\n").isEmpty)
     }
 
-    private static func nodes(_ first: String, _ second: String = "h") -> [String] {
-        [
-            "cluster_formation.classic_config.nodes.1 = warren@\(first)",
-            "cluster_formation.classic_config.nodes.2 = other@\(second)",
-        ]
-    }
-
     private static let certificate = ["certfile", "keyfile", "cacertfile"].map { "cluster.ssl_options.\($0) = x.pem" }
 
-    /// Incomplete TLS settings must not fall back to plaintext.
+    /// Incomplete TLS settings must not fall back on a generated certificate.
     @Test func refusesIncompletePeerTLSSettings() throws {
-        #expect(try load(PeerConfigurationTests.certificate).encryptsPeers && !load([]).encryptsPeers)
+        #expect(try load(PeerConfigurationTests.certificate).hasPeerCertificate && !load([]).hasPeerCertificate)
         for missing in 0..<3 {
             var lines = PeerConfigurationTests.certificate
             lines.remove(at: missing)
             #expect(throws: ConfigurationError.self) { try load(lines) }
         }
         #expect(throws: ConfigurationError.self) { try load(["cluster.ssl_options.verify = verify_none"]) }
-    }
-
-    @Test(arguments: [
-        nodes("127.0.0.1", "127.0.0.2"), nodes("[::1]:7"), nodes("localhost"),
-        nodes("10.0.0.1") + ["cluster.allow_unencrypted = true"], [], nodes("10.0.0.1") + certificate,
-        // A lone node without a secret generates one, so no peer can authenticate and no data is sent.
-        ["cluster_formation.classic_config.nodes.1 = warren@10.0.0.1"],
-    ])
-    func allowsLoopbackTLSOrOptedOutPeers(lines: [String]) throws { try load(lines).checkPeerEncryption() }
-
-    @Test(arguments: [
-        nodes("10.0.0.1"), nodes("broker-1.example"), nodes("0.0.0.0"),
-        ["cluster_formation.classic_config.nodes.1 = warren@10.0.0.1", "cluster.secret = a"],
-    ])
-    func refusesPlainTextOverANetwork(lines: [String]) throws {
-        let configuration = try load(lines)
-        let error = #expect(throws: ConfigurationError.self) { try configuration.checkPeerEncryption() }
-        #expect(error?.description.contains("without encryption") == true)
     }
 
     /// A mistyped line may hold a password.

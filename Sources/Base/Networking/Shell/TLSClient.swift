@@ -63,8 +63,21 @@ package final class TLSClient: Sendable {
     }
 
     /// Returns the handler for one connection. It holds all writes back until the server's name has been checked.
-    package func handler(for host: String) throws -> some ChannelHandler {
+    ///
+    /// - Parameter acceptsChain: replaces the library's verification of the server's chain, but not that of its name.
+    package func handler(
+        for host: String, acceptsChain: (([NIOSSLCertificate]) -> Bool)? = nil
+    ) throws -> some ChannelHandler {
         let identity = ServerIdentity(serverName ?? host)
+        if let acceptsChain {
+            let checksName = verifiesHostName && (serverName != nil || identity.hostName != nil)
+            return try NIOSSLClientHandler(
+                context: context, serverHostname: sendsServerName || checksName ? identity.hostName : nil
+            ) { chain, promise in
+                let isNamed = !checksName || chain.first.map(identity.isConfirmed) == true
+                promise.succeed(isNamed && acceptsChain(chain) ? .certificateVerified : .failed)
+            }
+        }
         // For a host that is an address, the library's comparison with the socket's peer is the whole check.
         guard verifiesHostName, serverName != nil || identity.hostName != nil else {
             return try NIOSSLClientHandler(context: context, serverHostname: sendsServerName ? identity.hostName : nil)

@@ -54,18 +54,18 @@ package struct ConnectionEndpoints: Sendable {
     package var peerPort: Int
     package var host: String
     package var port: Int
-    package var isLoopback: Bool
+    package var origin: ClientOrigin
     package var isEncrypted: Bool
     package var isWebSocket = false
 
     package init(
-        peerHost: String, peerPort: Int, host: String, port: Int, isLoopback: Bool, isEncrypted: Bool = false
+        peerHost: String, peerPort: Int, host: String, port: Int, origin: ClientOrigin, isEncrypted: Bool = false
     ) {
         self.peerHost = peerHost
         self.peerPort = peerPort
         self.host = host
         self.port = port
-        self.isLoopback = isLoopback
+        self.origin = origin
         self.isEncrypted = isEncrypted
     }
 

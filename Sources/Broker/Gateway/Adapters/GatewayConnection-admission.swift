@@ -46,8 +46,13 @@ extension GatewayConnection {
         logIn(.certificate(user: name), done)
     }
 
+    /// What the client may be told if these credentials are refused, with a leading space; usually nothing.
+    package func advice(onRefusalOf credentials: Credentials) -> String {
+        gateway.configuration.logins.advice(onRefusalOf: request(credentials, vhost: nil)).map { " " + $0 } ?? ""
+    }
+
     private func request(_ credentials: Credentials, vhost: String?) -> LoginRequest {
-        var client = LoginClient(clientProtocol, address: endpoints.peerHost, isLoopback: endpoints.isLoopback)
+        var client = LoginClient(clientProtocol, address: endpoints.peerHost, origin: endpoints.origin)
         if let clientID {
             client.id = clientID.text
             client.vhost = vhost

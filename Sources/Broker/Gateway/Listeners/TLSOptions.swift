@@ -54,12 +54,14 @@ package enum TLSVersionName: String, CaseIterable, Comparable, Sendable {
     package static func < (a: TLSVersionName, b: TLSVersionName) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// The CA files of shovels and federation links whose URI names none; nil for the system's CAs.
+/// The CA files and depths of shovels and federation links whose URI names none; nil for the system's CAs.
 package struct LinkAuthorities: Hashable, Sendable {
     /// `amqp_client.ssl_options.cacertfile`.
     package var amqp091: String?
     /// `amqp10_client.ssl_options.cacertfile`.
     package var amqp10: String?
+    package var amqp091Depth: UInt8?
+    package var amqp10Depth: UInt8?
 
     package init() {}
 }

@@ -4,15 +4,15 @@ import Topology
 package struct LoginClient: Hashable, Sendable {
     package var clientProtocol: ClientProtocol
     package var address: String
-    package var isLoopback: Bool
+    package var origin: ClientOrigin
     /// The ID and the virtual host of an MQTT client.
     package var id: String?
     package var vhost: String?
 
-    package init(_ clientProtocol: ClientProtocol, address: String, isLoopback: Bool) {
+    package init(_ clientProtocol: ClientProtocol, address: String, origin: ClientOrigin) {
         self.clientProtocol = clientProtocol
         self.address = address
-        self.isLoopback = isLoopback
+        self.origin = origin
     }
 }
 
@@ -49,6 +49,8 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
     case unknownUser
     /// The user is listed in `loopback_users`, and the client is on another machine.
     case notLoopback
+    /// The client is on another machine, and nobody has chosen the password that it knows.
+    case builtInPassword
     /// The node has no metadata yet, and therefore no users.
     case noUsers
     /// The password was not checked, because too many wrong ones came before it.
@@ -76,6 +78,9 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
         case .wrongPassword: "wrong user or password"
         case .unknownUser: "no such user"
         case .notLoopback: "user may only connect via loopback"
+        case .builtInPassword:
+            "nobody has chosen the password 'guest', so it works only locally; set WARREN_DEFAULT_PASS for a new "
+                + "node, or use 'warren user change-password'"
         case .noUsers:
             "the node has not received the cluster's metadata yet, so it has no users; see 'warren check ready'"
         case .tooManyGuesses(let pause): "too many wrong passwords; try again in \(pause.seconds) s"

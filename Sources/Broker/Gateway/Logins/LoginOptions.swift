@@ -10,6 +10,10 @@ package struct LoginOptions: Sendable {
     /// The part of a client's certificate that is the user's name.
     package var certificateName = CertificateLogin.distinguishedName
     package var loopbackUsers: Set<String> = ["guest"]
+    /// The users who have the built-in password unless somebody has changed it. It admits only local clients.
+    package var builtInUsers: Set<String> = ["guest"]
+    /// Whether an address counts as local for the built-in password, although it is not a loopback address.
+    package var isNeighbour: @Sendable (_ address: String) -> Bool = { _ in false }
     package var configuredUser: String?
     /// Whether `guest` gets `loopbackTag`, however it is created.
     package var limitsNewGuest = false
@@ -17,6 +21,37 @@ package struct LoginOptions: Sendable {
     package static let loopbackTag = "warren-loopback-only"
     /// The frame size that protocols must accept before a login, if a backend's credentials can be large.
     package var frameSize: UInt32 = 0
+
+    package static let builtInPassword = "guest"
+
+    /// Whether anybody could log in as this user from the node's own machine, but not from elsewhere.
+    package func admitsOnlyLocalStrangers(as user: String, in topology: Topology) -> Bool {
+        (builtInUsers.contains(user) || refusal(ofRemote: user, in: topology) != nil)
+            && topology.authenticate(user: user, password: Array(Self.builtInPassword.utf8)) != nil
+    }
+
+    func isRefusedForBuiltInPassword(_ request: LoginRequest, in topology: Topology) -> Bool {
+        let user = request.credentials.user
+        return builtInUsers.contains(user) && offersBuiltInPasswordFromAfar(request)
+            && admitsOnlyLocalStrangers(as: user, in: topology)
+    }
+
+    /// What a refused client may be told. It depends only on the request, so that it confirms no guess.
+    package func advice(onRefusalOf request: LoginRequest) -> String? {
+        guard offersBuiltInPasswordFromAfar(request) else { return nil }
+        return "The default password works only locally. Add a user, or start a new node with WARREN_DEFAULT_USER "
+            + "and WARREN_DEFAULT_PASS."
+    }
+
+    private func offersBuiltInPasswordFromAfar(_ request: LoginRequest) -> Bool {
+        guard case .password(_, let password) = request.credentials, password.elementsEqual(Self.builtInPassword.utf8)
+        else { return false }
+        return switch request.client.origin {
+        case .loopback: false
+        case .network(let proxy): !isNeighbour(request.client.address) || proxy.map(isNeighbour) == false
+        case .forwarded: true
+        }
+    }
 
     /// Why the user cannot connect from another machine; nil if it can.
     func refusal(ofRemote principal: Principal, in topology: Topology) -> LoginRefusal? {

@@ -115,6 +115,17 @@ package struct Access {
         try require(decision(kind, .exchange, name), kind, .exchange(name.isEmpty ? "amq.default" : name, vhost: vhost))
     }
 
+    /// Checks that a binding to this exchange shows the user nothing of other virtual hosts.
+    func checkEvents(of exchange: String) throws(Refusal) {
+        guard exchange == GatewayLoop.eventExchange, !gateway.configuration.opensEventsToAll,
+            !principal.hasTag("monitoring", topology),
+            !principal.hasTag("administrator", topology)
+        else { return }
+        throw .forbidden(
+            "binding to '\(exchange)' needs the tag 'monitoring' for user '\(user)', or the plugin "
+                + "rabbitmq_event_exchange")
+    }
+
     /// Checks that the user has any permission for a resource, as RabbitMQ does before it says whether that exists.
     package func checkAny(_ name: String, _ resource: TopologyResource) throws(Refusal) {
         let kind: PermissionRequest.ResourceKind = if case .exchange = resource { .exchange } else { .queue }

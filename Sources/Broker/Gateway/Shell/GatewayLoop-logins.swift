@@ -18,13 +18,11 @@ extension GatewayLoop {
         let chain = BackendChain(backends: backends, request: request, gateway: self, observer: observer)
         let finishLogin: LoginAnswer = { [self] result in
             let finalResult: Result<Principal, LoginRefusal> = result.flatMap {
-                guard !request.client.isLoopback, let refusal = logins.refusal(ofRemote: $0, in: node.topology) else {
-                    return .success($0)
-                }
+                guard request.client.origin != .loopback, let refusal = logins.refusal(ofRemote: $0, in: node.topology)
+                else { return .success($0) }
                 return .failure(refusal)
             }
             let isAccepted = (try? finalResult.get()) != nil
-            if isAccepted { statistics.churn.loginsSucceeded += 1 } else { statistics.churn.loginsFailed += 1 }
             connectionCount.loginAttempts.count(request.client.clientProtocol, isAccepted: isAccepted)
             answer(finalResult)
         }
@@ -32,6 +30,9 @@ extension GatewayLoop {
             return chain.authenticateInOrder(finishLogin)
         }
         guard node.topology.isBootstrapped else { return answer(.failure(.noUsers)) }
+        if !logins.loopbackUsers.contains(user), logins.isRefusedForBuiltInPassword(request, in: node.topology) {
+            return finishLogin(.failure(.builtInPassword))
+        }
         // Clients with tokens often share a user name, so a few expired tokens would lock the others out.
         let isThrottled = !request.credentials.isToken
         if isThrottled, let pause = connectionCount.logins.withLock({ $0.pause(user: user, host: host, now: now) }) {

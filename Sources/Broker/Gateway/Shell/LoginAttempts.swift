@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Counts the logins of each protocol on all event loops of a node. Unlike ``Churn``, it can be reset.
+/// Counts the logins of each protocol on all event loops of a node.
 package final class LoginAttempts: Sendable {
     package struct Counts: Sendable {
         package var succeeded: UInt64 = 0

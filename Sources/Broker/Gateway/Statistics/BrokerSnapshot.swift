@@ -196,8 +196,10 @@ extension GatewayConnection {
 extension GatewayChannel {
     fileprivate var consumerCount: Int { subscriptions.consumerCount + (streams?.subscriptions.count ?? 0) }
 
-    fileprivate var snapshot: ChannelSnapshot {
-        var snapshot = ChannelSnapshot(client: connection.identity, number: number)
+    fileprivate var snapshot: ChannelSnapshot { snapshot(of: connection.identity) }
+
+    func snapshot(of client: ClientIdentity) -> ChannelSnapshot {
+        var snapshot = ChannelSnapshot(client: client, number: number)
         snapshot.isConfirming = publisher.mode == .confirming || streams != nil
         snapshot.consumers = consumerCount
         snapshot.unacknowledged = subscriptions.unacked.count

@@ -1,4 +1,4 @@
-/// Counts the connection, channel, queue and login events on one event loop since the node started.
+/// Counts the connection, channel and queue events on one event loop since the node started.
 package struct Churn: Hashable, Sendable {
     package var connectionsOpened: UInt64 = 0
     package var connectionsClosed: UInt64 = 0
@@ -10,8 +10,6 @@ package struct Churn: Hashable, Sendable {
     package var queuesCreated: UInt64 = 0
     /// Counted by the same node as `queuesCreated`.
     package var queuesDeleted: UInt64 = 0
-    package var loginsSucceeded: UInt64 = 0
-    package var loginsFailed: UInt64 = 0
 
     package init() {}
 
@@ -23,7 +21,5 @@ package struct Churn: Hashable, Sendable {
         sum.queuesDeclared += more.queuesDeclared
         sum.queuesCreated += more.queuesCreated
         sum.queuesDeleted += more.queuesDeleted
-        sum.loginsSucceeded += more.loginsSucceeded
-        sum.loginsFailed += more.loginsFailed
     }
 }

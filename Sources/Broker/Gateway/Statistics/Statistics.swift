@@ -2,6 +2,7 @@ package import Primitives
 
 package struct Statistics {
     package var churn = Churn()
+    var closedClients = ClientSums()
     /// The two latest samples, taken every `sampleInterval`.
     fileprivate var olderSample = TrafficSample()
     fileprivate var newerSample = TrafficSample()

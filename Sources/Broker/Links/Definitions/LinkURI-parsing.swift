@@ -156,10 +156,12 @@ extension LinkURI {
             tls?.sendsServerName = value != "disable"
             tls?.verifiesHostName = value != "disable"
             tls?.serverName = value == "disable" ? nil : value
+        case "depth":
+            let depth: UInt8 = try Self.number(value, key: key)
+            tls?.depth = depth
         // The remaining options are checked as in RabbitMQ, but have no effect.
         case "fail_if_no_peer_cert": try require("true", "false")
         case "customize_hostname_check": try require("https")
-        case "depth": _ = try Self.number(value, key: key) as UInt8
         default: break
         }
     }

@@ -68,7 +68,7 @@ final class LocalSocket: LinkSocket {
         self.gateway = gateway
         self.delegate = delegate
         let endpoints = ConnectionEndpoints(
-            peerHost: "link", peerPort: number, host: "local", port: 0, isLoopback: true)
+            peerHost: "link", peerPort: number, host: "local", port: 0, origin: .loopback)
         let transport = Transport(self, principal: LocalSocket.principal(for: uri, gateway.node.topology))
         let type = uri.amqp10 == nil ? adapters.amqp091 : adapters.amqp10
         adapter = gateway.accept(type, transport: transport, endpoints: endpoints)

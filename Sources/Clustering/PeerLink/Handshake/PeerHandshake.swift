@@ -70,9 +70,10 @@ package struct HandshakeStep: Sendable {
 /// later frames of a data connection have only a checksum, and need TLS against an attacker on the path.
 package struct PeerHandshake: Sendable {
     /// The protocol versions of this build. Version 2 adds the message length to a first chunk. Version 3 signs frames
-    /// and makes proofs cover the certificates. Version 4 adds pings on data connections. The proofs cover the version
-    /// ranges in the hellos, which prevents a downgrade attack.
-    package static let protocols: ClosedRange<UInt16> = 1...4
+    /// and makes proofs cover the certificates. Version 4 adds pings on data connections. With version 5, a node can
+    /// always use TLS. The proofs cover the version ranges in the hellos, which prevents a downgrade attack.
+    package static let protocols: ClosedRange<UInt16> = 1...5
+    static let firstEncryptingVersion: UInt16 = 5
     private static let firstSigningVersion: UInt16 = 3
 
     /// The DER encodings of the two certificates of a TLS connection, as one side sees them.

@@ -27,6 +27,7 @@ extension HeartbeatService {
         let identity = peer.identity
         withShared { shared in
             shared.candidates[identity.node]?.opened(kind, opening, listen: peer.listen)
+            shared.versions[identity.node] = peer.version
             shared.liveness.connected(identity.node, identity.incarnation, now: now, into: &shared.verdicts)
         }
         // The peer may have moved to another IP address, so resolve its host names again.

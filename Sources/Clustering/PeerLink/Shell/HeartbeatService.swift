@@ -51,6 +51,8 @@ package final class HeartbeatService: Sendable {
         var generation = 0
         /// The addresses to dial for each peer, for both heartbeat and data connections.
         var candidates: [NodeID: DialCandidates]
+        /// The protocol version of each peer's last handshake.
+        var versions: [NodeID: UInt16] = [:]
         var lookups: Set<String> = []
         /// The host names whose last DNS lookup failed.
         var unresolvedNames: Set<String> = []

@@ -72,6 +72,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
         return nil
     }
 
+    /// The protocol version of the last handshake, of any kind, with the node that is dialled.
+    var lastVersionOfTarget: UInt16? { target.flatMap { node in owner.heartbeats.withShared { $0.versions[node] } } }
+
     var traffic: PeerTraffic { PeerTraffic(buffered: bufferedBytes, sent: bytesSent, received: bytesReceived) }
 
     // MARK: - Sending
@@ -356,7 +359,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
             // The first interpolation of `any Error` searches all conformances, which would delay a failover.
             lastError = failure.description
             failedWithoutReset = !SystemSocket.isReset(failure.errnoCode)
-        } else {
+        } else if context.channel.isActive || peer == nil {
+            // This leaves out TLS's complaint that a peer has exited without closing its session.
             lastError = "\(error)"
         }
         context.close(promise: nil)
@@ -378,7 +382,11 @@ final class PeerChannelHandler: ChannelInboundHandler {
         guard case .handshake(var handshake) = phase else { return }
         var step = step
         if case .authenticated(let peer) = step.outcome {
-            if let refusal = owner.refusal(of: peer, on: self) {
+            let missingEncryption = handshake.certificates == nil ? owner.configuration.encryption : nil
+            let host = context?.channel.remoteAddress?.ipAddress ?? ""
+            if let refusal = missingEncryption?.refusal(ofUnencrypted: peer, at: host)
+                ?? owner.refusal(of: peer, on: self)
+            {
                 step = handshake.refuse(refusal)
             } else {
                 step = handshake.accept(bootstrap: owner.bootstrap)

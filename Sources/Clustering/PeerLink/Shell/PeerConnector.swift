@@ -32,10 +32,13 @@ struct PeerConnector {
         guard let target = SocketAddressBytes(resolving: candidate, numericOnly: true),
             let address = target.socketAddress
         else { return handler.connectFailed("\(candidate.host) is not an IP address") }
-        var bootstrap = bootstrap(for: handler, preamble: preamble)
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelOption(.tcpOption(Self.userTimeout), value: Int(SystemSocket.answerTimeout))
-            .connectTimeout(.nanoseconds(Int64(configuration.limits.connectTimeout.nanoseconds)))
+        let usesTLS = configuration.encryption?.isUsed(toDial: candidate.host, version: handler.lastVersionOfTarget)
+        var bootstrap = bootstrap(
+            for: handler, preamble: preamble, with: usesTLS == true ? configuration.encryption : nil
+        )
+        .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+        .channelOption(.tcpOption(Self.userTimeout), value: Int(SystemSocket.answerTimeout))
+        .connectTimeout(.nanoseconds(Int64(configuration.limits.connectTimeout.nanoseconds)))
         if let localAddress = SocketAddressBytes(sourceOf: configuration.listen), localAddress.family == target.family,
             let source = localAddress.socketAddress
         {
@@ -49,24 +52,30 @@ struct PeerConnector {
 
     /// Takes over an accepted connection whose preamble has been read.
     func adopt(_ descriptor: CInt, for handler: PeerChannelHandler) {
-        bootstrap(for: handler, preamble: nil).withConnectedSocket(descriptor).assumeIsolated().whenFailure {
-            handler.connectFailed("\($0)")
-        }
+        bootstrap(for: handler, preamble: nil, with: configuration.encryption).withConnectedSocket(descriptor)
+            .assumeIsolated().whenFailure { handler.connectFailed("\($0)") }
     }
 
     /// Sets up a channel's pipeline. The preamble precedes TLS, because it selects the thread that serves the socket.
-    private func bootstrap(for handler: PeerChannelHandler, preamble: [UInt8]?) -> ClientBootstrap {
+    private func bootstrap(for handler: PeerChannelHandler, preamble: [UInt8]?, with encryption: PeerEncryption?)
+        -> ClientBootstrap
+    {
         let boundHandler = NIOLoopBound(handler, eventLoop: eventLoop)
         let highWaterMark = configuration.limits.backedUpBytes
         return ClientBootstrap(group: eventLoop)
             .channelOption(.writeBufferWaterMark, value: .init(low: highWaterMark / 2, high: highWaterMark))
-            .channelInitializer { [encryption = configuration.encryption] channel in
+            .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations
                     if let preamble { try pipeline.addHandler(PreambleHandler(preamble)) }
-                    if let session = try encryption?.makeSession(preamble == nil ? .acceptor : .dialler) {
-                        try pipeline.addHandler(session.handler)
-                        boundHandler.value.certificates = session.certificates
+                    if let encryption {
+                        let startTLS = {
+                            let session = try encryption.makeSession(preamble == nil ? .acceptor : .dialler)
+                            boundHandler.value.certificates = session.certificates
+                            return session.handler
+                        }
+                        let isOptional = preamble == nil && encryption.exemption != .nobody
+                        try pipeline.addHandler(isOptional ? OptionalTLSHandler(startTLS) : startTLS())
                     }
                     try pipeline.addHandler(boundHandler.value)
                 }
@@ -86,5 +95,32 @@ private final class PreambleHandler: ChannelInboundHandler {
     func channelActive(context: ChannelHandlerContext) {
         context.write(wrapOutboundOut(ByteBuffer(bytes: preamble)), promise: nil)
         context.fireChannelActive()
+    }
+}
+
+/// Adds TLS behind itself if the peer begins with it. A hello begins with its length, which is never that large.
+private final class OptionalTLSHandler: ChannelInboundHandler, RemovableChannelHandler {
+    typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
+
+    /// The content type of a TLS handshake record, and the major version.
+    private static let tlsPrefix: UInt16 = 0x1603
+
+    private let startTLS: () throws -> any ChannelHandler
+    private var input = ByteBuffer()
+
+    init(_ startTLS: @escaping () throws -> any ChannelHandler) { self.startTLS = startTLS }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        input.writeImmutableBuffer(unwrapInboundIn(data))
+        guard let prefix: UInt16 = input.getInteger(at: 0) else { return }
+        let pipeline = context.pipeline.syncOperations
+        do {
+            if prefix == Self.tlsPrefix { try pipeline.addHandler(startTLS(), position: .after(self)) }
+        } catch {
+            return context.fireErrorCaught(error)
+        }
+        context.fireChannelRead(wrapInboundOut(input))
+        pipeline.removeHandler(context: context, promise: nil)
     }
 }

@@ -1,6 +1,7 @@
 package import NIOCore
+import Primitives
 
-/// Adds TLS to the data connections. Certificates are verified in addition to the shared secret.
+/// Adds TLS to the data connections. The handshake's proofs then bind both certificates to the shared secret.
 package struct PeerEncryption: Sendable {
     package struct Session {
         package var handler: any ChannelHandler
@@ -13,9 +14,36 @@ package struct PeerEncryption: Sendable {
         }
     }
 
-    package var makeSession: @Sendable (PeerHandshake.Role) throws -> Session
+    /// The peers with which a data connection may do without TLS.
+    package enum Exemption: Sendable {
+        case nobody, loopback, loopbackAndOlderReleases
+    }
 
-    package init(makeSession: @escaping @Sendable (PeerHandshake.Role) throws -> Session) {
+    let exemption: Exemption
+    let makeSession: @Sendable (PeerHandshake.Role) throws -> Session
+
+    package init(
+        exempting exemption: Exemption = .nobody,
+        makeSession: @escaping @Sendable (PeerHandshake.Role) throws -> Session
+    ) {
+        self.exemption = exemption
         self.makeSession = makeSession
+    }
+
+    /// An older peer is dialled without TLS even if that is not allowed, so that both nodes log the refusal.
+    ///
+    /// - Parameter version: that of the peer's last handshake.
+    func isUsed(toDial host: String, version: UInt16?) -> Bool {
+        exemption == .nobody || !(host.isLoopbackHost || version ?? .max < PeerHandshake.firstEncryptingVersion)
+    }
+
+    /// Why an authenticated peer may not use a connection without TLS; nil if it may.
+    func refusal(ofUnencrypted peer: AuthenticatedPeer, at host: String) -> PeerRefusal? {
+        let isOlder = peer.version < PeerHandshake.firstEncryptingVersion
+        if exemption != .nobody && host.isLoopbackHost || exemption == .loopbackAndOlderReleases && isOlder {
+            return nil
+        }
+        let step = isOlder ? "; set cluster.allow_unencrypted = true until all nodes are upgraded" : ""
+        return PeerRefusal(.version, "the connection is not encrypted\(step)")
     }
 }

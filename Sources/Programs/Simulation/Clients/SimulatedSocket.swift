@@ -44,7 +44,7 @@ final class SimulatedSocket: ConnectionTransport {
     /// - Returns: nil if the broker accepts no more clients.
     @discardableResult func connect<Adapter: ProtocolAdapter>(to kind: Adapter.Type, port: Int) -> Adapter? {
         let endpoints = ConnectionEndpoints(
-            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: port, isLoopback: true)
+            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: port, origin: .loopback)
         let acceptedAdapter = loop.accept(kind, transport: self, endpoints: endpoints)
         adapter = acceptedAdapter
         return acceptedAdapter

@@ -75,7 +75,7 @@ struct WorkQueueOperator: SimulationComponent {
     /// Takes a message as an HTTP request does. The message is requeued when the request ends.
     private func take(from name: String, _ process: SimulatedProcess) {
         let endpoints = ConnectionEndpoints(
-            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 15_672, isLoopback: true)
+            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 15_672, origin: .loopback)
         guard let connection = process.broker.loop.accept(.http, endpoints: endpoints) else { return }
         guard (try? connection.open("/", as: Self.principal)) != nil, let channel = try? connection.openChannel() else {
             return connection.disconnected()

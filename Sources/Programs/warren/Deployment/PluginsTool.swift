@@ -72,7 +72,9 @@ struct PluginsTool {
         // Try both ways: a bind-mounted file cannot be replaced, and a file that root owns cannot be overwritten.
         let isSaved = [true, false].contains { (try? text.write(toFile: path, atomically: $0, encoding: .utf8)) != nil }
         guard !changedPlugins.isDisjoint(with: EnabledPlugins.optional) else {
-            return print("These features are built in.")
+            let opensAccess = !changedPlugins.isDisjoint(with: [EnabledPlugins.events, EnabledPlugins.metrics])
+            let note = isSaved ? "changes when the node starts" : "is unchanged, because \(path) cannot be written"
+            return print("These features are built in." + (opensAccess ? " Who may use them \(note)." : ""))
         }
         let reconfiguredNode = try LocalNode.inContainerImage()
         guard isSaved, Set(EnabledPlugins.names(in: reconfiguredNode.plugins?.value ?? "")) == Set(plugins) else {

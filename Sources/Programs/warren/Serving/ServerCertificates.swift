@@ -16,11 +16,15 @@ struct ServerCertificates {
     /// The certificates of the client listeners, by configuration section.
     private var clients: [String: TLSCertificates] = [:]
     let management: TLSCertificates?
+    let metrics: TLSCertificates?
     let peers: TLSCertificates?
 
     init(_ configuration: ServerConfiguration) throws(ConfigurationError) {
         management = configuration.secureManagement == nil ? nil : try TLSCertificates(configuration.managementTLS)
-        peers = configuration.encryptsPeers ? try TLSCertificates(configuration.peerTLS) : nil
+        metrics = try configuration.metricsListeners.secure.map { _ throws(ConfigurationError) in
+            try TLSCertificates(configuration.metricsListeners.tls)
+        }
+        peers = configuration.hasPeerCertificate ? try TLSCertificates(configuration.peerTLS) : nil
         for listener in configuration.clientListeners {
             guard let options = listener.tls, clients[options.section] == nil else { continue }
             clients[options.section] = try TLSCertificates(options)
@@ -28,7 +32,7 @@ struct ServerCertificates {
     }
 
     var all: [TLSCertificates] {
-        clients.sorted { $0.key < $1.key }.map(\.value) + [management, peers].compactMap { $0 }
+        clients.sorted { $0.key < $1.key }.map(\.value) + [management, metrics, peers].compactMap { $0 }
     }
 
     /// Returns the client listeners. The node must stop if it cannot bind a required one.
@@ -63,6 +67,13 @@ struct ServerCertificates {
                 ManagementListener(address: address.forOneSocket, certificates: management, metricsHosts: hosts.secure))
         }
         return listeners
+    }
+
+    func metricsListeners(_ configuration: ServerConfiguration) -> [ManagementListener] {
+        [(configuration.metricsListeners.plain, nil), (configuration.metricsListeners.secure, metrics)].compactMap {
+            address, certificates in
+            address.map { ManagementListener(address: $0.forOneSocket, certificates: certificates) }
+        }
     }
 
     /// Reloads the certificates every few seconds and on SIGHUP, until the task is cancelled.

@@ -38,6 +38,10 @@ extension ServerConfiguration {
             }
             closeListeners(because: errorWithOrigin("\(error)").description) { $0 == listener }
         }
+        if let secure = metricsListeners.secure, let error = failure({ _ = try TLSCertificates(metricsListeners.tls) })
+        {
+            closeMetricsListeners(because: errorWithOrigin("\(error)").description) { $0 == secure }
+        }
     }
 
     /// The configured listeners and the configuration's known faults, for the health checks.
@@ -55,7 +59,6 @@ extension ServerConfiguration {
     ///   - readsDefinitions: false if the startup reads the definitions itself, since a pipe can be read only once.
     func problemsAtStart(besides knownProblems: [ConfigurationError], readsDefinitions: Bool) -> [ConfigurationError] {
         var checks: [() throws -> Void] = []
-        if (try? ownNode()) != nil { checks.append { try checkPeerEncryption() } }
         if readsDefinitions, !definitions.path.isEmpty { checks.append { _ = try BootDefinitions(definitions.path) } }
         checks.append { try checkLogDirectory() }
         // Certificates are not loaded if a required setting, such as a file name, is missing.

@@ -101,7 +101,7 @@ export async function request(method, path, { body, headers, seconds = 15 } = {}
   let value
   try { value = JSON.parse(text) } catch { /* no JSON: the status says enough */ }
   // The token has expired, the password has changed, or the user is gone.
-  if (answer.status === 401 && value?.reason === "Login failed" && !headers?.authorization) {
+  if (answer.status === 401 && value?.reason?.startsWith("Login failed") && !headers?.authorization) {
     const grant = mayRenew && JSON.parse(sessionStorage.getItem("renewal") ?? "null")
     if (grant && sent === authorization) await renew(grant)
     if (grant && authorization) return request(method, path, { body, headers, seconds }, false)

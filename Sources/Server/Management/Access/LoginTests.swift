@@ -30,7 +30,7 @@ struct LoginTests {
             let attempt = try await logIn(
                 LoginRequest(
                     .password(user: try text("username") ?? "", Array(try body.text(of: "password").utf8)),
-                    from: LoginClient(clientProtocol, address: context.host, isLoopback: context.isLoopback)))
+                    from: LoginClient(clientProtocol, address: context.host, origin: context.origin(of: request))))
             var report: [String: JSON] = ["backends": .array(attempt.backends)]
             switch attempt.result {
             case .failure(let refusal):

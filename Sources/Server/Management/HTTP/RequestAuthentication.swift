@@ -27,19 +27,23 @@ struct RequestAuthentication: RouterMiddleware {
         guard let credentials = token ?? Credentials(httpAuthorization: header) else {
             throw RequestAuthentication.refusal("Login failed", scheme)
         }
-        let isTool = isTool(credentials) && (context.isLoopback || context.hasArrived(at: context.host))
+        let origin = context.origin(of: request)
+        let login = LoginRequest(credentials, from: LoginClient(.http, address: context.host, origin: origin))
+        let isTool =
+            isTool(credentials) && origin != .forwarded && (origin == .loopback || context.hasArrived(at: context.host))
         guard isBearer || isTool || logins.acceptsBasic else {
             throw RequestAuthentication.refusal("Basic authentication is disabled; use a token", scheme)
         }
         let (principal, record): (Principal, UserRecord?)
         do {
             (principal, record) =
-                try await isTool ? (view.read { Self.tool(in: $0.topology) }, nil) : logIn(credentials, context)
+                try await isTool ? (view.read { Self.tool(in: $0.topology) }, nil) : logIn(login)
         } catch let refusal as LoginRefusal {
             context.logger.warning(
                 "login refused: \(refusal)",
                 metadata: ["peer": "\(context.host)", "user": "\(credentials.user)"])
-            throw RequestAuthentication.error(for: refusal, scheme)
+            let advice = try await view.read { $0.loop?.configuration.logins.advice(onRefusalOf: login) }
+            throw RequestAuthentication.error(for: refusal, scheme, advice: advice)
         }
         var context = context
         context.principal = principal
@@ -118,20 +122,16 @@ struct RequestAuthentication: RouterMiddleware {
     }
 
     /// - Returns: the principal and, for a stored user, its record at the time of the login.
-    private func logIn(_ credentials: Credentials, _ context: ManagementContext) async throws -> (
-        Principal, UserRecord?
-    ) {
-        let (host, isLoopback) = (context.host, context.isLoopback)
-        return try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+    private func logIn(_ login: LoginRequest) async throws -> (Principal, UserRecord?) {
+        try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             // Refuse before checking the password, or login throttling would reveal a correct guess to a remote client.
-            if !isLoopback,
-                let refusal = loop.configuration.logins.refusal(ofRemote: credentials.user, in: broker.topology)
+            if login.client.origin != .loopback,
+                let refusal = loop.configuration.logins.refusal(ofRemote: login.credentials.user, in: broker.topology)
             {
                 throw refusal
             }
-            let client = LoginClient(.http, address: host, isLoopback: isLoopback)
-            loop.authenticate(LoginRequest(credentials, from: client)) { result in
+            loop.authenticate(login) { result in
                 switch result {
                 case .success(let principal) where principal.grants == .stored:
                     guard let record = broker.topology.user(principal.name) else {
@@ -148,12 +148,12 @@ struct RequestAuthentication: RouterMiddleware {
         }
     }
 
-    private static func error(for refusal: LoginRefusal, _ scheme: String) -> HTTPError {
+    private static func error(for refusal: LoginRefusal, _ scheme: String, advice: String?) -> HTTPError {
         switch refusal {
         case .noUsers: HTTPError(.serviceUnavailable, message: "\(refusal)")
         case _ where refusal.isUnavailable: Refusals.backendUnavailable
-        case .wrongPassword, .unknownUser, .notLoopback, .unavailable, .refused, .byAll:
-            self.refusal("Login failed", scheme)
+        case .wrongPassword, .unknownUser, .notLoopback, .builtInPassword, .unavailable, .refused, .byAll:
+            self.refusal(advice.map { "Login failed. \($0)" } ?? "Login failed", scheme)
         case .tooManyGuesses(let pause):
             HTTPError(.tooManyRequests, headers: [.retryAfter: "\(pause.seconds)"], message: "\(refusal)")
         }

@@ -3,11 +3,13 @@ import GatewayHost
 import Hummingbird
 import ManagementFormat
 import NodeRuntime
+import Synchronization
 
 /// Compares a node with its configuration, so that a configured listener is open or a health check fails.
-package struct ConfigurationFaults: Sendable {
+package final class ConfigurationFaults: Sendable {
     private let listeners: [(kind: ListenerKind, address: ListenAddress)]
     private let startupFaults: [ConfigurationFault.Kind: [String]]
+    private let laterClosures = Mutex<[String]>([])
 
     /// - Parameter listeners: the listeners that the node tries to open. The other parameters have a line per fault.
     package init(
@@ -21,6 +23,8 @@ package struct ConfigurationFaults: Sendable {
     /// Whether faults have left the node without any listener for clients.
     var closesAllListeners: Bool { listeners.isEmpty && !startupFaults[.closedListener, default: []].isEmpty }
 
+    func add(closedListener reason: String) { laterClosures.withLock { $0.append(reason) } }
+
     func list(_ broker: NodeBroker) -> [ConfigurationFault] {
         let node = Nodes.name(of: broker.nodeID, in: broker.topology)
         return ConfigurationFault.Kind.allCases.flatMap { kind in
@@ -29,7 +33,8 @@ package struct ConfigurationFaults: Sendable {
     }
 
     func reasons(_ kind: ConfigurationFault.Kind, _ broker: NodeBroker) -> [String] {
-        startupFaults[kind, default: []] + (kind == .closedListener ? unboundListeners(broker) : [])
+        startupFaults[kind, default: []]
+            + (kind == .closedListener ? unboundListeners(broker) + laterClosures.withLock { $0 } : [])
     }
 
     private func unboundListeners(_ broker: NodeBroker) -> [String] {

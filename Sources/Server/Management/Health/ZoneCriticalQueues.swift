@@ -36,7 +36,7 @@ struct ZoneCriticalQueues: Encodable, Sendable {
 
 extension Exposition {
     /// Every node reports the whole cluster, so that the metrics do not depend on leaders.
-    mutating func zones(of view: NodeView) async throws {
+    mutating func zones(of view: NodeView, namesQueues: Bool) async throws {
         let (topology, metadataZones) = try await view.read { ($0.topology, $0.metadataCriticalZones) }
         family(
             .gauge, "warren_metadata_critical_zones", "Zones whose loss would stop the whole cluster",
@@ -46,7 +46,7 @@ extension Exposition {
             .gauge, "warren_queues_without_zone_tolerance",
             "Replicated queues of the cluster that would lose their quorum with one zone", Double(critical?.count ?? 0))
         var samples: [(labels: Labels, value: Double)] = []
-        for queue in critical?.queues ?? [] {
+        for queue in critical?.queues ?? [] where namesQueues {
             samples.append(([("vhost", queue.vhost), ("queue", queue.name)], Double(queue.critical_zones.count)))
         }
         family(

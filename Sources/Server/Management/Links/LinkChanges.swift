@@ -3,6 +3,7 @@ import GatewayHost
 import Hummingbird
 import Links
 import ManagementFormat
+import NodeRuntime
 import Topology
 
 /// Sets, pauses, resumes and deletes the definitions of shovels and federation.
@@ -20,8 +21,9 @@ struct LinkChanges {
         let value = json.topologyValue
         // The URIs may name virtual hosts other than the one in the path.
         try await view.authorizeVirtualHosts(for: principal)
+        let logins = try await logins()
         return try await change(id, by: principal) { topology, storedLink in
-            try LinkChanges.checkStart(id, value, by: principal, in: topology)
+            try LinkChanges.checkStart(id, value, by: principal, logins, in: topology)
             let isPaused = isPaused ?? storedLink?.parameter?.isPaused ?? false
             let commands = LinkChanges.commandsToStore(
                 id, value, isPaused: isPaused, user: principal.name, in: topology)
@@ -42,11 +44,12 @@ struct LinkChanges {
 
     private func setPaused(_ isPaused: Bool, _ id: LinkName, by principal: Principal) async throws -> Response {
         if !isPaused { try await view.authorizeVirtualHosts(for: principal) }
+        let logins = try await logins()
         return try await change(id, by: principal) { topology, link in
             guard let link else { throw HTTPError(.notFound) }
             if isPaused && link.isPaused { return ([], false) }
             // Starting another user's link needs the same access as creating it.
-            if !isPaused { try LinkChanges.checkStart(id, link.value, by: principal, in: topology) }
+            if !isPaused { try LinkChanges.checkStart(id, link.value, by: principal, logins, in: topology) }
             let user = link.parameter?.user ?? principal.name
             return (LinkChanges.commandsToStore(id, link.value, isPaused: isPaused, user: user, in: topology), false)
         }
@@ -95,11 +98,26 @@ struct LinkChanges {
 
     // MARK: Checks
 
+    private func logins() async throws -> LoginOptions {
+        guard let logins = try await view.read({ $0.loop?.configuration.logins }) else {
+            throw HTTPError(.serviceUnavailable)
+        }
+        return logins
+    }
+
     /// Refuses a definition that is invalid, or that would give the user access to something that they lack.
     private static func checkStart(
-        _ id: LinkName, _ value: TopologyValue, by principal: Principal, in topology: Topology
+        _ id: LinkName, _ value: TopologyValue, by principal: Principal, _ logins: LoginOptions, in topology: Topology
     ) throws {
         if let problem = id.problem(with: value) { throw Refusals.validationFailed(problem) }
+        // A link connects from the node's own machine, and any host name can lead back to it.
+        for uri in try id.uris(in: value) where !principal.isAdministrator && !uri.usesExternalLogin {
+            let (user, builtIn) = (uri.user ?? "guest", LoginOptions.builtInPassword)
+            guard uri.password ?? (uri.host == nil ? nil : builtIn) == builtIn, !principal.isStoredUser(user),
+                logins.admitsOnlyLocalStrangers(as: user, in: topology)
+            else { continue }
+            throw Refusals.validationFailed("only an administrator may use the default password; name another user")
+        }
         for uri in try id.uris(in: value) where uri.host == nil {
             let vhost = uri.vhost ?? (id.component == .shovel ? "/" : id.vhost)
             if principal.isAdministrator && topology.virtualHost(vhost) == nil {

@@ -54,15 +54,20 @@ struct ClientMetrics {
         "channel_metrics": channelGauges, "channel_exchange_metrics": publishes.map(channelSeries),
         "channel_queue_metrics": deliveries.map(channelSeries),
     ]
-    private static let connectionFamilies: [String: [Series<ConnectionSnapshot>]] = [
-        "connection_coarse_metrics": [
-            Series("connection_incoming_bytes_total", "Bytes received from a client") { $0.receivedBytes },
-            Series("connection_outgoing_bytes_total", "Bytes sent to a client") { $0.sentBytes },
-        ],
-        "connection_metrics": [Series("connection_channels", "Channels of a connection") { $0.channels }],
+    private static let connectionBytes: [Series<ConnectionSnapshot>] = [
+        Series("connection_incoming_bytes_total", "Bytes received from a client") { $0.receivedBytes },
+        Series("connection_outgoing_bytes_total", "Bytes sent to a client") { $0.sentBytes },
+    ]
+    private static let connectionChannels = Series<ConnectionSnapshot>(
+        "connection_channels", "Channels of a connection"
+    ) {
+        $0.channels
+    }
+    private static let connectionFamilies = [
+        "connection_coarse_metrics": connectionBytes, "connection_metrics": [connectionChannels],
     ]
     static let families: Set<String> = Set(channelFamilies.keys).union(connectionFamilies.keys)
-    /// Metrics need no login, so a label must not reveal a client's address.
+    /// Metrics may need no login, so a label must not reveal a client's address.
     private static let salt = UInt64.random(in: .min ... .max)
 
     let view: NodeView
@@ -78,6 +83,21 @@ struct ClientMetrics {
         for series in publishes + deliveries {
             let sum = node.protocols.reduce(0) { $0 + series.value($1.traffic) }
             metrics.family(series.kind, "rabbitmq_" + series.name, series.help, sum)
+        }
+        for series in channelGauges {
+            metrics.family(series.kind, "rabbitmq_" + series.name, series.help, series.value(node.sums.channels))
+        }
+        let connections = [Double(node.sums.receivedBytes), Double(node.sums.sentBytes), Double(node.clients.channels)]
+        for (series, sum) in zip(connectionBytes + [connectionChannels], connections) {
+            metrics.family(series.kind, "rabbitmq_" + series.name, series.help, sum)
+        }
+    }
+
+    /// Every publish goes to one exchange, so the sums over the exchanges are those over the channels.
+    static func addExchangeTotals(of node: NodeMetricValues, to metrics: inout Exposition) {
+        for series in publishes {
+            let sum = node.protocols.reduce(0) { $0 + series.value($1.traffic) }
+            metrics.family(.counter, series.name.replacing("channel_", with: "rabbitmq_exchange_"), series.help, sum)
         }
     }
 

@@ -10,7 +10,7 @@ import Topology
 /// One request for `/metrics/detailed`, which names families as RabbitMQ does.
 struct DetailedMetrics {
     static let prefix = "rabbitmq_detailed_"
-    /// The route needs no login, so pattern matching is bounded. A longer list is treated as literal names.
+    /// The route may need no login, so pattern matching is bounded. A longer list is treated as literal names.
     private static let patternLimit = 16
 
     /// The node families: series of `/metrics` under another prefix.
@@ -69,7 +69,7 @@ struct DetailedMetrics {
         guard !names.isEmpty else { return }
         metrics.write(only: Dictionary(uniqueKeysWithValues: names.map { ("rabbitmq_" + $0, prefix + $0) })) {
             $0.process(node, DescriptorCount())
-            $0.churn(node.churn)
+            $0.churn(node)
         }
     }
 
@@ -118,6 +118,7 @@ struct DetailedMetrics {
             try await StreamMetrics(view, queueValues).addSegments(to: &metrics, prefix: DetailedMetrics.prefix)
         }
         if hasWorkQueues { metrics.workQueues(among: queueValues) }
+        if hasLengths { metrics.queueInfo(of: queueValues, prefix: DetailedMetrics.prefix) }
         var writtenNames: Set<String> = []
         for (family, familyMetrics) in requestedFamilies {
             metrics.queues(
@@ -158,10 +159,14 @@ actor MissingFamilies {
     private static let logLimit = 100
     private var logged: Set<String> = []
 
-    func report(_ families: Set<String>, logger: Logger) {
+    /// - Throws: 400 if Warren lacks all of them.
+    func check(_ families: Set<String>, logger: Logger) throws {
         let missing = families.subtracting(DetailedMetrics.supportedFamilies).sorted().map { $0.clipped(toBytes: 100) }
         for name in missing where logged.count < MissingFamilies.logLimit && logged.insert(name).inserted {
             logger.warning("a request for metrics names a family that Warren lacks", metadata: ["family": "\(name)"])
         }
+        guard !families.isEmpty, missing.count == families.count else { return }
+        throw HTTPError(
+            .badRequest, message: "Warren lacks these families: \(missing.prefix(10).joined(separator: ", "))")
     }
 }

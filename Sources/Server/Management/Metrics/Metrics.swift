@@ -1,3 +1,4 @@
+import Foundation
 import Gateway
 import GatewayHost
 import Hummingbird
@@ -6,50 +7,49 @@ import NIOCore
 import NodeRuntime
 import Topology
 
-/// Prometheus' `/metrics`, `/metrics/per-object` and `/metrics/detailed`. They cover this node and need no login.
+/// Prometheus' `/metrics`, `/metrics/per-object` and `/metrics/detailed`. They cover this node.
 struct Metrics {
     /// Above this many connections and channels, only totals are exported. Too many series would fail the whole scrape.
     private static let clientLimit = 500
 
     let view: NodeView
-    let listeners: [ManagementListener]
     /// Whether `/metrics` answers like `/metrics/per-object`.
     let isPerObject: Bool
+    private let startTime = Date.now.timeIntervalSince1970.rounded()
+    private let missingFamilies = MissingFamilies()
 
-    func addRoutes(to router: Router<ManagementContext>) {
-        router.get("metrics") { _, context in
-            try checkAccess(context)
-            return try await view.scan(in: view.lanes.metrics) {
-                isPerObject ? try await perObject(endpoint: "aggregated") : try await aggregated()
+    /// - Parameter access: nil for a metrics listener, which serves everybody.
+    func addRoutes(to router: Router<ManagementContext>, behind access: MetricsAccess?) {
+        func get(
+            _ path: RouterPath, namesObjects: Bool = true,
+            _ page: @escaping @Sendable (Request, ManagementContext) async throws -> Response
+        ) {
+            router.get(path) { request, context -> Response in
+                guard let access else { return try await page(request, context) }
+                return try await access.serve(request, context, namesObjects: namesObjects) {
+                    try await page(request, context)
+                }
             }
         }
-        router.get("metrics/per-object") { _, context in
-            try checkAccess(context)
-            return try await view.scan(in: view.lanes.metrics) { try await perObject(endpoint: "per-object") }
+        get("metrics", namesObjects: isPerObject) { _, _ in
+            try await view.scan(in: view.lanes.metrics) {
+                isPerObject
+                    ? try await perObject(endpoint: "aggregated") : try await aggregated(namesQueues: access == nil)
+            }
         }
-        let missingFamilyLog = MissingFamilies()
-        router.get("metrics/detailed") { request, context in
-            try checkAccess(context)
+        get("metrics/per-object") { _, _ in
+            try await view.scan(in: view.lanes.metrics) { try await perObject(endpoint: "per-object") }
+        }
+        get("metrics/detailed") { request, context in
             let query = request.query
             let page = DetailedMetrics(
                 view: view, families: Set(query.getAll("family")), vhosts: Set(query.getAll("vhost")),
                 queues: Set(query.getAll("queue")))
-            await missingFamilyLog.report(page.families, logger: context.logger)
+            try await missingFamilies.check(page.families, logger: context.logger)
             // Always use a separate lane: patterns and clients are expensive even with few queues.
             return try await view.lanes.detailedMetrics.run {
                 Metrics.answer(try await page.collect(try await node()))
             }
-        }
-    }
-
-    private func checkAccess(_ context: ManagementContext) throws {
-        if context.isLoopback { return }
-        let matchingListeners = listeners.filter { $0.address.port == context.local?.port || $0.address.port == 0 }
-        let isServed = matchingListeners.allSatisfy { listener in
-            listener.metricsHosts.contains { ["::", "0.0.0.0"].contains($0) || context.hasArrived(at: $0) }
-        }
-        guard isServed, !matchingListeners.isEmpty else {
-            throw HTTPError(.forbidden, message: "the prometheus.* settings do not allow metrics at this address")
         }
     }
 
@@ -66,11 +66,12 @@ struct Metrics {
     }
 
     /// The metrics that `/metrics` and `/metrics/per-object` share.
-    private static func commonMetrics(_ node: NodeMetricValues, _ queues: QueueTotals, endpoint: String) -> Exposition {
+    private func commonMetrics(_ node: NodeMetricValues, _ queues: QueueTotals, endpoint: String) -> Exposition {
         var metrics = Exposition()
         metrics.identity(node, endpoint: endpoint)
         metrics.process(node, DescriptorCount())
-        metrics.churn(node.churn)
+        metrics.family(.gauge, "process_start_time_seconds", "When the node began to serve, since 1970", startTime)
+        metrics.churn(node)
         metrics.addLogWrites(node, prefix: "rabbitmq_")
         metrics.family(.gauge, "rabbitmq_connections", "Connections currently open", Double(node.clients.connections))
         metrics.family(.gauge, "rabbitmq_channels", "Channels currently open", Double(node.clients.channels))
@@ -91,12 +92,13 @@ struct Metrics {
         return metrics
     }
 
-    private func aggregated() async throws -> Response {
+    private func aggregated(namesQueues: Bool) async throws -> Response {
         let leaderless = try await LeaderlessQueues(view)
         let queues = try await view.queueTotals(leaderless: leaderless)
         let node = try await node()
-        var metrics = Metrics.commonMetrics(node, queues, endpoint: "aggregated")
+        var metrics = commonMetrics(node, queues, endpoint: "aggregated")
         ClientMetrics.addTotals(of: node, to: &metrics)
+        ClientMetrics.addExchangeTotals(of: node, to: &metrics)
         // A node that has started without a majority has replicas, but may lack the metadata that lists their queues.
         let isReady = try await view.read { $0.isReady }
         let unlisted = isReady ? 0 : max(0, node.leaderlessGroups - leaderless.groups.count)
@@ -109,13 +111,13 @@ struct Metrics {
         links.addCounts(to: &metrics)
         links.addTotals(to: &metrics)
         try await MQTTMetrics(view).add(to: &metrics, perVirtualHost: false)
-        try await metrics.zones(of: view)
+        try await metrics.zones(of: view, namesQueues: namesQueues)
         try await metrics.setAsideData(of: view)
         queues.raft.write(to: &metrics)
         let latency = queues.slowestCommit
         metrics.family(
             .gauge, "rabbitmq_raft_max_commit_latency_seconds", "Longest time taken for a log entry to be committed",
-            latency)
+            [(Exposition.raftSystem, latency)])
         metrics.family(.gauge, "rabbitmq_" + QueueMetric.commitLatency.name, QueueMetric.commitLatency.help, latency)
         return Metrics.answer(metrics)
     }
@@ -126,10 +128,9 @@ struct Metrics {
         var totals = QueueTotals(leaderless: leaderless)
         totals.add(queues)
         let node = try await node()
-        var metrics = Metrics.commonMetrics(node, totals, endpoint: endpoint)
-        metrics.queues(
-            QueueMetric.depths + QueueMetric.consumers + QueueMetric.details + QueueMetric.capacity, of: queues,
-            and: leaderless, prefix: "rabbitmq_")
+        var metrics = commonMetrics(node, totals, endpoint: endpoint)
+        metrics.queues(QueueMetric.summable + QueueMetric.capacity, of: queues, and: leaderless, prefix: "rabbitmq_")
+        metrics.queueInfo(of: queues, prefix: "rabbitmq_")
         leaderless.addMarkers(to: &metrics)
         if node.clients.connections + node.clients.channels <= Metrics.clientLimit {
             try await ClientMetrics(view: view, families: ClientMetrics.families, prefix: "rabbitmq_").add(to: &metrics)
@@ -145,7 +146,7 @@ struct Metrics {
         links.addCounts(to: &metrics)
         links.addEach(to: &metrics)
         try await MQTTMetrics(view).add(to: &metrics, perVirtualHost: true)
-        try await metrics.zones(of: view)
+        try await metrics.zones(of: view, namesQueues: true)
         try await metrics.setAsideData(of: view)
         return Metrics.answer(metrics)
     }

@@ -21,6 +21,8 @@ struct NodeMetricValues: Sendable {
     var resources: NodeResources?
     var clients = ClientTotals()
     var churn = Churn()
+    var logins: [ClientProtocol: LoginAttempts.Counts]
+    var sums = ClientSums()
     var protocols: [ProtocolMetricValues] = []
     var deadLetters = MessageTraffic()
     var ignoredDelays: UInt64 = 0
@@ -44,6 +46,7 @@ struct NodeMetricValues: Sendable {
     struct Part: Sendable {
         var clients: ByProtocol<ClientTotals>
         var churn: Churn
+        var sums: ClientSums
         var traffic: ByProtocol<MessageTraffic>
         var deadLetters: MessageTraffic
         var ignoredDelays: UInt64
@@ -53,6 +56,7 @@ struct NodeMetricValues: Sendable {
         init(_ loop: GatewayLoop) {
             clients = loop.clientsByProtocol
             churn = loop.statistics.churn
+            sums = loop.clientSums
             traffic = loop.trafficByProtocol
             deadLetters = loop.statistics.deadLetters
             ignoredDelays = loop.statistics.ignoredDelays
@@ -76,6 +80,7 @@ struct NodeMetricValues: Sendable {
         cluster = broker.clusterName
         clusterID = shard.initialMembers.first.map { "\($0.directoryID)" } ?? ""
         uptime = .now - replication.startedAt
+        logins = broker.loop?.connectionCount.loginAttempts.counts ?? [:]
         resources = broker.loop?.alarms.resources(of: broker.nodeID)
         times = shard.times
         let log = replication.logTotals
@@ -104,6 +109,7 @@ struct NodeMetricValues: Sendable {
         for part in parts {
             clients = part.clients.values.reduce(clients, +)
             churn += part.churn
+            sums += part.sums
             deadLetters += part.deadLetters
             ignoredDelays += part.ignoredDelays
             confirms = confirms.map { $0 + part.confirms } ?? part.confirms

@@ -7,6 +7,8 @@ import Topology
 
 /// Node-level metrics. They have RabbitMQ's names where the meaning is the same, and `warren_*` names otherwise.
 extension Exposition {
+    static let raftSystem: Labels = [("ra_system", "quorum_queues")]
+
     mutating func identity(_ node: NodeMetricValues, endpoint: String) {
         family(
             .gauge, "rabbitmq_identity_info", "RabbitMQ node & cluster identity info",
@@ -62,7 +64,8 @@ extension Exposition {
         }
     }
 
-    mutating func churn(_ churn: Churn) {
+    mutating func churn(_ node: NodeMetricValues) {
+        let churn = node.churn
         let counts: [(String, String, UInt64)] = [
             ("connections_opened", "connections opened", churn.connectionsOpened),
             ("connections_closed", "connections closed or terminated", churn.connectionsClosed),
@@ -71,12 +74,18 @@ extension Exposition {
             ("queues_declared", "queues declared", churn.queuesDeclared),
             ("queues_created", "queues created", churn.queuesCreated),
             ("queues_deleted", "queues deleted", churn.queuesDeleted),
-            ("auth_attempts", "authentication attempts", churn.loginsSucceeded + churn.loginsFailed),
-            ("auth_attempts_succeeded", "successful authentication attempts", churn.loginsSucceeded),
-            ("auth_attempts_failed", "failed authentication attempts", churn.loginsFailed),
         ]
         for (name, helpText, count) in counts {
             family(.counter, "rabbitmq_\(name)_total", "Total number of \(helpText)", Double(count))
+        }
+        let logins: [(String, String, (LoginAttempts.Counts) -> UInt64)] = [
+            ("", "", { $0.succeeded + $0.failed }), ("_succeeded", "successful ", \.succeeded),
+            ("_failed", "failed ", \.failed),
+        ]
+        for (name, helpText, count) in logins {
+            family(
+                .counter, "rabbitmq_auth_attempts\(name)_total", "Total number of \(helpText)authentication attempts",
+                ClientProtocol.allCases.map { ([("protocol", $0.rawValue)], Double(node.logins[$0].map(count) ?? 0)) })
         }
     }
 
@@ -253,7 +262,10 @@ extension Exposition {
             Double(node.peers.count { $0.status.linked == nil }))
         family(
             .gauge, "rabbitmq_raft_max_num_segments", "Segment files in the log that all queues on this node share",
-            [([("ra_system", "quorum_queues")], Double(node.segments))])
+            [(Exposition.raftSystem, Double(node.segments))])
+        family(
+            .untyped, "rabbitmq_raft_bytes_written", "Bytes written to the log",
+            [(Exposition.raftSystem, Double(node.writtenBytes))])
         let linked = node.peers.map { ([("peer", $0.name)], $0.status.linked == nil ? 0.0 : 1) }
         family(.gauge, "warren_peer_connected", "Is 1 if this node is connected to the peer", linked)
         family(

@@ -8,6 +8,7 @@ import Topology
 struct QueueMetricValues: Sendable {
     let name: String
     let vhost: String
+    let type: QueueType
     let isTransient: Bool
     /// Only the leader exports replicated state, so that a sum over the nodes counts it once.
     let isLeader: Bool
@@ -55,7 +56,7 @@ extension NodeView {
                 guard let status = shard.queues.status(of: queue.group) else { return nil }
                 let isLeader = status.leader == shard.node
                 return QueueMetricValues(
-                    name: queue.name, vhost: queue.vhost, isTransient: queue.isTransient,
+                    name: queue.name, vhost: queue.vhost, type: queue.type, isTransient: queue.isTransient,
                     isLeader: isLeader, status: status,
                     details: isLeader && sizes == .summed
                         ? shard.queues.details(of: queue.group, readsHead: false) : nil,

@@ -68,10 +68,17 @@ struct QueueMetric {
                 \.status.messagesDead
             ),
             published(as: "queue_messages_published_total"),
-            leaderMetric(.counter, "queue_messages_delivered_total", "Messages delivered to consumers") {
-                Int(clamping: $0.status.traffic.delivered)
+            leaderMetric(.gauge, "queue_messages_persistent", "Ready and unacknowledged messages that are on disk") {
+                let lengths = QueueLengths($0.status)
+                return $0.isTransient ? 0 : lengths.ready + lengths.unacknowledged
             },
-        ] + deliveryOutcomes
+            leaderMetric(.gauge, "queue_messages_persistent_bytes", "Size in bytes of the messages that are on disk") {
+                $0.isTransient ? 0 : $0.streamBytes ?? $0.details?.messageBytes ?? 0
+            },
+        ] + deliveries
+
+    /// What `/metrics` sums over the queues.
+    static let summable = depths + consumers + details + [published(as: "queue_exchange_messages_published_total")]
 
     /// `queue_consumer_utilisation` is RabbitMQ's older name for the same metric.
     static let capacity = ["queue_consumer_capacity", "queue_consumer_utilisation"].map { name in
@@ -80,21 +87,16 @@ struct QueueMetric {
             isLeaderOnly: true, value: { $0.details?.consumerCapacity ?? 0 })
     }
 
-    private static let deliveryOutcomes = [
+    /// RabbitMQ's family `queue_delivery_metrics`.
+    static let deliveries = [
+        counter("queue_get_ack_total", "Gets with manual acknowledgement", \.gets),
+        counter("queue_get_total", "Gets with automatic acknowledgement", \.autoAckGets),
+        counter("queue_get_empty_total", "Gets that found no message", \.emptyGets),
+        counter("queue_messages_delivered_ack_total", "Deliveries with manual acknowledgement", \.toConsumers),
+        counter("queue_messages_delivered_total", "Deliveries with automatic acknowledgement", \.toAutoAckConsumers),
         counter("queue_messages_redelivered_total", "Messages redelivered to consumers", \.redelivered),
         counter("queue_messages_acked_total", "Messages acknowledged by consumers", \.manuallyAcknowledged),
     ]
-
-    /// RabbitMQ's family `queue_delivery_metrics`.
-    static let deliveries =
-        [
-            counter("queue_get_ack_total", "Gets with manual acknowledgement", \.gets),
-            counter("queue_get_total", "Gets with automatic acknowledgement", \.autoAckGets),
-            counter("queue_get_empty_total", "Gets that found no message", \.emptyGets),
-            counter("queue_messages_delivered_ack_total", "Deliveries with manual acknowledgement", \.toConsumers),
-            counter(
-                "queue_messages_delivered_total", "Deliveries with automatic acknowledgement", \.toAutoAckConsumers),
-        ] + deliveryOutcomes
 
     static func published(as name: String) -> QueueMetric {
         counter(name, "Messages published to a queue", \.published)
@@ -137,6 +139,7 @@ struct QueueMetric {
     static let raft = [
         replicaGauge("raft_term", "Current Raft term number") { $0.status.term.rawValue },
         replicaGauge("raft_commit_index", "Raft log commit index") { $0.status.commit.rawValue },
+        replicaGauge("raft_last_index", "Raft log last index") { $0.status.lastIndex.rawValue },
         replicaGauge("raft_last_written_index", "Raft log last written index") { $0.status.durable.rawValue },
         replicaGauge("raft_last_applied", "Raft log last applied index") { $0.status.applied.rawValue },
         replicaGauge("raft_snapshot_index", "Raft log snapshot index") { $0.status.snapshot.rawValue },
@@ -163,6 +166,16 @@ extension Exposition {
             }
             family(metric.kind, prefix + metric.name, metric.help, samples + leaderless.samples(of: metric))
         }
+    }
+
+    mutating func queueInfo(of queues: [QueueMetricValues], prefix: String) {
+        let labels: [Labels] = queues.map {
+            [
+                ("vhost", $0.vhost), ("queue", $0.name), ("queue_type", $0.type.metricLabel),
+                ("membership", $0.isLeader ? "leader" : $0.status.leader == nil ? "undefined" : "follower"),
+            ]
+        }
+        family(.gauge, prefix + "queue_info", "Is 1 for each replica on this node", labels.map { ($0, 1) })
     }
 
     /// Samples for each queue that is paused or has message groups, delivery limits, job keys or parked messages.

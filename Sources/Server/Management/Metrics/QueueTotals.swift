@@ -43,7 +43,7 @@ struct QueueTotals {
     private(set) var streams: [QueueMetricValues] = []
 
     init(leaderless: LeaderlessQueues) {
-        messages = Sums(QueueMetric.depths + QueueMetric.consumers + QueueMetric.details, leaderless: leaderless)
+        messages = Sums(QueueMetric.summable, leaderless: leaderless)
     }
 
     func writeCapacity(to exposition: inout Exposition) {

@@ -51,25 +51,22 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
 
     private func attach(_ kind: (some ProtocolAdapter).Type) { adapter = connection?.attach(kind) }
 
-    private func endpoints(peer: SocketAddress?, local: SocketAddress?) -> ConnectionEndpoints {
+    private func endpoints(peer: SocketAddress?, local: SocketAddress?, proxy: String? = nil) -> ConnectionEndpoints {
         let host = peer?.ipAddress ?? "unknown"
         var endpoints = ConnectionEndpoints(
             peerHost: host, peerPort: peer?.port ?? 0, host: local?.ipAddress ?? "unknown", port: local?.port ?? 0,
-            isLoopback: host.isLoopbackHost,
-            isEncrypted: kind.isEncrypted)
+            origin: ClientOrigin(host: host, proxy: proxy), isEncrypted: kind.isEncrypted)
         endpoints.isWebSocket = kind.isWebSocket
         return endpoints
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if let proxied = event as? ProxyHandler.Addresses, let connection {
-            var ends = endpoints(peer: proxied.source, local: proxied.destination)
-            // Any remote client could claim a loopback address, and would then be allowed to log in as guest.
-            ends.isLoopback = ends.isLoopback && connection.endpoints.isLoopback
-            connection.endpoints = ends
+            connection.endpoints = endpoints(
+                peer: proxied.source, local: proxied.destination, proxy: connection.endpoints.peerHost)
         } else if let opened = event as? WebSocketHandler.Opened {
             connection?.httpAuthorization = opened.authorization
-            if opened.isRemotePage { connection?.endpoints.isLoopback = false }
+            if opened.isForwarded { connection?.endpoints.origin = .forwarded }
         } else if event is WebSocketHandler.Closed {
             // Disconnect now: TLS keeps the socket open for seconds, and deliveries would be acknowledged but lost.
             isClosing = true

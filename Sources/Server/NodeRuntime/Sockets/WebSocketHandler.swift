@@ -16,8 +16,8 @@ final class WebSocketHandler: ChannelDuplexHandler {
     /// The pipeline event for a completed opening handshake.
     struct Opened {
         var authorization: String?
-        /// See ``Gateway/WebSocketOptions/isRemotePage(origin:)``.
-        var isRemotePage: Bool
+        /// Whether an HTTP proxy or a remote page has sent the request.
+        var isForwarded: Bool
     }
 
     /// The pipeline event for a WebSocket that its client has ended. No more output reaches the client.

@@ -46,7 +46,8 @@ final class WebSocketUpgradeHandler: ChannelInboundHandler, RemovableChannelHand
                 context.fireUserInboundEventTriggered(
                     WebSocketHandler.Opened(
                         authorization: request.headers.first(name: "authorization"),
-                        isRemotePage: options.isRemotePage(origin: request.headers.first(name: "origin"))))
+                        isForwarded: options.isRemotePage(origin: request.headers.first(name: "origin"))
+                            || request.headers.contains { ClientOrigin.isForwardingHeader($0.name) }))
                 context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
             }
     }

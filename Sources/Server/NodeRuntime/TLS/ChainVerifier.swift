@@ -1,19 +1,35 @@
 import CCrypto
 import Gateway
 import NIOSSL
+import Networking
+import Primitives
 
-/// Verifies a client's chain against the CAs. NIOSSL cannot limit a chain's depth, and it skips its own verification
+/// Verifies a peer's chain against the CAs. NIOSSL cannot limit a chain's depth, and it skips its own verification
 /// when a trust store supplies a callback.
 ///
 /// The store never changes after `init`, and libcrypto allows concurrent verifications with one store.
 final class ChainVerifier: @unchecked Sendable {
     private let store = X509_STORE_new()
+    private let purpose: String
 
-    /// Returns nil if NIOSSL's verification is sufficient.
-    init?(authorities: [NIOSSLCertificate], options: TLSOptions) {
+    /// For clients' chains. Returns nil if NIOSSL's verification is sufficient.
+    convenience init?(authorities: [NIOSSLCertificate], options: TLSOptions) {
         guard options.trustStore != nil || (options.verifiesPeer && options.depth != nil) else { return nil }
+        self.init(authorities, depth: options.depth, purpose: "ssl_client")
+    }
+
+    /// The same for the chain of a link's server.
+    convenience init?(options: ClientTLSOptions) throws {
+        guard options.verifiesPeer, let depth = options.depth else { return nil }
+        let file = try options.authorityFile.map { try PEMFile($0, label: "cacertfile", source: .remote) }
+        self.init(try file?.certificates() ?? [], depth: depth, purpose: "ssl_server")
+        if file == nil, let store { X509_STORE_set_default_paths(store) }
+    }
+
+    private init(_ authorities: [NIOSSLCertificate], depth: UInt8?, purpose: String) {
+        self.purpose = purpose
         guard let store else { return }
-        if let depth = options.depth { X509_STORE_set_depth(store, Int32(depth)) }
+        if let depth { X509_STORE_set_depth(store, Int32(depth)) }
         for authority in authorities.compactMap(ChainVerifier.parse) {
             X509_STORE_add_cert(store, authority)
             X509_free(authority)
@@ -22,7 +38,7 @@ final class ChainVerifier: @unchecked Sendable {
 
     deinit { X509_STORE_free(store) }
 
-    /// - Parameter chain: the certificates that a client has presented, its own first.
+    /// - Parameter chain: the certificates that the peer has presented, its own first.
     func accepts(_ chain: [NIOSSLCertificate]) -> Bool {
         let parsed = chain.compactMap(ChainVerifier.parse)
         let context = X509_STORE_CTX_new()
@@ -38,7 +54,7 @@ final class ChainVerifier: @unchecked Sendable {
         }
         for certificate in parsed.dropFirst() { OPENSSL_sk_push(untrusted, UnsafeRawPointer(certificate)) }
         return X509_STORE_CTX_init(context, store, leaf, untrusted) == 1
-            && X509_STORE_CTX_set_default(context, "ssl_client") == 1 && X509_verify_cert(context) == 1
+            && X509_STORE_CTX_set_default(context, purpose) == 1 && X509_verify_cert(context) == 1
     }
 
     private static func parse(_ certificate: NIOSSLCertificate) -> OpaquePointer? {

@@ -13,10 +13,16 @@ extension TLSCertificates {
             let handler: NIOSSLHandler =
                 try role == .dialler
                 ? NIOSSLClientHandler(context: context, serverHostname: nil) : NIOSSLServerHandler(context: context)
-            return PeerEncryption.Session(handler: handler) {
-                guard let own, let peer = handler.peerCertificate else { throw NIOSSLError.noCertificateToValidate }
-                return PeerHandshake.Certificates(own: Bytes(try own.toDERBytes()), peer: Bytes(try peer.toDERBytes()))
-            }
+            return PeerEncryption.Session(handler, presenting: own)
+        }
+    }
+}
+
+extension PeerEncryption.Session {
+    init(_ handler: NIOSSLHandler, presenting own: NIOSSLCertificate?) {
+        self.init(handler: handler) {
+            guard let own, let peer = handler.peerCertificate else { throw NIOSSLError.noCertificateToValidate }
+            return PeerHandshake.Certificates(own: Bytes(try own.toDERBytes()), peer: Bytes(try peer.toDERBytes()))
         }
     }
 }

@@ -29,7 +29,8 @@ struct AdvancedConfig {
         "auth_oauth2.crl_check": "auth_oauth2.https.crl_check",
         "auth_oauth2.peer_verification": "auth_oauth2.https.verify", "auth_oauth2.verify": "auth_oauth2.https.verify",
         "definitions.local_path": "load_definitions", "management.load_definitions": "load_definitions",
-        "management.ssl.ssl_opts": "management.ssl", "stomp.default_user.login": "stomp.default_user",
+        "management.ssl.ssl_opts": "management.ssl", "prometheus.ssl.ssl_opts": "prometheus.ssl",
+        "stomp.default_user.login": "stomp.default_user",
         "stomp.default_user.passcode": "stomp.default_pass",
     ]
 
@@ -153,6 +154,10 @@ struct AdvancedConfig {
             let list = ImportedSetting(
                 String(ServerConfiguration.nodePrefix.dropLast()), numbering: names.sorted(), origin: origin)
             return names.isEmpty ? [] : [list]
+        case "default_consumer_prefetch":
+            // As with `basic.qos`, a global count applies to each consumer.
+            guard let pair = term.pair, Bool(pair.name) != nil else { return nil }
+            return pair.value.text.map { [singleSetting(key, $0)] }
         case "management.listener":
             guard let options = term.properties else { return [unsupportedSetting(key)] }
             let isSecure = options.contains { $0.name == "ssl" && $0.value == .atom("true") }

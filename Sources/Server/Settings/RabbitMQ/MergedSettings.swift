@@ -28,8 +28,6 @@ package struct MergedSettings {
     var nodeName: String?
     /// The cookie that Erlang's command line sets.
     var cookie: ImportedSetting?
-    /// Whether Erlang terms or variables open `guest` to the network.
-    private(set) var importsRemoteGuest = false
     /// Whether a mount hides the file with which RabbitMQ's image opens `guest` to the network.
     var lacksImageDefaults = false
     package internal(set) var warnings: [String] = []
@@ -60,9 +58,6 @@ package struct MergedSettings {
         let existingSettings = base
         let plugins = value(of: EnabledPlugins.fileName) ?? ""
         for imported in imports {
-            if imported.key == "loopback_users.guest" && imported.settings.first?.value == "false" {
-                importsRemoteGuest = true
-            }
             if precedence != .leftover && recordMembership(from: imported) { continue }
             let subject = "\(imported.origin): \(imported.key)"
             let competing = existingSettings.filter(imported.competes)
@@ -119,11 +114,7 @@ package struct MergedSettings {
         guard configuration.broker.logins.configuredUser != "guest",
             !configuration.broker.logins.loopbackUsers.contains("guest")
         else { return }
-        let isGuestConfigured = settings.contains {
-            ["loopback_users", "loopback_users.guest"].contains($0.key)
-                && !$0.origin.hasPrefix("/etc/warren/warren.conf:")
-        }
-        if lacksImageDefaults && !isGuestConfigured && !importsRemoteGuest {
+        if lacksImageDefaults && !has("loopback_users") && !has("loopback_users.guest") {
             configuration.firstUser.guestLimit = .hiddenDefaults
             configuration.broker.logins.limitsNewGuest = true
         } else if importsDefinitions(of: configuration) && configuration.firstUser.password == FirstUser().password {

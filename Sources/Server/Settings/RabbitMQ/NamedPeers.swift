@@ -62,8 +62,6 @@ package struct MembershipCheck {
             nodes.enumerated().map { "\(ServerConfiguration.nodePrefix)\($0 + 1) = \($1)" } + [
                 "# Add one such line for each further node.",
                 "# The nodes share a secret: their Erlang cookie, or else cluster.secret.",
-                "# Unless the network is trusted, set cluster.ssl_options instead of the next line.",
-                "cluster.allow_unencrypted = true",
                 "# If node 1 has queues already, replicate them afterwards with: warren queue rebalance",
             ]
         return ConfigurationError(
