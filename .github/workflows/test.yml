@@ -21,7 +21,6 @@ defaults:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
     container:
       image: ${{ inputs.image || 'swift:6.3.1-bookworm' }}
       # The fault tests make network namespaces and mount file systems. Killed nodes need an init that reaps them.
@@ -38,6 +37,8 @@ jobs:
         with:
           version: v4.2.0
       - name: Run the tests
+        # A job that reached its own limit would be cancelled, and upload no logs.
+        timeout-minutes: 240
         env:
           COMMAND: ${{ inputs.command || '.ci/run' }}
           CHANGED_SINCE: ${{ github.event.pull_request.base.sha || github.event.before }}

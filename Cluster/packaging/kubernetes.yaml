@@ -172,8 +172,7 @@ spec:
               value: "3"
             - name: WARREN_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: "warren", key: cluster-secret}}
-            # The NetworkPolicy above protects the peer port. If the network itself is not trusted, give
-            # the nodes certificates (cluster.ssl_options) instead.
+            # The nodes encrypt their links, except to pods of release 0.5.0 during a rollout.
             - name: WARREN_CLUSTER_ALLOW_UNENCRYPTED
               value: "true"
             - name: WARREN_DEFAULT_USER
@@ -191,17 +190,20 @@ spec:
             - {name: "web-stomp", containerPort: 15674}
             - {name: peers, containerPort: 25672}
           # A starting node reads its whole data directory before it responds; the probe allows half an hour. A node
-          # that cannot serve clients still counts as alive, because a restart would not help it.
+          # that cannot serve clients still counts as alive, because a restart would not help it. A node that
+          # fails either probe hangs, so it does not get the pod's long grace period.
           startupProbe:
             exec: {command: [warren, check, alive]}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 360
+            terminationGracePeriodSeconds: 30
           livenessProbe:
             exec: {command: [warren, check, alive]}
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           # Fails until a node that lost its disk has caught up, so that a rollout waits for it.
           readinessProbe:
             exec: {command: [warren, check, ready]}

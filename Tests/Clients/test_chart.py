@@ -74,6 +74,28 @@ def test_the_service_monitor_has_the_jobs_that_the_alerts_need(custom_manifest):
         (job["job_name"], job.get("metrics_path", "/metrics"), job.get("params")) for job in jobs]
 
 
+def test_only_the_service_monitor_opens_the_metrics_port_and_only_to_prometheus(custom_manifest):
+    assert not re.search(r"1569[12]", template().stdout)
+    rules = custom_manifest.objects["NetworkPolicy", "broker"]["spec"]["ingress"]
+    rule, = [rule for rule in rules if {"port": 15691} in rule["ports"]]
+    assert "prometheus" in rule["from"][0]["podSelector"]["matchExpressions"][0]["values"]
+    assert {"name": "prometheus", "port": 15691} in custom_manifest.objects["Service", "broker-nodes"]["spec"]["ports"]
+    assert 15691 not in [port["port"] for port in custom_manifest.objects["Service", "broker"]["spec"]["ports"]]
+    assert "prometheus.tcp.port = 15692" in template(serviceMonitor={"enabled": True}).stdout
+
+
+def test_a_hung_node_does_not_get_the_long_grace_period(custom_manifest):
+    probes = [custom_manifest.container[name] for name in ("startupProbe", "livenessProbe")]
+    assert [probe["terminationGracePeriodSeconds"] for probe in probes] == [30, 30]
+
+
+@pytest.mark.parametrize("value, user", [(None, 999), (1000680000, 1000680000), (0, None)])
+def test_the_user_can_be_chosen_or_left_to_the_platform(value, user):
+    manifest = render(userID=value)
+    for pod in (manifest.pod, manifest.for_job().pod):
+        assert [pod["securityContext"].get(key) for key in ("runAsUser", "runAsGroup", "fsGroup")] == [user] * 3
+
+
 @pytest.mark.parametrize("key, value", [
     ("replicas", 2), ("replicas", 32), ("replicaCount", 5), ("tls", {"enabled": True}), ("fullnameOverride", "a.b"),
     ("extraVolumes", [{"name": "data"}])])

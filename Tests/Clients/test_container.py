@@ -226,6 +226,11 @@ def test_rabbitmq_mnesia_base_outside_any_volume_is_ignored(podman):
     assert podman("exec", "node", "ls", "/var/lib/warren/data").stdout != ""
 
 
+def test_the_image_runs_under_any_user_and_admits_guest_through_a_published_port(podman):
+    start(podman, "--user=1000")
+    publish(b"from guest")
+
+
 def test_mounted_rabbitmq_env_conf_selects_the_data_volume(podman, tmp_path):
     os.chown(tmp_path, 999, 999)
     (tmp_path / "etc").mkdir()

@@ -98,8 +98,9 @@ def kill_node(tmp_path):
 
 @pytest.fixture
 def prometheus(executable, kill_node, tmp_path):
-    """Runs with the configuration of the Compose file, except for the addresses and the intervals."""
-    text = re.sub(r"warren-(\d):15672", lambda found: f"127.0.0.1:{15671 + int(found[1]) + OWN_OFFSET}", CONFIGURATION)
+    """Runs with the configuration of the Compose file, except for the addresses, a login and the intervals."""
+    text = re.sub(r"warren-(\d):15692", lambda found: f"127.0.0.1:{15671 + int(found[1]) + OWN_OFFSET}", CONFIGURATION)
+    text += "    basic_auth: {username: guest, password: guest}\n"
     (tmp_path / "prometheus.yml").write_text(text.replace("_interval: 15s", "_interval: 1s"))
     (tmp_path / "alerts.yml").write_text(ALERTS)
     port = free_port()
@@ -125,6 +126,23 @@ def test_promtool_accepts_the_rules_and_their_unit_tests_pass(executable):
     assert tested_alerts == {rule["alert"] for rule in RULES}
 
 
+def test_the_rules_give_the_same_alerts_with_the_labels_of_the_prometheus_operator(executable, tmp_path):
+    common = {"namespace": "shop", "service": "warren-nodes", "container": "warren", "endpoint": "prometheus"}
+    shared_labels = "".join(f', {name}="{value}"' for name, value in common.items())
+    tests = yaml.safe_load((MONITORING_DIRECTORY / "prometheus/alerts-test.yml").read_text())
+    for case in tests["tests"]:
+        for series in case["input_series"]:
+            series["series"] = re.sub(r'instance=("\w+")', rf"instance=\1, pod=\1{shared_labels}", series["series"])
+        for check in case["alert_rule_test"]:
+            for labels in (alert["exp_labels"] for alert in check.get("exp_alerts", [])):
+                # After an hour without any target, no labels are left.
+                labels |= {} if check["eval_time"] == "2h" else common
+                labels |= {"pod": labels["instance"]} if "instance" in labels else {}
+    (tmp_path / "alerts.yml").write_text(ALERTS)
+    (tmp_path / "tests.yml").write_text(yaml.safe_dump(tests))
+    run(executable.with_name("promtool"), "test", "rules", tmp_path / "tests.yml")
+
+
 @pytest.mark.parametrize("name", NODES)
 def test_compose_node_settings_pass_config_check(name):
     # Compose replaces ${NAME:-default}.
@@ -144,7 +162,8 @@ def test_compose_services_are_consistent_with_each_other():
     assert {port[0] for port in ports} == {"127.0.0.1"}
     assert len({port[1] for port in ports}) == len(ports)
     for job in yaml.safe_load(CONFIGURATION)["scrape_configs"]:
-        assert job["static_configs"] == [{"targets": [f"{node}:15672" for node in NODES]}]
+        assert job["static_configs"] == [{"targets": [f"{node}:15692" for node in NODES]}]
+    assert {SERVICES[node]["environment"]["WARREN_PROMETHEUS_TCP_PORT"] for node in NODES} == {"15692"}
     mounts = dict(volume.split(":")[:2] for service in SERVICES.values() for volume in service["volumes"])
     assert all((MONITORING_DIRECTORY / source).is_dir() for source in mounts if source.startswith("."))
     build = SERVICES["warren-1"]["build"]
@@ -183,7 +202,8 @@ def test_the_dashboard_has_data_and_alerts_follow_failures(prometheus, kill_node
 
     kill_node(3)
     wait_until_none(
-        lambda: prometheus.alerts() ^ {"WarrenNodeDown", "WarrenNoFaultTolerance"}, "wrong alerts with one node down")
+        lambda: prometheus.alerts() ^ {"WarrenNodeDown", "WarrenPeerUnreachable", "WarrenNoFaultTolerance"},
+        "wrong alerts with one node down")
     wait_until_none(lambda: [query for query in QUERIES if not prometheus.values(query)], "queries without data")
     # An alert on a misspelt metric would evaluate without an error and never fire.
     for rule in RULES:

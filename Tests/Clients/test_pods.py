@@ -1,10 +1,15 @@
 """The pods of the Helm chart and of its plain manifest, from their first start to scaling and lost volumes."""
+import base64
+import contextlib
 import json
 import os
 import re
 import shutil
 import socket
 import ssl
+import struct
+import threading
+import time
 import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 
@@ -13,6 +18,7 @@ import pytest
 
 from authority import Authority
 from chart import needs_helm, render
+from http_requests import json_request
 from kubelet import NAMESPACE, SECRET, Kubelet, Manifest, wait_for
 from nameserver import private_network
 from single import BINARY, ROOT
@@ -279,7 +285,8 @@ def test_the_chart_lets_a_cluster_without_a_ready_node_be_repaired(pods):
 
 
 def scrape(pod, endpoint):
-    ports = {each["name"]: each["port"] for each in pod.manifest.objects["Service", "warren"]["spec"]["ports"]}
+    service = pod.manifest.objects["Service", "warren-nodes"]
+    ports = {each["name"]: each["port"] for each in service["spec"]["ports"]}
     query = urllib.parse.urlencode(endpoint.get("params", {}), doseq=True)
     tcp_socket = socket.create_connection((pod.address, ports[endpoint["port"]]), timeout=30)
     with client_tls_context(
@@ -382,6 +389,73 @@ def test_cluster_from_the_released_manifest_upgrades_to_the_current_one(pods):
     pods.create(3)
     await_one_cluster(pods)
     assert_has_all_messages(pods[3])
+
+
+def secrets_on_the_wire(pod, name):
+    """Returns whether a body, a password and a hash appear in the packets of the peer ports."""
+    with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(3)) as capture:
+        # SO_RCVBUFFORCE
+        capture.setsockopt(socket.SOL_SOCKET, 33, 256 << 20)
+        secrets = [f"{kind}-of-{name}".encode() for kind in ("body", "password")]
+        fill_queues(pod, name)
+        with connect(pod) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            channel.basic_publish("", name, secrets[0])
+        api, login = f"http://{pod.address}:15672/api", f"{SECRET['user']}:{SECRET['password']}"
+        uri = f"amqp://x:{secrets[1].decode()}@127.0.0.1:1"
+        for path, body in [
+                (f"users/{name}", {"password": "p", "tags": ""}),
+                (f"parameters/federation-upstream/%2F/{name}", {"value": {"uri": uri}})]:
+            assert json_request("PUT", f"{api}/{path}", body, login=login)[0] == 201
+        user = json_request("GET", f"{api}/users/{name}", login=login)[1]
+        secrets.append(base64.b64decode(user["password_hash"])[4:])
+        capture.setblocking(False)
+        packets = []
+        with contextlib.suppress(BlockingIOError):
+            while packet := capture.recv(1 << 17):
+                packets += [packet] if 25672 in struct.unpack(">HH", packet[20:24]) else []
+    assert packets
+    return [any(secret in packet for packet in packets) for secret in secrets]
+
+
+def test_the_peer_port_of_a_new_cluster_carries_no_secret(pods):
+    deploy(pods)
+    assert secrets_on_the_wire(pods[0], "new") == [False] * 3
+
+
+@pytest.mark.long
+def test_a_rollout_under_load_keeps_the_majority_and_ends_encrypted(pods):
+    old_binary = os.environ.get("WARREN_OLD_BINARY")
+    pods.manifest = Manifest(binary=old_binary or BINARY)
+    deploy(pods)
+    assert secrets_on_the_wire(pods[0], "old") == [bool(old_binary)] * 3
+    pods.manifest = Manifest()
+    confirmed, is_replaced = list(BODIES), threading.Event()
+
+    def publish(pod):
+        with connect(pod) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            while not is_replaced.is_set():
+                began = time.monotonic()
+                channel.basic_publish("", "orders", b"%d" % len(confirmed))
+                confirmed.append(b"%d" % len(confirmed))
+                assert time.monotonic() - began < 5
+
+    for ordinal in (2, 1, 0):
+        is_replaced.clear()
+        with ThreadPoolExecutor() as pool:
+            load = pool.submit(publish, pods[(ordinal + 1) % 3])
+            try:
+                pods.delete(ordinal)
+                pods.create(ordinal)
+                await_one_cluster(pods)
+            finally:
+                is_replaced.set()
+            load.result()
+    assert secrets_on_the_wire(pods[0], "new") == [False] * 3
+    assert_has_all_messages(pods[1], bodies=confirmed)
 
 
 @pytest.mark.long

@@ -18,6 +18,51 @@ tests:
           - exp_labels: {severity: warning, job: warren, instance: a}
             exp_annotations: {summary: Node a does not answer.}
 
+  - name: A node whose target is gone is reported by its peers, but a quick restart is not
+    interval: 1m
+    input_series:
+      - {series: 'warren_peer_connected{job="warren", instance="a", peer="c"}', values: 1 0x9}
+      - {series: 'warren_peer_connected{job="warren", instance="b", peer="c"}', values: 1 0x9}
+      - {series: 'warren_peer_connected{job="warren", instance="a", peer="b"}', values: 1 1 1 0 1x6}
+    alert_rule_test:
+      - alertname: WarrenPeerUnreachable
+        eval_time: 3m30s
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren, peer: c}
+            exp_annotations: {summary: 2 nodes have no connection to c.}
+
+  - name: A cluster whose targets are all gone is reported beside another one, and for good if it was the last
+    interval: 1m
+    input_series:
+      - {series: 'up{job="warren", instance="a", cluster="x"}', values: 1x3 stale}
+      - {series: 'up{job="warren", instance="b", cluster="x"}', values: 1x5 stale}
+      - {series: 'up{job="warren", instance="c", cluster="y"}', values: 1x30 stale}
+    alert_rule_test:
+      - {alertname: WarrenClusterMissing, eval_time: 7m}
+      - alertname: WarrenClusterMissing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: warren, cluster: x}
+            exp_annotations: {summary: Prometheus finds no node of a cluster.}
+      - alertname: WarrenClusterMissing
+        eval_time: 2h
+        exp_alerts:
+          - exp_labels: {severity: critical, job: warren}
+            exp_annotations: {summary: Prometheus finds no node of a cluster.}
+
+  - name: A node that keeps restarting between scrapes is reported
+    interval: 1m
+    input_series:
+      - {series: 'rabbitmq_erlang_uptime_seconds{job="warren", instance="a"}', values: 900 960 50 110 40+60x20}
+      - {series: 'rabbitmq_erlang_uptime_seconds{job="warren", instance="b"}', values: 900+60x24}
+    alert_rule_test:
+      - alertname: WarrenNodeRestarted
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren, instance: a}
+            exp_annotations: {summary: Node a has restarted 2 times in 15 minutes.}
+      - {alertname: WarrenNodeRestarted, eval_time: 22m}
+
   - name: Missing fault tolerance is reported once for the cluster, even if leaders move
     interval: 1m
     input_series:

@@ -1,4 +1,5 @@
 # Alert rules for Warren. The manual's page "Monitoring" says what to do about each alert.
+# The Prometheus Operator gives each node the label `pod` besides `instance`.
 # After a change, run: promtool test rules alerts-test.yml
 groups:
   - name: warren
@@ -11,9 +12,38 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} does not answer."
 
+      # A pod without an address is no target, so its `up` ends instead of becoming 0. Its peers still miss it.
+      - alert: WarrenPeerUnreachable
+        expr: count without (instance, pod) (warren_peer_connected{job="warren"} == 0)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} nodes have no connection to {{ $labels.peer }}."
+
+      # The first part finds one cluster among several, and the second lasts for more than an hour.
+      - alert: WarrenClusterMissing
+        expr: |
+          count without (instance, pod) (max_over_time(up{job="warren"}[1h]))
+            unless count without (instance, pod) (up{job="warren"})
+            or on () absent(up{job="warren"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Prometheus finds no node of a cluster.
+
+      # A node exits when a sync of its log fails, and may be back before the next scrape.
+      - alert: WarrenNodeRestarted
+        expr: resets(rabbitmq_erlang_uptime_seconds{job="warren"}[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.instance }} has restarted {{ $value }} times in 15 minutes."
+
       # Each node counts the queues that it leads. The sum keeps the alert pending when leaders move.
       - alert: WarrenNoFaultTolerance
-        expr: sum without (instance) (warren_queues_without_fault_tolerance{job="warren"}) > 0
+        expr: sum without (instance, pod) (warren_queues_without_fault_tolerance{job="warren"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -22,7 +52,7 @@ groups:
 
       # Each node counts all queues of the cluster, and names the ten oldest.
       - alert: WarrenNoZoneTolerance
-        expr: max without (instance) (warren_queues_without_zone_tolerance{job="warren"}) > 0
+        expr: max without (instance, pod) (warren_queues_without_zone_tolerance{job="warren"}) > 0
         for: 15m
         labels:
           severity: warning
@@ -33,7 +63,7 @@ groups:
             ; {{ .Labels.queue }} in {{ .Labels.vhost }}{{ end }}.
 
       - alert: WarrenMetadataNeedsOneZone
-        expr: max without (instance) (warren_metadata_critical_zones{job="warren"}) > 0
+        expr: max without (instance, pod) (warren_metadata_critical_zones{job="warren"}) > 0
         for: 15m
         labels:
           severity: warning
@@ -90,7 +120,7 @@ groups:
 
       # The sum keeps the alert pending when a link moves to another node and starts again.
       - alert: WarrenLinkFailing
-        expr: sum without (instance, state) (warren_links{job="warren", state=~"starting|failed"}) > 0
+        expr: sum without (instance, pod, state) (warren_links{job="warren", state=~"starting|failed"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -98,7 +128,7 @@ groups:
           summary: "{{ $value }} shovels or federation links cannot connect."
 
       - alert: WarrenLinkStalled
-        expr: max without (instance) (warren_link_max_stall_seconds{job="warren"}) > 120
+        expr: max without (instance, pod) (warren_link_max_stall_seconds{job="warren"}) > 120
         for: 3m
         labels:
           severity: warning
@@ -106,7 +136,9 @@ groups:
           summary: "A shovel or federation link holds messages that its target does not confirm."
 
       - alert: WarrenUnroutableMessages
-        expr: sum without (instance) (increase(rabbitmq_channel_messages_unroutable_dropped_total{job="warren"}[5m])) > 0
+        expr: |
+          sum without (instance, pod) (
+            increase(rabbitmq_channel_messages_unroutable_dropped_total{job="warren"}[5m])) > 0
         labels:
           severity: warning
         annotations:
@@ -116,12 +148,13 @@ groups:
       # Streams are left out, because reading does not shorten them. Paused queues have the next alert.
       - alert: WarrenBacklogGrowing
         expr: |
-          max without (instance) (max_over_time(rabbitmq_detailed_queue_messages_ready{job="warren-queues"}[1m]))
+          max without (instance, pod) (max_over_time(rabbitmq_detailed_queue_messages_ready{job="warren-queues"}[1m]))
             > 10000
-            > max without (instance) (
+            > max without (instance, pod) (
                 max_over_time(rabbitmq_detailed_queue_messages_ready{job="warren-queues"}[1m] offset 5m))
-            unless max without (instance) (max_over_time(rabbitmq_detailed_stream_segments{job="warren-queues"}[1m]))
-            unless max without (instance) (max_over_time(warren_queue_paused{job="warren-queues"}[1m])) == 1
+            unless max without (instance, pod) (
+              max_over_time(rabbitmq_detailed_stream_segments{job="warren-queues"}[1m]))
+            unless max without (instance, pod) (max_over_time(warren_queue_paused{job="warren-queues"}[1m])) == 1
         for: 15m
         labels:
           severity: warning
@@ -130,9 +163,9 @@ groups:
 
       - alert: WarrenPausedBacklog
         expr: |
-          max without (instance) (max_over_time(rabbitmq_detailed_queue_messages_ready{job="warren-queues"}[1m]))
+          max without (instance, pod) (max_over_time(rabbitmq_detailed_queue_messages_ready{job="warren-queues"}[1m]))
             > 10000
-            and max without (instance) (max_over_time(warren_queue_paused{job="warren-queues"}[1m])) == 1
+            and max without (instance, pod) (max_over_time(warren_queue_paused{job="warren-queues"}[1m])) == 1
         for: 1h
         labels:
           severity: warning
@@ -140,7 +173,7 @@ groups:
           summary: "Queue {{ $labels.queue }} in virtual host {{ $labels.vhost }} is still paused with a backlog."
 
       - alert: WarrenGroupParked
-        expr: max without (instance) (max_over_time(warren_queue_groups_parked{job="warren-queues"}[1m])) > 0
+        expr: max without (instance, pod) (max_over_time(warren_queue_groups_parked{job="warren-queues"}[1m])) > 0
         for: 5m
         labels:
           severity: warning
@@ -148,7 +181,7 @@ groups:
           summary: "A parked message holds a group of queue {{ $labels.queue }} in virtual host {{ $labels.vhost }}."
 
       - alert: WarrenMessagesParked
-        expr: max without (instance) (max_over_time(warren_queue_messages_parked{job="warren-queues"}[1m])) > 0
+        expr: max without (instance, pod) (max_over_time(warren_queue_messages_parked{job="warren-queues"}[1m])) > 0
         for: 15m
         labels:
           severity: warning

@@ -1,4 +1,5 @@
 # The alert rules and the dashboard select the nodes by the job name `warren`.
+# The nodes need the setting `prometheus.tcp.port = 15692`.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -9,9 +10,9 @@ rule_files:
 scrape_configs:
   - job_name: warren
     static_configs: &nodes
-      - targets: ["warren-1:15672", "warren-2:15672", "warren-3:15672"]
+      - targets: ["warren-1:15692", "warren-2:15692", "warren-3:15692"]
 
-  # For the alerts about backlogs and groups, and the panel of the longest queues: three series per plain queue.
+  # For the alerts about backlogs and groups, and the panel of the longest queues: six series per plain queue.
   - job_name: warren-queues
     metrics_path: /metrics/detailed
     params:

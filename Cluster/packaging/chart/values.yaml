@@ -14,6 +14,8 @@ image:
   tag:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
+# The pods' user and group. 0 leaves them to the platform, as OpenShift requires. Do not change it later.
+userID: 999
 
 # An existing Secret with the keys `user`, `password` and `cluster-secret`; by default it has the objects' name. The
 # chart generates no secrets, so that no upgrade can change them. The hooks log in as this user, who must remain an
@@ -41,8 +43,8 @@ ports:
   web-amqp: 15678
 
 tls:
-  # An existing Secret with `tls.crt`, `tls.key` and `ca.crt`. It turns on TLS between the nodes, and replaces the ports
-  # 5672 and 15672 with 5671 and 15671. The certificate must allow server and client authentication, and list
+  # An existing Secret with `tls.crt`, `tls.key` and `ca.crt`. It replaces the nodes' generated certificates, and the
+  # ports 5672 and 15672 with 5671 and 15671. The certificate must allow server and client authentication, and list
   # *.NAME-nodes.NAMESPACE.svc.CLUSTER_DOMAIN and the names that clients use.
   secretName: ""
   # With TLS, these replace `ports`.
@@ -86,11 +88,13 @@ timeouts:
   # How long a scale-down waits for the replicas of each node to move. Give Helm a --timeout that covers all nodes.
   scaleDown: 3600
 
-# Needs the Prometheus Operator.
+# Needs the Prometheus Operator. Opens port 15692, or 15691 with TLS, where the metrics need no login.
 serviceMonitor:
   enabled: false
   interval: 15s
   # The labels by which your Prometheus selects ServiceMonitors.
   labels: {}
+  # The NetworkPolicy's peers for that port. By default, the Operator's Prometheus pods in any namespace.
+  from: []
 
 clusterDomain: cluster.local

@@ -94,6 +94,10 @@ Refuses an upgrade that deletes pods by accident, even with --no-hooks or while 
 {{ if .Values.tls.secretName }}https{{ else }}http{{ end }}
 {{- end }}
 
+{{- define "warren.metricsPort" -}}
+{{ if .Values.tls.secretName }}15691{{ else }}15692{{ end }}
+{{- end }}
+
 {{/* The clients' ports by name. */}}
 {{- define "warren.ports" -}}
 {{- $plain := empty .Values.tls.secretName }}
@@ -112,9 +116,12 @@ enableServiceLinks: false
 automountServiceAccountToken: false
 securityContext:
   runAsNonRoot: true
-  runAsUser: 999
-  runAsGroup: 999
-  fsGroup: 999
+  {{- /* An upgrade with --reuse-values lacks the value. */}}
+  {{- with hasKey .Values "userID" | ternary .Values.userID 999 | int64 }}
+  runAsUser: {{ . }}
+  runAsGroup: {{ . }}
+  fsGroup: {{ . }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}

@@ -10,6 +10,13 @@ data:
     cluster_name = {{ include "warren.fullname" . }}
     disk_free_limit.absolute = 1GB
     log.console.formatter = json
+    {{- if and .Values.serviceMonitor.enabled .Values.tls.secretName }}
+    prometheus.ssl.port = {{ include "warren.metricsPort" . }}
+    prometheus.ssl.certfile = /etc/warren/tls/tls.crt
+    prometheus.ssl.keyfile = /etc/warren/tls/tls.key
+    {{- else if .Values.serviceMonitor.enabled }}
+    prometheus.tcp.port = {{ include "warren.metricsPort" . }}
+    {{- end }}
     {{- if .Values.tls.secretName }}
     listeners.tcp = none
     listeners.ssl.default = 5671

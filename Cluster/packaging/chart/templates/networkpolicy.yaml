@@ -20,3 +20,16 @@ spec:
         - {port: 25672}
         # Only for cluster_formation.peer_discovery_backend = dns.
         - {port: 25672, protocol: UDP}
+    {{- if .Values.serviceMonitor.enabled }}
+    # These metrics name every queue, and need no login.
+    - from:
+        {{- with .Values.serviceMonitor.from }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        - namespaceSelector: {}
+          podSelector:
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [prometheus, prometheus-agent]}]
+        {{- end }}
+      ports:
+        - {port: {{ include "warren.metricsPort" . }}}
+    {{- end }}

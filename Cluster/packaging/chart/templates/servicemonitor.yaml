@@ -9,7 +9,7 @@ spec:
     matchLabels: {{ include "warren.labels" . }}
   endpoints:
     {{- range list "warren" "warren-queues" }}
-    - port: {{ include "warren.scheme" $ }}
+    - port: prometheus
       scheme: {{ include "warren.scheme" $ }}
       interval: {{ $.Values.serviceMonitor.interval }}
       {{- if eq . "warren" }}

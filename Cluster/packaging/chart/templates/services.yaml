@@ -20,6 +20,9 @@ spec:
   selector: {{ include "warren.labels" . }}
   ports:
     - {name: peers, port: 25672}
+    {{- if .Values.serviceMonitor.enabled }}
+    - {name: prometheus, port: {{ include "warren.metricsPort" . }}}
+    {{- end }}
 ---
 # The service for clients. It routes only to nodes that are ready.
 apiVersion: v1
