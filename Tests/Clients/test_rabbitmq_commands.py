@@ -93,6 +93,13 @@ def test_the_hooks_of_charts_and_of_the_operator_succeed(container):
     container.expect(0, "rabbitmqctl start_app", "rabbitmqctl await_startup", *READINESS)
 
 
+def test_a_command_for_another_node_of_this_machine_is_refused(container):
+    container.variables |= {
+        "WARREN_NODE_NAME": "warren", "WARREN_CLUSTER_SECRET": "a",
+        "WARREN_CLUSTER_FORMATION_CLASSIC_CONFIG_NODES_2": f"other@127.0.0.1:{free_port()}"}
+    assert "other is another node" in container.expect(64, "rabbitmqctl -n other stop_app")
+
+
 def test_probes_report_the_faults_of_a_node_that_has_only_https(container, tmp_path):
     certificate, key = Authority(tmp_path).sign("node", "/CN=localhost")
     container.start(
@@ -105,7 +112,7 @@ def test_probes_report_the_faults_of_a_node_that_has_only_https(container, tmp_p
 
 
 def test_plugins_are_enabled_before_the_start(container, tmp_path):
-    container.expect(69, "rabbitmq-plugins is_enabled rabbitmq_mqtt")
+    container.expect(69, *(f"rabbitmq-plugins is_enabled rabbitmq_{name}" for name in ("mqtt", "event_exchange")))
     container.expect(
         0, "rabbitmq-plugins enable --offline rabbitmq_management",
         "rabbitmq-plugins enable rabbitmq_mqtt rabbitmq_shovel", "rabbitmq-plugins --offline enable rabbitmq_stomp",

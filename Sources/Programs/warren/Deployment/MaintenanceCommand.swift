@@ -6,8 +6,8 @@ enum MaintenanceCommand {
     {
         let rest = Array(words.dropFirst())
         guard !rest.prefix(2).contains(where: { $0.hasPrefix("-") }) else { return nil }
-        // RabbitMQ's commands do not wait for new replicas, and a start hook that waited would keep its pod unready.
-        let member = rest + ["--vhost=\(vhost)", "--no-wait"]
+        let member = rest + ["--vhost=\(vhost)"]
+        // Start hooks run the commands with `--no-wait`, and waiting there would keep a pod unready.
         return switch (words.first, rest.count) {
         case ("await_online_quorum_plus_one", 0):
             ["await-online-quorum-plus-one", "--before-stop", "--timeout=\(try timeout(120))"]
@@ -18,8 +18,8 @@ enum MaintenanceCommand {
         case ("grow", 2...): ["queue", "grow", rest[0], "--strategy=\(rest[1])", "--no-wait"] + rest.dropFirst(2)
         case ("shrink", 1): ["queue", "shrink", rest[0]]
         case ("add_member", 2), ("add_replica", 2): ["queue", "add-member"] + member
-        case ("delete_member", 2), ("delete_replica", 2): ["queue", "remove-member"] + member.dropLast()
-        case ("quorum_status", 1), ("stream_status", 1): ["queue", "show"] + member.dropLast()
+        case ("delete_member", 2), ("delete_replica", 2): ["queue", "remove-member"] + member
+        case ("quorum_status", 1), ("stream_status", 1): ["queue", "show"] + member
         case ("forget_cluster_node", 1): ["cluster", "forget", rest[0]]
         default: nil
         }

@@ -31,9 +31,15 @@ struct PluginsTool {
 
     private func printError(_ reason: String) { StandardError.write("warren: \(reason)") }
 
+    /// The plugins whose features are built in, and which only decide who may use them.
+    private static let openers = [EnabledPlugins.events, EnabledPlugins.metrics]
+
+    private func isAlwaysOn(_ name: String) -> Bool {
+        EnabledPlugins.served.contains(name) && !(EnabledPlugins.optional + Self.openers).contains(name)
+    }
+
     private func isEnabled(_ name: String) -> Bool {
-        EnabledPlugins.served.contains(name)
-            && (enabledPlugins.contains(name) || !EnabledPlugins.optional.contains(name))
+        isAlwaysOn(name) || EnabledPlugins.served.contains(name) && enabledPlugins.contains(name)
     }
 
     func run() async throws {
@@ -49,7 +55,7 @@ struct PluginsTool {
             for name in names { print("Plugin \(name) is \(isEnabled(name) ? "enabled" : "not enabled")") }
             guard names.allSatisfy(isEnabled) else { throw ExitCode(EX_UNAVAILABLE) }
         case "disable":
-            for name in names where isEnabled(name) && !EnabledPlugins.optional.contains(name) {
+            for name in names where isAlwaysOn(name) {
                 printError("\(name) is built in, and stays on")
             }
             try await save(enabledPlugins.filter { !names.contains($0) })
@@ -72,7 +78,7 @@ struct PluginsTool {
         // Try both ways: a bind-mounted file cannot be replaced, and a file that root owns cannot be overwritten.
         let isSaved = [true, false].contains { (try? text.write(toFile: path, atomically: $0, encoding: .utf8)) != nil }
         guard !changedPlugins.isDisjoint(with: EnabledPlugins.optional) else {
-            let opensAccess = !changedPlugins.isDisjoint(with: [EnabledPlugins.events, EnabledPlugins.metrics])
+            let opensAccess = !changedPlugins.isDisjoint(with: Self.openers)
             let note = isSaved ? "changes when the node starts" : "is unchanged, because \(path) cannot be written"
             return print("These features are built in." + (opensAccess ? " Who may use them \(note)." : ""))
         }
@@ -130,6 +136,4 @@ struct PluginsTool {
         }
         return true
     }
-
-    /// Whether the process is a Warren server. From another container, the node's process ID may name any process.
 }

@@ -57,6 +57,12 @@ struct RabbitMQTool: AsyncParsableCommand {
     func run() async throws {
         guard let subcommand = words.first else { throw ValidationError("Missing subcommand.") }
         let localNode = try LocalNode.inContainerImage()
+        // Scripts keep RabbitMQ's node names, so only the name of another member is an error.
+        if let name = node?.prefix(while: { $0 != "@" }), let own = try? localNode.configuration.ownNode(),
+            name != own.name, localNode.configuration.nodes.contains(where: { $0.name == name })
+        {
+            throw ValidationError("\(name) is another node. Use 'warren' with --node to reach it.")
+        }
         do {
             if Self.name == "rabbitmq-plugins", let tool = PluginsTool(words, on: localNode) {
                 try await tool.run()

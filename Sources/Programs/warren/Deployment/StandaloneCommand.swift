@@ -16,8 +16,8 @@ struct StandaloneCommand: AsyncParsableCommand {
 
     private func isStandalone(_ node: LocalNode) async -> Bool {
         guard node.configuration.discovery == nil, node.configuration.nodes.count <= 1 else { return false }
-        // Nodes that joined later are not in the configuration. The metrics list them without a login.
-        guard let metrics = try? await node.client(timeout: .seconds(20)).metrics() else {
+        // Nodes that joined later are not in the configuration.
+        guard let metrics = try? await node.withToolLogin.client(timeout: .seconds(20), logsIn: true).metrics() else {
             // A node without a cluster secret cannot have been joined by others.
             return !node.configuration.hasPeerSecret
         }
