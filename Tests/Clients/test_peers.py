@@ -125,10 +125,10 @@ def pair(tmp_path):
     """Starts two nodes, each with settings of its own; gives them and the wire."""
     members, wires = [], []
 
-    def start(first, second, wire=Wire, host="127.0.0.2"):
+    def start(first, second, wire=Wire, host="127.0.0.2", host_of_first=None):
         ports = free_port(), free_port()
         wires.append(wire((host, ports[1])))
-        own = {1: f"{first_host(host)}:{ports[0]}", 2: f"{host}:{ports[1]}"}
+        own = {1: f"{host_of_first or first_host(host)}:{ports[0]}", 2: f"{host}:{ports[1]}"}
         members.append(Member(tmp_path, 2, own, *second))
         # After a failed dial, node 1 would try the address that node 2 announces, and so bypass the wire.
         members[0].wait_until_listening(ports[1])
@@ -226,15 +226,20 @@ def test_a_proxy_cannot_terminate_generated_tls(remote_host, pair, tmp_path):
     second.wait_for_log("a peer connection from .* failed: .*does not share a secret")
 
 
+def tunnel(target):
+    """A wire that node 1 reaches on loopback."""
+    return Wire(target, "127.0.0.1")
+
+
 def test_a_node_refuses_a_plain_connection_from_a_new_node(remote_host, pair):
-    class Tunnel(Wire):
-        """Node 1 reaches it on loopback, and so does not encrypt."""
-
-        def __init__(self, target):
-            super().__init__(target, "127.0.0.1")
-
-    _, second, _ = pair(*[["cluster.secret=a", "cluster.allow_unencrypted=true"]] * 2, Tunnel, remote_host)
+    _, second, _ = pair(*[["cluster.secret=a", "cluster.allow_unencrypted=true"]] * 2, tunnel, remote_host, "127.0.0.1")
     second.wait_for_log("a peer connection from .* failed: .*the connection is not encrypted")
+
+
+def test_a_node_beyond_loopback_encrypts_what_it_sends_to_loopback(remote_host, pair):
+    first, _, wire = pair(*[["cluster.secret=a"]] * 2, tunnel, remote_host)
+    publish(first, b"for nobody else")
+    assert any(record[8:10] == b"\x16\3" for record in wire.recorded)
 
 
 def test_a_node_with_certificates_refuses_a_generated_one(remote_host, pair, tmp_path):

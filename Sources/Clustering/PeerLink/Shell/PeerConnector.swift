@@ -32,18 +32,18 @@ struct PeerConnector {
         guard let target = SocketAddressBytes(resolving: candidate, numericOnly: true),
             let address = target.socketAddress
         else { return handler.connectFailed("\(candidate.host) is not an IP address") }
-        let usesTLS = configuration.encryption?.isUsed(toDial: candidate.host, version: handler.lastVersionOfTarget)
+        let source = SocketAddressBytes(sourceOf: configuration.listen).flatMap {
+            $0.family == target.family ? $0 : nil
+        }
+        let hosts = [candidate.host, source?.host].compactMap(\.self)
+        let usesTLS = configuration.encryption?.isUsed(between: hosts, version: handler.lastVersionOfTarget)
         var bootstrap = bootstrap(
             for: handler, preamble: preamble, with: usesTLS == true ? configuration.encryption : nil
         )
         .channelOption(.tcpOption(.tcp_nodelay), value: 1)
         .channelOption(.tcpOption(Self.userTimeout), value: Int(SystemSocket.answerTimeout))
         .connectTimeout(.nanoseconds(Int64(configuration.limits.connectTimeout.nanoseconds)))
-        if let localAddress = SocketAddressBytes(sourceOf: configuration.listen), localAddress.family == target.family,
-            let source = localAddress.socketAddress
-        {
-            bootstrap = bootstrap.bind(to: source)
-        }
+        if let source = source?.socketAddress { bootstrap = bootstrap.bind(to: source) }
         bootstrap.connect(to: address).assumeIsolated().whenFailure { error in
             let refusal = (error as? IOError).map { SocketFailure(operation: "connect", errno: $0.errnoCode) }
             handler.connectFailed(refusal?.description ?? "\(error)")

@@ -32,9 +32,12 @@ package struct PeerEncryption: Sendable {
 
     /// An older peer is dialled without TLS even if that is not allowed, so that both nodes log the refusal.
     ///
-    /// - Parameter version: that of the peer's last handshake.
-    func isUsed(toDial host: String, version: UInt16?) -> Bool {
-        exemption == .nobody || !(host.isLoopbackHost || version ?? .max < PeerHandshake.firstEncryptingVersion)
+    /// - Parameters:
+    ///   - hosts: the addresses of both ends, as far as they are known.
+    ///   - version: that of the peer's last handshake.
+    func isUsed(between hosts: [String], version: UInt16?) -> Bool {
+        exemption == .nobody
+            || !(hosts.allSatisfy(\.isLoopbackHost) || version ?? .max < PeerHandshake.firstEncryptingVersion)
     }
 
     /// Why an authenticated peer may not use a connection without TLS; nil if it may.
