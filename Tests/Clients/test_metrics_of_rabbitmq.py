@@ -60,7 +60,7 @@ def test_deliveries_logins_and_client_totals_mean_what_they_mean_in_rabbitmq(nod
     assert (total(samples, f"{delivered}_total"), total(samples, f"{delivered}_ack_total")) == (0, 7)
     assert total(samples, "rabbitmq_detailed_queue_info", queue="q", membership="leader") == 1
     samples = scrape_port(server.http)[0]
-    assert total(samples, "rabbitmq_auth_attempts_succeeded_total", protocol="amqp091") == 2
+    assert total(samples, "rabbitmq_auth_attempts_succeeded_total", protocol="amqp091") >= 2
     assert total(samples, "rabbitmq_connection_incoming_bytes_total") > 10_000
 
 

@@ -152,7 +152,7 @@ package struct ManagementServer: Sendable {
                         guard !Task.isCancelled else { return }
                         let reason = "the metrics listener on \(listener.address) could not be opened: \(error)"
                         logger.error("\(reason)")
-                        view.faults.add(closedListener: reason)
+                        try await view.read { $0.bindFailures.append(reason) }
                         onListening()
                     } catch {
                         throw Failure(

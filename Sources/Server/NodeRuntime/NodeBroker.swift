@@ -33,6 +33,8 @@ package final class NodeBroker {
     package private(set) var isReady = false
     /// The policies at the moment when the node became ready, so that monitoring can detect every later change.
     package private(set) var initialPolicies: Set<PolicyRecord>?
+    /// Why optional listeners that the gateways do not own could not be opened.
+    package var bindFailures: [String] = []
     /// Called when clients can be served: at the start, and after `revive`.
     package var onReady: (() -> Void)?
     /// Set before startup if the node has definitions to load, and cleared once they are loaded. While it is set, the

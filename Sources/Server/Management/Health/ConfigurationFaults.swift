@@ -3,13 +3,11 @@ import GatewayHost
 import Hummingbird
 import ManagementFormat
 import NodeRuntime
-import Synchronization
 
 /// Compares a node with its configuration, so that a configured listener is open or a health check fails.
-package final class ConfigurationFaults: Sendable {
+package struct ConfigurationFaults: Sendable {
     private let listeners: [(kind: ListenerKind, address: ListenAddress)]
     private let startupFaults: [ConfigurationFault.Kind: [String]]
-    private let laterClosures = Mutex<[String]>([])
 
     /// - Parameter listeners: the listeners that the node tries to open. The other parameters have a line per fault.
     package init(
@@ -23,8 +21,6 @@ package final class ConfigurationFaults: Sendable {
     /// Whether faults have left the node without any listener for clients.
     var closesAllListeners: Bool { listeners.isEmpty && !startupFaults[.closedListener, default: []].isEmpty }
 
-    func add(closedListener reason: String) { laterClosures.withLock { $0.append(reason) } }
-
     func list(_ broker: NodeBroker) -> [ConfigurationFault] {
         let node = Nodes.name(of: broker.nodeID, in: broker.topology)
         return ConfigurationFault.Kind.allCases.flatMap { kind in
@@ -34,7 +30,7 @@ package final class ConfigurationFaults: Sendable {
 
     func reasons(_ kind: ConfigurationFault.Kind, _ broker: NodeBroker) -> [String] {
         startupFaults[kind, default: []]
-            + (kind == .closedListener ? unboundListeners(broker) + laterClosures.withLock { $0 } : [])
+            + (kind == .closedListener ? unboundListeners(broker) + broker.bindFailures : [])
     }
 
     private func unboundListeners(_ broker: NodeBroker) -> [String] {
