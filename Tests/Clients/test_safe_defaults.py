@@ -99,6 +99,7 @@ def tenant(node):
         server.put("queues/hidden/hidden", {"durable": True})
         server.put("users/ann", {"password": "guest", "tags": tags})
         server.put("permissions/%2F/ann", ALL)
+        wait_for(lambda: status(f"http://127.0.0.1:{server.http}/api/exchanges/%2F/amq.rabbitmq.event") == 200)
         return server
 
     return start
@@ -153,6 +154,30 @@ def test_a_tenants_link_cannot_use_the_default_password(tenant, uri):
     url = f"http://127.0.0.1:{tenant(tags='policymaker').http}/api/parameters/federation-upstream/%2F/u"
     answers = [json_request("PUT", url, {"value": {"uri": uri}}, login=f"{user}:guest") for user in ("ann", "guest")]
     assert [code for code, _ in answers] == [400, 201] and "default password" in answers[0][1]["reason"]
+
+
+@pytest.mark.parametrize("settings, code", [([], 400), (["anonymous_login_user=none"], 201)])
+def test_a_tenants_shovel_cannot_log_in_anonymously(tenant, settings, code):
+    url = f"http://127.0.0.1:{tenant(*settings, tags='policymaker').http}/api/parameters/shovel/%2F/s"
+    value = {
+        "src-protocol": "amqp10", "src-uri": "amqp://x:y@127.0.0.1:1/hidden?sasl=anon", "src-address": "/queues/hidden",
+        "dest-uri": "amqp://", "dest-queue": "mine"}
+    assert json_request("PUT", url, {"value": value}, login="ann:guest")[0] == code
+
+
+def test_a_policy_does_not_divert_the_events(tenant):
+    server = tenant(tags="policymaker")
+    with server.connect() as connection:
+        channel = connection.channel()
+        for queue in ("diverted", "watched"):
+            channel.queue_declare(queue, exclusive=True)
+        channel.queue_bind("diverted", "amq.fanout")
+        channel.queue_bind("watched", "amq.rabbitmq.event", "queue.deleted")
+        server.put("policies/%2F/p", {"pattern": "event", "definition": {"alternate-exchange": "amq.fanout"}})
+        server.put("queues/hidden/brief", {"durable": True})
+        json_request("DELETE", f"http://127.0.0.1:{server.http}/api/queues/hidden/brief")
+        wait_for(lambda: channel.basic_get("watched")[0])
+        assert channel.basic_get("diverted")[0] is None
 
 
 def test_consumers_without_a_prefetch_count_get_the_default(node):

@@ -69,11 +69,11 @@ package final class NodeAnnouncer {
     private func declareEventExchange() {
         let vhost = defaults.vhost
         guard !isDeclaringEvents, node.topology.virtualHost(vhost) != nil,
-            node.topology.exchange(GatewayLoop.eventExchange, vhost: vhost) == nil
+            node.topology.exchange(ExchangeRecord.eventsName, vhost: vhost) == nil
         else { return }
         isDeclaringEvents = true
         let exchange = ExchangeRecord(
-            vhost: vhost, name: GatewayLoop.eventExchange, type: .topic, durable: true, isInternal: true)
+            vhost: vhost, name: ExchangeRecord.eventsName, type: .topic, durable: true, isInternal: true)
         node.propose(.declareExchange(exchange)) { [self] _ in isDeclaringEvents = false }
     }
 }

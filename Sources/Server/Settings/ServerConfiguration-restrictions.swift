@@ -97,11 +97,9 @@ extension ServerConfiguration {
             report(ignored: "\(name) has no effect: the login backends have no such setting")
             // In a file, an unknown key of a backend stops the start, because it may be meant as a restriction.
             let key = String(name.dropFirst("WARREN_".count))
-            let isInUse = settings.contains {
-                $0.key.contains("backend") && $0.word.hasSuffix(section.trimmingPrefix("auth_"))
-            }
             // A script may have copied a secret from the variable into a file.
-            if isInUse, !settings.contains(where: { $0.isSecret && $0.value == value }),
+            if Self.usesBackend(of: section, in: settings),
+                !settings.contains(where: { $0.isSecret && $0.value == value }),
                 LoginKey.key(ofVariable: key, value: value, includesIgnored: true) == nil
             {
                 close(protectedBy: "auth_backends", because: "\(name) is unknown")
@@ -110,6 +108,11 @@ extension ServerConfiguration {
         for line in ConfigurationFile.unknownVariableWarnings(variables, keys: ServerConfiguration.keys) {
             report(ignored: line)
         }
+    }
+
+    private static func usesBackend(of section: String, in settings: [Setting]) -> Bool {
+        let name = section.trimmingPrefix("auth_").replacing("oauth2", with: "oauth")
+        return settings.contains { $0.key.contains("backend") && $0.word.contains(name) }
     }
 
     // MARK: RabbitMQ's keys
@@ -151,7 +154,11 @@ extension ServerConfiguration {
     /// Refuses the limits on which servers a login backend, a shovel or a federation link trusts that have no effect.
     static func unenforcedClientRestrictions(in settings: [Setting]) -> [ConfigurationError] {
         let sections: [KeyPattern] = ["auth_*.ssl_options.*", "auth_oauth2.*https.*", "amqp*_client.ssl_options.*"]
-        let options = settings.filter { setting in sections.contains { $0.matches(setting.key) } }
+        let options = settings.filter { setting in
+            let section = String(setting.key.prefix { $0 != "." })
+            return sections.contains { $0.matches(setting.key) }
+                && (section.hasPrefix("amqp") || usesBackend(of: section, in: settings))
+        }
         return options.compactMap { setting in
             func list(_ name: String) -> Substring? {
                 setting.key.firstRange(of: name).map { setting.key[..<$0.upperBound] }

@@ -91,14 +91,21 @@ import Testing
         ("ssl_options.crl_check = true", "revocation lists are not checked"),
         ("prometheus.ssl.crl_check = true", "revocation lists are not checked"),
         ("amqp_client.ssl_options.crl_check = true", "is not enforced; remove it"),
-        ("auth_ldap.ssl_options.depth = 1", "is not enforced; remove it"),
-        ("auth_oauth2.https.depth = 1", "is not enforced; remove it"),
-        ("auth_http.ssl_options.versions.1 = tlsv1.3", "is not enforced; remove it"),
-        ("auth_http.ssl_options.ciphers.1 = AES256-SHA", "is not enforced; remove it"),
     ])
     func refusesSettingsThatAreUnsafeToIgnore(line: String, message: String) throws {
         let foundProblems = try problems(line)
         #expect(foundProblems.count == 1 && foundProblems.first?.contains(message) == true, "\(foundProblems)")
+    }
+
+    @Test(arguments: [
+        ("ldap", "auth_ldap.ssl_options.depth = 1"), ("oauth", "auth_oauth2.https.depth = 1"),
+        ("http", "auth_http.ssl_options.versions.1 = tlsv1.3"),
+        ("http", "auth_http.ssl_options.ciphers.1 = AES256-SHA"),
+    ])
+    func refusesUnenforcedRestrictionsOfABackendInUse(backend: String, line: String) throws {
+        #expect(
+            try problems("auth_backends.1 = \(backend)", line).contains { $0.contains("is not enforced; remove it") })
+        #expect(try problems(line).isEmpty)
     }
 
     @Test(arguments: [

@@ -121,7 +121,8 @@ import Testing
     }
 
     @Test func warnsAboutACustomUserWithTheDefaultPassword() throws {
-        let line = "w.conf:1: default_user: the password is 'guest', because default_pass is not set"
+        let line =
+            "w.conf:1: default_user: the password is 'guest', because default_pass is not set; it works only locally"
         #expect(try load("default_user = admin").warnings == [line])
         #expect(try load("default_user = admin", "default_pass = x").warnings == [])
     }

@@ -77,7 +77,7 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
         switch self {
         case .wrongPassword: "wrong user or password"
         case .unknownUser: "no such user"
-        case .notLoopback: "user may only connect via loopback"
+        case .notLoopback: "user may only connect via loopback and without a proxy; see loopback_users"
         case .builtInPassword:
             "nobody has chosen the password 'guest', so it works only locally; set WARREN_DEFAULT_PASS for a new "
                 + "node, or use 'warren user change-password'"

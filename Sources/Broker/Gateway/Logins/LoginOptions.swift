@@ -24,16 +24,17 @@ package struct LoginOptions: Sendable {
 
     package static let builtInPassword = "guest"
 
-    /// Whether anybody could log in as this user from the node's own machine, but not from elsewhere.
-    package func admitsOnlyLocalStrangers(as user: String, in topology: Topology) -> Bool {
-        (builtInUsers.contains(user) || refusal(ofRemote: user, in: topology) != nil)
-            && topology.authenticate(user: user, password: Array(Self.builtInPassword.utf8)) != nil
+    /// Whether this login works from the node's own machine, but not from elsewhere.
+    package func worksOnlyLocally(user: String, password: String, in topology: Topology) -> Bool {
+        (builtInUsers.contains(user) && password == Self.builtInPassword
+            || refusal(ofRemote: user, in: topology) != nil)
+            && topology.authenticate(user: user, password: Array(password.utf8)) != nil
     }
 
     func isRefusedForBuiltInPassword(_ request: LoginRequest, in topology: Topology) -> Bool {
         let user = request.credentials.user
         return builtInUsers.contains(user) && offersBuiltInPasswordFromAfar(request)
-            && admitsOnlyLocalStrangers(as: user, in: topology)
+            && worksOnlyLocally(user: user, password: Self.builtInPassword, in: topology)
     }
 
     /// What a refused client may be told. It depends only on the request, so that it confirms no guess.

@@ -117,7 +117,7 @@ package struct Access {
 
     /// Checks that a binding to this exchange shows the user nothing of other virtual hosts.
     func checkEvents(of exchange: String) throws(Refusal) {
-        guard exchange == GatewayLoop.eventExchange, !gateway.configuration.opensEventsToAll,
+        guard exchange == ExchangeRecord.eventsName, !gateway.configuration.opensEventsToAll,
             !principal.hasTag("monitoring", topology),
             !principal.hasTag("administrator", topology)
         else { return }

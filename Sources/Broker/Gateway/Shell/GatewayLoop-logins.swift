@@ -30,7 +30,9 @@ extension GatewayLoop {
             return chain.authenticateInOrder(finishLogin)
         }
         guard node.topology.isBootstrapped else { return answer(.failure(.noUsers)) }
-        if !logins.loopbackUsers.contains(user), logins.isRefusedForBuiltInPassword(request, in: node.topology) {
+        if logins.refusal(ofRemote: user, in: node.topology) == nil,
+            logins.isRefusedForBuiltInPassword(request, in: node.topology)
+        {
             return finishLogin(.failure(.builtInPassword))
         }
         // Clients with tokens often share a user name, so a few expired tokens would lock the others out.

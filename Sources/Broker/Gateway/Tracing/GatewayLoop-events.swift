@@ -6,8 +6,6 @@ import Topology
 /// names the event, the headers hold the details, and the body is empty. The metadata leader publishes metadata changes
 /// (`MetadataEvent`). Other events are published by the node where they occur.
 extension GatewayLoop {
-    package static let eventExchange = "amq.rabbitmq.event"
-
     var nodeName: String { node.topology.nodes.first { $0.id == node.nodeID }?.name ?? "" }
 
     /// Publishes an event with the current time as its timestamp.
@@ -15,7 +13,7 @@ extension GatewayLoop {
         guard internalPublisher.hasEventSubscribers else { return }
         let emptyBody = UnsafeRawBufferPointer(start: nil, count: 0)
         internalPublisher.publish(
-            to: GatewayLoop.eventExchange, in: configuration.eventVirtualHost, key: event, emptyBody
+            to: ExchangeRecord.eventsName, in: configuration.eventVirtualHost, key: event, emptyBody
         ) {
             let time = node.wallTime.milliseconds
             var headers = details()

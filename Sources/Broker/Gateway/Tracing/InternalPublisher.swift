@@ -19,7 +19,7 @@ final class InternalPublisher {
         if checkedGeneration != gateway.topologyGeneration {
             checkedGeneration = gateway.topologyGeneration
             hadSubscribers = gateway.node.topology.hasRoutes(
-                exchange: GatewayLoop.eventExchange, vhost: gateway.configuration.eventVirtualHost)
+                exchange: ExchangeRecord.eventsName, vhost: gateway.configuration.eventVirtualHost)
         }
         return hadSubscribers
     }

@@ -58,6 +58,9 @@ extension LinkURI {
         return configuration
     }
 
+    /// Whether the other broker chooses the user, whatever the URI names.
+    package var logsInAnonymously: Bool { amqp10.map { authentication($0.mechanism) } == .anonymous }
+
     private func authentication(_ mechanism: AMQP10Settings.Mechanism?) -> AMQP10ClientConfiguration.Authentication {
         // A local end without a password is authenticated by its `LocalSocket`.
         if host == nil && password == nil { return .withoutSASL }

@@ -119,7 +119,8 @@ extension VirtualHost {
     /// The alternate exchange: the argument `alternate-exchange`, or else the policy's setting.
     func alternate(of exchange: ExchangeRecord) -> String? {
         if let argumentValue = exchange.alternate { return argumentValue }
-        guard !policies.isEmpty, !exchange.name.isEmpty,
+        // A policymaker could otherwise read the events of other virtual hosts.
+        guard !policies.isEmpty, !exchange.name.isEmpty, exchange.name != ExchangeRecord.eventsName,
             case .string(let name)? = policies.policy(.user, ofExchange: exchange.name)?
                 .definition["alternate-exchange"]
         else { return nil }

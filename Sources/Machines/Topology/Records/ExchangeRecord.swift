@@ -95,6 +95,9 @@ package struct ExchangeRecord: Hashable, Sendable {
         return .property(property)
     }
 
+    /// The exchange to which the broker publishes the events of all virtual hosts.
+    package static let eventsName = "amq.rabbitmq.event"
+
     /// The exchanges every virtual host has; they are never deleted.
     package static func predeclared(in vhost: String) -> [ExchangeRecord] {
         func exchange(_ name: String, _ type: ExchangeType, isInternal: Bool = false) -> ExchangeRecord {

@@ -21,9 +21,9 @@ struct LinkChanges {
         let value = json.topologyValue
         // The URIs may name virtual hosts other than the one in the path.
         try await view.authorizeVirtualHosts(for: principal)
-        let logins = try await logins()
+        let configuration = try await configuration()
         return try await change(id, by: principal) { topology, storedLink in
-            try LinkChanges.checkStart(id, value, by: principal, logins, in: topology)
+            try LinkChanges.checkStart(id, value, by: principal, configuration, in: topology)
             let isPaused = isPaused ?? storedLink?.parameter?.isPaused ?? false
             let commands = LinkChanges.commandsToStore(
                 id, value, isPaused: isPaused, user: principal.name, in: topology)
@@ -44,12 +44,12 @@ struct LinkChanges {
 
     private func setPaused(_ isPaused: Bool, _ id: LinkName, by principal: Principal) async throws -> Response {
         if !isPaused { try await view.authorizeVirtualHosts(for: principal) }
-        let logins = try await logins()
+        let configuration = try await configuration()
         return try await change(id, by: principal) { topology, link in
             guard let link else { throw HTTPError(.notFound) }
             if isPaused && link.isPaused { return ([], false) }
             // Starting another user's link needs the same access as creating it.
-            if !isPaused { try LinkChanges.checkStart(id, link.value, by: principal, logins, in: topology) }
+            if !isPaused { try LinkChanges.checkStart(id, link.value, by: principal, configuration, in: topology) }
             let user = link.parameter?.user ?? principal.name
             return (LinkChanges.commandsToStore(id, link.value, isPaused: isPaused, user: user, in: topology), false)
         }
@@ -98,25 +98,28 @@ struct LinkChanges {
 
     // MARK: Checks
 
-    private func logins() async throws -> LoginOptions {
-        guard let logins = try await view.read({ $0.loop?.configuration.logins }) else {
+    private func configuration() async throws -> BrokerConfiguration {
+        guard let configuration = try await view.read({ $0.loop?.configuration }) else {
             throw HTTPError(.serviceUnavailable)
         }
-        return logins
+        return configuration
     }
 
     /// Refuses a definition that is invalid, or that would give the user access to something that they lack.
     private static func checkStart(
-        _ id: LinkName, _ value: TopologyValue, by principal: Principal, _ logins: LoginOptions, in topology: Topology
+        _ id: LinkName, _ value: TopologyValue, by principal: Principal, _ configuration: BrokerConfiguration,
+        in topology: Topology
     ) throws {
         if let problem = id.problem(with: value) { throw Refusals.validationFailed(problem) }
         // A link connects from the node's own machine, and any host name can lead back to it.
-        for uri in try id.uris(in: value) where !principal.isAdministrator && !uri.usesExternalLogin {
-            let (user, builtIn) = (uri.user ?? "guest", LoginOptions.builtInPassword)
-            guard uri.password ?? (uri.host == nil ? nil : builtIn) == builtIn, !principal.isStoredUser(user),
-                logins.admitsOnlyLocalStrangers(as: user, in: topology)
-            else { continue }
-            throw Refusals.validationFailed("only an administrator may use the default password; name another user")
+        for uri in try id.uris(in: value) where !principal.isAdministrator {
+            for (user, password) in publicLogins(of: uri, configuration.amqp10)
+            where !principal.isStoredUser(user)
+                && configuration.logins.worksOnlyLocally(user: user, password: password, in: topology)
+            {
+                throw Refusals.validationFailed(
+                    "only an administrator may use the default password or an anonymous login; name another user")
+            }
         }
         for uri in try id.uris(in: value) where uri.host == nil {
             let vhost = uri.vhost ?? (id.component == .shovel ? "/" : id.vhost)
@@ -138,6 +141,14 @@ struct LinkChanges {
                 message: "upgrade all nodes first: '\(ClusterFeature.links.rawValue)' needs every node, and some have "
                     + "not reported support for it")
         }
+    }
+
+    /// The logins that a URI would get on this node although its author knows no secret.
+    private static func publicLogins(of uri: LinkURI, _ options: AMQP10Options) -> [(user: String, password: String)] {
+        let builtIn = LoginOptions.builtInPassword
+        let usesBuiltIn = !uri.usesExternalLogin && uri.password ?? (uri.host == nil ? nil : builtIn) == builtIn
+        let anonymous = options.anonymousUser.flatMap { uri.logsInAnonymously ? ($0, options.anonymousPassword) : nil }
+        return [usesBuiltIn ? (uri.user ?? "guest", builtIn) : nil, anonymous].compactMap(\.self)
     }
 
     // MARK: Commands
