@@ -149,7 +149,8 @@ def test_the_events_need_the_tag_monitoring_or_the_plugin(tenant, settings, tags
                 getattr(connection.channel(), bind)(target, "amq.rabbitmq.event", "#")
 
 
-@pytest.mark.parametrize("uri", ["amqp://localhost/hidden", "amqp://guest:guest@node.test", "amqp://guest:guest@/%2F"])
+@pytest.mark.parametrize("uri", [
+    "amqp://localhost/hidden", "amqp://guest:guest@node.test", "amqp://guest:guest@/%2F", "amqp://guest:guess@"])
 def test_a_tenants_link_cannot_use_the_default_password(tenant, uri):
     url = f"http://127.0.0.1:{tenant(tags='policymaker').http}/api/parameters/federation-upstream/%2F/u"
     answers = [json_request("PUT", url, {"value": {"uri": uri}}, login=f"{user}:guest") for user in ("ann", "guest")]
@@ -163,6 +164,27 @@ def test_a_tenants_shovel_cannot_log_in_anonymously(tenant, settings, code):
         "src-protocol": "amqp10", "src-uri": "amqp://x:y@127.0.0.1:1/hidden?sasl=anon", "src-address": "/queues/hidden",
         "dest-uri": "amqp://", "dest-queue": "mine"}
     assert json_request("PUT", url, {"value": value}, login="ann:guest")[0] == code
+
+
+def test_a_stored_link_with_the_default_password_runs_only_for_an_administrator(tenant):
+    server = tenant(tags="administrator")
+    value = {"src-uri": f"amqp://127.0.0.1:{server.amqp}/hidden", "src-queue": "hidden", "dest-uri": "amqp://",
+             "dest-queue": "mine"}
+    url = f"http://127.0.0.1:{server.http}/api/parameters/shovel/%2F/s"
+    json_request("PUT", url, {"value": value}, login="ann:guest")
+    wait_for(lambda: [one["state"] for one in server.get("shovels")[1]] == ["running"])
+    server.put("users/ann", {"password": "guest", "tags": "policymaker"})
+    server.ask("DELETE", "shovels/vhost/%2F/s/restart")
+    wait_for(lambda: "default password" in str(server.get("shovels")[1]))
+    assert [one["state"] for one in server.get("shovels")[1]] == ["terminated"]
+
+
+def test_an_existing_binding_to_the_events_can_be_declared_again(tenant):
+    server = tenant()
+    server.put("queues/%2F/q", {"durable": True})
+    url = f"http://127.0.0.1:{server.http}/api/bindings/%2F/e/amq.rabbitmq.event/q/q"
+    logins = ["ann:guest", "guest:guest", "ann:guest"]
+    assert [json_request("POST", url, {"routing_key": "#"}, login=login)[0] for login in logins] == [401, 201, 201]
 
 
 def test_a_policy_does_not_divert_the_events(tenant):

@@ -24,17 +24,19 @@ package struct LoginOptions: Sendable {
 
     package static let builtInPassword = "guest"
 
-    /// Whether this login works from the node's own machine, but not from elsewhere.
-    package func worksOnlyLocally(user: String, password: String, in topology: Topology) -> Bool {
-        (builtInUsers.contains(user) && password == Self.builtInPassword
-            || refusal(ofRemote: user, in: topology) != nil)
-            && topology.authenticate(user: user, password: Array(password.utf8)) != nil
+    /// Whether the user exists, and could have this login accepted only from the node's own machine.
+    package func isOnlyLocal(user: String, password: String, in topology: Topology) -> Bool {
+        topology.user(user) != nil && refusal(ofRemote: user, in: topology) != nil
+            || password == Self.builtInPassword && hasBuiltInPassword(user, in: topology)
+    }
+
+    private func hasBuiltInPassword(_ user: String, in topology: Topology) -> Bool {
+        builtInUsers.contains(user)
+            && topology.authenticate(user: user, password: Array(Self.builtInPassword.utf8)) != nil
     }
 
     func isRefusedForBuiltInPassword(_ request: LoginRequest, in topology: Topology) -> Bool {
-        let user = request.credentials.user
-        return builtInUsers.contains(user) && offersBuiltInPasswordFromAfar(request)
-            && worksOnlyLocally(user: user, password: Self.builtInPassword, in: topology)
+        offersBuiltInPasswordFromAfar(request) && hasBuiltInPassword(request.credentials.user, in: topology)
     }
 
     /// What a refused client may be told. It depends only on the request, so that it confirms no guess.

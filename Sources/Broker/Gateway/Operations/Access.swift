@@ -115,11 +115,13 @@ package struct Access {
         try require(decision(kind, .exchange, name), kind, .exchange(name.isEmpty ? "amq.default" : name, vhost: vhost))
     }
 
-    /// Checks that a binding to this exchange shows the user nothing of other virtual hosts.
-    func checkEvents(of exchange: String) throws(Refusal) {
+    /// Checks that a binding shows the user nothing new of other virtual hosts.
+    func checkEvents(of binding: Binding) throws(Refusal) {
+        let exchange = binding.source
         guard exchange == ExchangeRecord.eventsName, !gateway.configuration.opensEventsToAll,
             !principal.hasTag("monitoring", topology),
-            !principal.hasTag("administrator", topology)
+            !principal.hasTag("administrator", topology),
+            !topology.bindings(source: exchange, vhost: vhost).contains(binding)
         else { return }
         throw .forbidden(
             "binding to '\(exchange)' needs the tag 'monitoring' for user '\(user)', or the plugin "

@@ -103,7 +103,7 @@ extension Operations {
     func bindOnce(_ requestedBinding: Binding, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
             let binding = try authorizedBinding(requestedBinding)
-            try access.checkEvents(of: binding.source)
+            try access.checkEvents(of: binding)
             if let problem = binding.arguments.problem { throw .invalid(problem) }
             let exchange = topology.exchange(binding.source, vhost: vhost)
             let hasHistory =

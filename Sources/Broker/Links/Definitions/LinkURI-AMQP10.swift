@@ -59,7 +59,7 @@ extension LinkURI {
     }
 
     /// Whether the other broker chooses the user, whatever the URI names.
-    package var logsInAnonymously: Bool { amqp10.map { authentication($0.mechanism) } == .anonymous }
+    var logsInAnonymously: Bool { amqp10.map { authentication($0.mechanism) } == .anonymous }
 
     private func authentication(_ mechanism: AMQP10Settings.Mechanism?) -> AMQP10ClientConfiguration.Authentication {
         // A local end without a password is authenticated by its `LocalSocket`.

@@ -11,6 +11,7 @@ package struct LinkPlan: Hashable, Sendable {
     package var token: UInt64
     package var isPaused: Bool
     var hasStarted: Bool
+    let author: String
     package var definition: Definition
 
     init(_ id: LinkID, token: UInt64, of parameter: LinkParameter, _ definition: Definition) {
@@ -19,6 +20,7 @@ package struct LinkPlan: Hashable, Sendable {
         self.definition = definition
         isPaused = parameter.isPaused
         hasStarted = parameter.hasStarted
+        author = parameter.user
     }
 
     /// All links of the cluster, in a fixed order.

@@ -13,8 +13,9 @@ package final class LinkSupervisor {
         let plan: LinkPlan
         let epoch: UInt64
         let since: WallTime
-        /// Nil for a paused link.
+        /// Nil for a paused or refused link.
         var link: Link?
+        var refusal: String?
         var cleanUp: SourceVisit?
         /// Keeps the queue of a paused shovel from expiring.
         var renewal: SourceVisit?
@@ -77,7 +78,8 @@ package final class LinkSupervisor {
             let options = entry.plan.makeRole(context).options
             status.sourceURI = options.sourceURIs[0].redacted
             status.targetURI = options.targetURIs[0].redacted
-            status.state = .paused
+            status.state = entry.refusal == nil ? .paused : .failed
+            status.reason = entry.refusal
             return status
         }
     }
@@ -85,7 +87,7 @@ package final class LinkSupervisor {
     /// Restarts a link, and returns false if this node does not run it.
     package func restart(_ id: LinkID) -> Bool {
         guard let entry = entries[id] else { return false }
-        if entry.link != nil && !entry.isLeaving { stopAndRemove(entry, cleanUp: nil) }
+        if !entry.plan.isPaused && !entry.isLeaving { stopAndRemove(entry, cleanUp: nil) }
         return true
     }
 
@@ -264,7 +266,18 @@ package final class LinkSupervisor {
         entries[plan.id] = entry
         entryOrder.append(plan.id)
         guard !plan.isPaused else { return }
-        let link = Link(plan.id, token: plan.token, epoch: epoch, role: plan.makeRole(context), context)
+        let role = plan.makeRole(context)
+        // A definition may have been imported, or stored before its author lost a tag or the rule existed.
+        if node.topology.user(plan.author)?.tags.contains("administrator") == false {
+            entry.refusal =
+                (role.options.sourceURIs + role.options.targetURIs).compactMap {
+                    $0.refusal(ofAuthor: plan.author, context.gateway.configuration, node.topology)
+                }.first
+        }
+        if let refusal = entry.refusal {
+            return context.gateway.logger.warning("link does not start: \(refusal)", metadata: plan.id.metadata)
+        }
+        let link = Link(plan.id, token: plan.token, epoch: epoch, role: role, context)
         link.onFinished = { [weak self, weak entry] in
             entry?.isFinished = true
             self?.context.gateway.logger.info(

@@ -111,14 +111,10 @@ struct LinkChanges {
         in topology: Topology
     ) throws {
         if let problem = id.problem(with: value) { throw Refusals.validationFailed(problem) }
-        // A link connects from the node's own machine, and any host name can lead back to it.
+        let author = principal.grants == .stored ? principal.name : nil
         for uri in try id.uris(in: value) where !principal.isAdministrator {
-            for (user, password) in publicLogins(of: uri, configuration.amqp10)
-            where !principal.isStoredUser(user)
-                && configuration.logins.worksOnlyLocally(user: user, password: password, in: topology)
-            {
-                throw Refusals.validationFailed(
-                    "only an administrator may use the default password or an anonymous login; name another user")
+            if let reason = uri.refusal(ofAuthor: author, configuration, topology) {
+                throw Refusals.validationFailed(reason)
             }
         }
         for uri in try id.uris(in: value) where uri.host == nil {
@@ -141,14 +137,6 @@ struct LinkChanges {
                 message: "upgrade all nodes first: '\(ClusterFeature.links.rawValue)' needs every node, and some have "
                     + "not reported support for it")
         }
-    }
-
-    /// The logins that a URI would get on this node although its author knows no secret.
-    private static func publicLogins(of uri: LinkURI, _ options: AMQP10Options) -> [(user: String, password: String)] {
-        let builtIn = LoginOptions.builtInPassword
-        let usesBuiltIn = !uri.usesExternalLogin && uri.password ?? (uri.host == nil ? nil : builtIn) == builtIn
-        let anonymous = options.anonymousUser.flatMap { uri.logsInAnonymously ? ($0, options.anonymousPassword) : nil }
-        return [usesBuiltIn ? (uri.user ?? "guest", builtIn) : nil, anonymous].compactMap(\.self)
     }
 
     // MARK: Commands
