@@ -101,7 +101,7 @@ def test_redrive_without_a_selection_summarizes_and_with_one_returns_those_messa
     assert (bodies(first), bodies(second), bodies(dead)) == (["a", "b"], [], ["c"])
 
 
-def test_a_redrive_falls_back_on_the_first_death(channel, declare):
+def test_a_redrive_uses_the_first_death_only_if_asked(channel, declare):
     def into(queue):
         return {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
 
@@ -113,8 +113,8 @@ def test_a_redrive_falls_back_on_the_first_death(channel, declare):
     wait_for(lambda: len(bodies(failed_queue)) == 2, what="the dead letters")
     assert command_json("redrive", failed_queue, "--origin", orders, "--no-first-death")["messages"] == 0
     assert command_json("redrive", failed_queue, "--origin", slow, "--count", "1")["messages"] == 1
-    code, _, remark = warren("queue", "redrive", failed_queue, "--origin", orders)
-    assert code == 0 and "--first-death" in remark
+    assert command_json("redrive", failed_queue, "--origin", orders)["messages"] == 0
+    assert command_json("redrive", failed_queue, "--origin", orders, "--first-death")["messages"] == 1
     assert (bodies(orders), bodies(slow), bodies(failed_queue)) == (["b"], ["a"], [])
 
 

@@ -52,8 +52,7 @@ extension QueueCommand {
             commandName: "redrive", abstract: "Summarizes dead letters, or returns selected ones to their queues.",
             discussion: """
                 Without a selection, the command only counts the messages by source queue and reason. A returned \
-                message has its original exchange and routing key, and reaches no other queue. If --origin or \
-                --reason matches nothing, the command tries --first-death, unless you pass --no-first-death. \
+                message has its original exchange and routing key, and reaches no other queue. \
                 \(changeHelp)
                 """)
 
@@ -71,7 +70,7 @@ extension QueueCommand {
         func validate() throws { if selection.isExplicit { try selection.validateChange() } }
 
         func run(on messages: QueueMessages) async throws -> Bool {
-            guard !selection.isExplicit else { return try await withFirstDeathFallback(messages).change(messages) }
+            guard !selection.isExplicit else { return try await change(messages) }
             var query = selection.query()
             var summary = OriginSummary()
             var progress = ProgressReporter()
@@ -90,33 +89,6 @@ extension QueueCommand {
             }
             if summary.origins.isEmpty { await explainEmptySelection(selection, messages) }
             return true
-        }
-
-        /// Adds `--first-death` if nothing matches without it. Scripts written for release 0.3.0 expect that behaviour.
-        private func withFirstDeathFallback(_ messages: QueueMessages) async throws -> Redrive {
-            // A resumed command may find nothing because it has finished.
-            guard selection.hasOriginOrReason, selection.firstDeath == nil, selection.after == nil,
-                selection.end == nil,
-                try await !selectsAny(messages)
-            else { return self }
-            var firstDeathCommand = self
-            firstDeathCommand.options.selection.firstDeath = true
-            guard try await firstDeathCommand.selectsAny(messages) else { return self }
-            printError("no message's last failure matches; using the messages' first deaths instead (--first-death)")
-            return firstDeathCommand
-        }
-
-        private func selectsAny(_ messages: QueueMessages) async throws -> Bool {
-            var dryRunPass = MessageChange(action, of: selection.query(), isDryRun: true)
-            do {
-                while !dryRunPass.query.isFinished && dryRunPass.changed + dryRunPass.skipped == 0 {
-                    try await dryRunPass.step(messages)
-                }
-            } catch {
-                // A cluster with a node of an older release refuses `first_death`.
-                guard selection.firstDeath == true, case .refused(status: 400, _) = error else { throw error }
-            }
-            return dryRunPass.changed + dryRunPass.skipped > 0
         }
     }
 

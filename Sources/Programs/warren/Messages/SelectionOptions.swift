@@ -42,7 +42,7 @@ struct SelectionOptions: ParsableArguments {
     @Flag(
         inversion: .prefixedNo,
         help: "Take the origin and the reason from a dead letter's first death, not from its last failure.")
-    var firstDeath: Bool?
+    var firstDeath = false
 
     @Option(name: .customLong("count"), help: "At most this many messages, oldest first.")
     private var counts: [Int64] = []
@@ -64,8 +64,6 @@ struct SelectionOptions: ParsableArguments {
 
     /// Whether the user has selected messages explicitly. A state or a range alone is not enough.
     var isExplicit: Bool { all || count != nil || !id.isEmpty || !conditions.isEmpty }
-
-    var hasOriginOrReason: Bool { origin != nil || !reason.isEmpty }
 
     private var conditions: [String: String] {
         ["filter": filter, "text": text.first, "origin": origin, "reason": reason.first].compactMapValues { $0 }
@@ -111,7 +109,7 @@ struct SelectionOptions: ParsableArguments {
     func query(defaultCount: Int64? = nil) -> MessageQuery {
         var members = conditions.mapValues(JSON.string)
         members["state"] = .string(effectiveState.rawValue)
-        if firstDeath == true { members["first_death"] = true }
+        if firstDeath { members["first_death"] = true }
         if !id.isEmpty { members["ids"] = .array(ids.map { .string(String($0)) }) }
         return MessageQuery(
             members, count: count ?? (all || !id.isEmpty ? nil : defaultCount), after: after?.description,
