@@ -116,7 +116,7 @@ struct Simulator: ParsableCommand {
                 hasWorkQueues: arguments.workQueues, hasSingleMessages: arguments.singleMessages,
                 hasApplications: arguments.applications, hasMixedReleases: arguments.mixedReleases,
                 hasOperator: arguments.hasOperator,
-                leaderKills: arguments.killLeader, shards: arguments.randomShards ? nil : arguments.shards,
+                leaderKills: arguments.killLeader, shards: arguments.shards,
                 loops: arguments.loops, nodes: arguments.nodes?.range, zones: arguments.zones,
                 scenario: arguments.scenario.flatMap { Scenario(rawValue: $0.text) }, idleQueues: arguments.idleQueues,
                 workCost: arguments.workCost.map { .microseconds($0) },
@@ -161,8 +161,7 @@ struct Simulator: ParsableCommand {
         if arguments.singleMessages { command += " --single-messages" }
         if arguments.applications { command += " --applications" }
         if arguments.mixedReleases { command += " --mixed-releases" }
-        if arguments.shards > 1 { command += " --shards \(arguments.shards)" }
-        if arguments.randomShards { command += " --random-shards" }
+        if let shards = arguments.shards { command += " --shards \(shards)" }
         if let loops = arguments.loops { command += " --loops \(loops)" }
         if let nodes = arguments.nodes { command += " --nodes \(nodes)" }
         if let zones = arguments.zones { command += " --zones \(zones)" }

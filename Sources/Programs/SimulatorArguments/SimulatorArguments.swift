@@ -71,11 +71,8 @@ package struct SimulatorArguments: ParsableArguments {
     @Option(help: ArgumentHelp("Kill a queue's leader this many times, and inject no other fault.", valueName: "count"))
     package var killLeader = 0
 
-    @Option(help: ArgumentHelp("Give most nodes this many shards, and the others fewer.", valueName: "count"))
-    package var shards = 1
-
-    @Flag(help: "Let the seed decide the number of shards, in place of --shards.")
-    package var randomShards = false
+    @Option(help: ArgumentHelp("Give most nodes this many shards. By default the seed decides.", valueName: "count"))
+    package var shards: Int?
 
     @Option(
         help: ArgumentHelp("Give most nodes this many event loops. By default the seed decides.", valueName: "count"))
@@ -113,7 +110,7 @@ package struct SimulatorArguments: ParsableArguments {
         if census != nil && plant == nil { throw ValidationError("--census needs --plant.") }
         if let census, !(1...1_000).contains(census) { throw ValidationError("--census must be between 1 and 1000.") }
         if !(0...1_000).contains(killLeader) { throw ValidationError("--kill-leader must be between 0 and 1000.") }
-        if !(1...16).contains(shards) { throw ValidationError("--shards must be between 1 and 16.") }
+        if !(1...16).contains(shards ?? 1) { throw ValidationError("--shards must be between 1 and 16.") }
         if !(1...16).contains(loops ?? 1) { throw ValidationError("--loops must be between 1 and 16.") }
         if scenario != nil && killLeader > 0 { throw ValidationError("Give --scenario or --kill-leader, not both.") }
         if !(0...31).contains(zones ?? 0) { throw ValidationError("--zones must be between 0 and 31.") }

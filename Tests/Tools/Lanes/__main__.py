@@ -157,8 +157,7 @@ def run_sanitizer(name: str, options: Options, report: Report) -> None:
             print(*built.log_excerpt, sep="\n")
             succeeds(shell("build_failed"))
             build_failed()
-        seeds = [str(scratch / "release/warren-simulator"), "--seeds", options.seeds or "1..10", "--for", "10s",
-                 "--random-shards"]
+        seeds = [str(scratch / "release/warren-simulator"), "--seeds", options.seeds or "1..10", "--for", "10s"]
         for job in [UnitTests(f"unit-{name}", shell("swiftpm", "test", "--skip-build", *arguments), env),
                     SimulatorJob(f"simulation-{name}", seeds, env)]:
             lanes.run([job], 0, report.add)

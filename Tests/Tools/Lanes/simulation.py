@@ -81,8 +81,7 @@ class Simulation:
              and (bug != core.PLANTED_BUG or options.stage != "rest")])
 
     def seeds(self, name: str, arguments: str) -> SimulatorJob:
-        shards = [] if "--shards" in arguments else ["--random-shards"]
-        return SimulatorJob(f"simulation-{name}", self.simulator + arguments.split() + shards)
+        return SimulatorJob(f"simulation-{name}", self.simulator + arguments.split())
 
     def plain_seeds(self) -> Iterator[Job]:
         determinism_seeds = self.options.seeds or "1..40"
@@ -128,7 +127,7 @@ class Simulation:
     def planted(self, bugs: list[str]) -> list[Job]:
         known_seeds, late_bugs = read_table(PLANTED_SEEDS.read_text()), read_table(PLANTED_LATE.read_text())
         return [
-            PlantedBug(f"planted-{bug}", [*self.simulator, "--random-shards", "--plant", bug], bug=bug,
+            PlantedBug(f"planted-{bug}", [*self.simulator, "--plant", bug], bug=bug,
                        known_seed=known_seeds.get(bug), is_caught_late=bug in late_bugs,
                        seconds=60 if bug in late_bugs else 10) for bug in bugs]
 
