@@ -214,7 +214,7 @@ def test_a_backup_has_the_jobs_that_are_moved_back(alone, tmp_path, mover):
         assert exchange(1, "parameters/shovel/%2F/back", json.dumps({"value": shovel}).encode(), "PUT")[0] // 100 == 2
 
     def move():
-        exchange(1, "queues/%2F/parked/move", b'{"destination": "mail"}')
+        exchange(1, "queues/%2F/parked/messages/move", b'{"destination": "mail"}')
 
     files = [tmp_path / f"backup-{number}" for number in range(3)]
     with repeating(move) if mover == "operator" else contextlib.nullcontext(), rejecting_worker(2):

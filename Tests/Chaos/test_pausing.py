@@ -110,7 +110,8 @@ def test_management_get_and_move_ignore_pauses_limits_and_groups(queue, create_o
     assert fetch_payloads(source, 5, "ack_requeue_true") == ["a1", "a2", "a3"]
     assert_withheld(source, 3)
     assert fetch_payloads(source, 1, "ack_requeue_false") == ["a1"]
-    wait_for(lambda: GUEST.ask("POST", f"queues/%2F/{source}/move", {"destination": queue}) == (200, {"messages": 0}))
+    move = f"queues/%2F/{source}/messages/move"
+    wait_for(lambda: GUEST.ask("POST", move, {"destination": queue})[1].get("messages") == 0)
     assert drain(queue) == [b"a2", b"a3"]
 
 

@@ -19,7 +19,7 @@ def redrive(queue, node, **selection):
     def step():
         nonlocal node
         with contextlib.suppress(OSError, http.client.HTTPException):
-            url = f"http://127.0.0.1:{http_port(node)}/api/queues/%2F/{queue}/move"
+            url = f"http://127.0.0.1:{http_port(node)}/api/queues/%2F/{queue}/messages/move"
             status, answer = json_request("POST", url, {"to_origin": True, **selection}, timeout=30)
             if status != 503:
                 assert status == 200, answer

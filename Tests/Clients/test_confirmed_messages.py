@@ -162,8 +162,8 @@ def test_moved_or_republished_message_is_not_dropped_as_a_duplicate(connect, man
     assert message_count(channel, name) == 5
     api = management(1)
     for source, destination in [(name, parking), (parking, name)]:
-        status, answer = api.ask("POST", f"queues/%2F/{source}/move", {"destination": destination})
-        assert (status, answer) == (200, {"messages": 5})
+        status, answer = api.ask("POST", f"queues/%2F/{source}/messages/move", {"destination": destination})
+        assert (status, answer["messages"]) == (200, 5)
     assert message_count(channel, name) == 5
     # A worker republishes each delivery with its original headers and one additional header.
     for _ in range(5):
@@ -184,8 +184,8 @@ def test_moved_message_ignores_its_cc_header(connect, management, name):
     properties = pika.BasicProperties(delivery_mode=2, headers={"CC": [audit]})
     channel.basic_publish("", name, b"x", properties)
     wait_for(lambda: message_count(channel, audit) == 1 == message_count(channel, name), what="the copy")
-    status, answer = management(1).ask("POST", f"queues/%2F/{name}/move", {"destination": parking})
-    assert (status, answer) == (200, {"messages": 1})
+    status, answer = management(1).ask("POST", f"queues/%2F/{name}/messages/move", {"destination": parking})
+    assert (status, answer["messages"]) == (200, 1)
     assert [message_count(channel, queue) for queue in (name, audit, parking)] == [0, 1, 1]
     method, properties, body = channel.basic_get(parking, auto_ack=True)
     assert (method.exchange, method.routing_key, body) == ("", parking, b"x")
@@ -206,7 +206,7 @@ def test_refused_move_does_not_count_as_a_failed_delivery(connect, management, n
             publisher.basic_publish("", parking, b"full", PERSISTENT)
     publisher.basic_publish("", name, b"x", PERSISTENT)
     for _ in range(8):
-        status, answer = management(1).ask("POST", f"queues/%2F/{name}/move", {"destination": parking})
+        status, answer = management(1).ask("POST", f"queues/%2F/{name}/messages/move", {"destination": parking})
         assert status == 400 and "full" in answer["reason"]
     wait_for(lambda: message_count(channel, name) == 1, what="the message")
     for queue in (name, parking):

@@ -196,7 +196,7 @@ def test_clients_cannot_modify_the_delay_queue(mqtt_vhost, channel):
         channel.basic_publish("", DELAY_QUEUE, "forged", mandatory=True)
     bind(channel, "q")
     assert mqtt_vhost.cluster[
-        0].ask("POST", f"queues/{mqtt_vhost.vhost}/q/move", {"destination": DELAY_QUEUE})[0] == 400
+        0].ask("POST", f"queues/{mqtt_vhost.vhost}/q/messages/move", {"destination": DELAY_QUEUE})[0] == 400
     requeue = f"queues/{mqtt_vhost.vhost}/{DELAY_QUEUE}/messages/requeue"
     assert mqtt_vhost.cluster[0].ask("POST", requeue, {"state": "delayed", "all": True})[0] == 400
     mqtt_vhost.add_user("ordinary")

@@ -58,8 +58,7 @@ def publish(channel, key, *contents, exchange="", **properties):
 
 
 def queue_request(action, queue, by=GUEST, **body):
-    method, route = {"delete": ("DELETE", "messages"), "move": ("POST", "move")}.get(
-        action, ("POST", f"messages/{action}"))
+    method, route = ("DELETE", "messages") if action == "delete" else ("POST", f"messages/{action}")
     return by.ask(method, f"queues/%2F/{queue}/{route}", body)
 
 
@@ -122,7 +121,7 @@ def test_delayed_message_keeps_its_due_time_until_it_is_requeued(channel, declar
     assert "delayed or parked" in refusal("requeue", target, all=True)
     assert require_success("requeue", target, state="delayed", text="b")["messages"] == 1
     assert [message["payload"] for message in list_messages(target)] == ["b"]
-    assert require_success("move", target, destination=stream) == {"messages": 1}
+    assert require_success("move", target, destination=stream)["messages"] == 1
     wait_for(lambda: message_count(channel, stream) == 2)
     assert "stream" in refusal("delete", stream, all=True)
 
@@ -232,20 +231,19 @@ def test_move_into_a_short_queue_is_paced_by_its_consumer(channel, declare, over
 
 def test_move_applies_and_validates_its_request_fields(channel, declare):
     source, target = declare(5), declare()
-    for spelling in ("dry_run", "dry-run"):
-        assert require_success("move", source, destination=target, **{spelling: True})["messages"] == 5
+    assert require_success("move", source, destination=target, dry_run=True)["messages"] == 5
+    assert refusal("move", source, destination=target, **{"dry-run": True}) == "unknown field 'dry-run'"
     assert require_success("move", source, destination=target, text="3")["messages"] == 1
     status, answer = GUEST.ask("POST", f"queues/%2F/{source}/messages/move", {"destination": target, "txet": "3"})
     assert (status, answer["reason"]) == (400, "unknown field 'txet'")
     for method in "GET", "DELETE":
         status, answer = GUEST.ask(method, f"queues/%2F/{source}/messages?text=1&text=2")
         assert (status, answer["reason"]) == (400, "'text' is given twice")
-    answer = require_success("move", source, destination=target, count=1, colour="red")
-    assert (answer["messages"], answer["notes"]) == (1, ["The unknown field 'colour' was ignored."])
+    assert require_success("move", source, destination=target, count=1)["messages"] == 1
     assert (drain_bodies(channel, source), drain_bodies(channel, target)) == ([b"1", b"2", b"4"], [b"3", b"0"])
     publish(channel, source, b"5")
     assert GUEST.ask("POST", f"queues/%2F/{source}/messages/move", {"destination": target, "text": ""})[0] == 400
-    assert require_success("move", source, destination=target, count=-1)["messages"] == 1
+    assert "count" in refusal("move", source, destination=target, count=-1)
 
 
 def test_no_message_overtakes_a_refused_one(channel, declare):
@@ -385,8 +383,8 @@ def test_an_alarm_stops_moves_and_imports_but_not_deletions(node):
     before.stop()
     api = Management(node(member, "disk_free_limit.absolute=1PB").http)
     wait_for(lambda: api.ask("GET", "health/checks/local-alarms")[0] == 503)
-    for route, body in [("move", {"destination": "b"}), ("messages/import", {"messages": [{"payload": "y"}]})]:
-        status, answer = api.ask("POST", f"queues/%2F/a/{route}", body)
+    for route, body in [("move", {"destination": "b"}), ("import", {"messages": [{"payload": "y"}]})]:
+        status, answer = api.ask("POST", f"queues/%2F/a/messages/{route}", body)
         assert status == 503 and "low on disk" in answer["reason"]
     assert api.ask("DELETE", "queues/%2F/a/messages", {"all": True})[1]["messages"] == 1
 
@@ -401,21 +399,20 @@ def test_import_needs_the_topic_permission_for_cc_keys(declare, user, name):
 
 
 @pytest.mark.parametrize("limit", ["max_length", "max_length_bytes"])
-def test_only_the_plain_move_route_makes_a_full_queue_drop_messages(channel, declare, limit):
+def test_no_route_makes_a_full_queue_drop_messages(channel, declare, limit):
     source, target = declare(5), declare(**{limit: 2})
     for route, body in [("import", {"messages": list_messages(source)}), ("move", {"destination": target})]:
         status, answer = GUEST.ask("POST", f"queues/%2F/{source if route == 'move' else target}/messages/{route}", body)
         assert status == 400 and "is full" in answer["reason"]
         assert drain_bodies(channel, target) == [b"0", b"1"]
-    moved = require_success("move", source, destination=target)
-    assert moved["messages"] == 3 and "has dropped its oldest messages" in moved["notes"][0]
-    assert drain_bodies(channel, target) == [b"3", b"4"]
+    assert GUEST.ask("POST", f"queues/%2F/{source}/move", {"destination": target})[0] in (404, 405)
+    assert drain_bodies(channel, source) == [b"2", b"3", b"4"]
 
 
-def test_plain_move_skips_expired_and_unreadable_messages(channel, declare):
+def test_move_skips_expired_and_unreadable_messages(channel, declare):
     source, target = declare(1), declare()
     publish(channel, source, b"expired", expiration="0")
-    assert "left" not in require_success("move", source, destination=target)
+    assert require_success("move", source, destination=target)["messages"] == 1
     require_success("import", source, messages=[{"payload": "a"}, unknown_format(99), {"payload": "b"}])
     assert "cannot be read" in require_success("move", source, destination=target)["notes"][0]
     assert drain_bodies(channel, target) == [b"0", b"a", b"b"]

@@ -191,7 +191,7 @@ def test_shovels_are_deduplicated_but_dead_letters_and_moves_are_not(mqtt_vhost,
         for _ in range(2):
             channel.basic_reject(channel.basic_get("source")[0].delivery_tag, requeue=False)
     elif way == "move":
-        mqtt_vhost.cluster[0].require("POST", f"queues/{mqtt_vhost.vhost}/source/move", {"destination": "q"})
+        mqtt_vhost.cluster[0].require("POST", f"queues/{mqtt_vhost.vhost}/source/messages/move", {"destination": "q"})
     else:
         uri = f"amqp:///{mqtt_vhost.vhost}"
         mqtt_vhost.put(f"parameters/shovel/{mqtt_vhost.vhost}/s", {

@@ -84,7 +84,7 @@ def test_peek_shows_each_readable_message_once(management, name, declare_filled_
 
 def test_move_leaves_the_unreadable_message_in_the_source(management, name, declare_filled_queue):
     declare_filled_queue()
-    status, moved = management(1).ask("POST", f"queues/%2F/{name}/move", {"destination": name + "-2"})
+    status, moved = management(1).ask("POST", f"queues/%2F/{name}/messages/move", {"destination": name + "-2"})
     assert (status, moved["messages"]) == (200, 3)
     management(1).wait(lambda: backup(name) == [UNKNOWN_FORMAT_MESSAGE])
 

@@ -241,7 +241,7 @@ def test_messages_from_another_queue_join_their_groups(mqtt_vhost, channel, way)
     if way == "dead-letters":
         channel.basic_nack(max(get_all_unacked(channel, "source").values()), multiple=True, requeue=False)
     elif way == "move":
-        mqtt_vhost.cluster[0].require("POST", f"queues/{mqtt_vhost.vhost}/source/move", {"destination": "q"})
+        mqtt_vhost.cluster[0].require("POST", f"queues/{mqtt_vhost.vhost}/source/messages/move", {"destination": "q"})
     else:
         start_shovel(mqtt_vhost)
     wait_for(lambda: message_count(channel, "q") == 4)
@@ -268,7 +268,7 @@ def test_move_keeps_the_routing_key_if_the_target_groups_by_it(mqtt_vhost, chann
     for name in ("a1", "a2", "b1"):
         channel.basic_publish("amq.fanout", name[0], name)
     wait_for(lambda: message_count(channel, "source") == 3)
-    mqtt_vhost.cluster[0].require("POST", f"queues/{mqtt_vhost.vhost}/source/move", {"destination": "q"})
+    mqtt_vhost.cluster[0].require("POST", f"queues/{mqtt_vhost.vhost}/source/messages/move", {"destination": "q"})
     assert drain_in_rounds(channel) == ["a1 b1", "a2"]
 
 

@@ -31,7 +31,7 @@ def test_move_to_a_full_queue_leaves_the_message_in_the_source(
         pytest.skip("RabbitMQ has no such call")
     name = queue()
     publish(name, b"x")
-    assert http.request("POST", f"queues/%2F/{name}/move", {"destination": full_queue})[0] == 400
+    assert http.request("POST", f"queues/%2F/{name}/messages/move", {"destination": full_queue})[0] == 400
     assert bodies(take(channel, name, 1)) == [b"x"] and is_empty(channel, letters)
 
 

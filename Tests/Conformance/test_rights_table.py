@@ -174,7 +174,7 @@ OPERATIONS = [
               http=lambda s: ("DELETE", s.at("queues", s.make("queue"), "dead-letters")), differs=PARKING_DIFFERENCE),
     Operation("move messages to another queue", {"write": "default exchange", "read": "queue"},
               http=lambda s: (
-                  "POST", s.at("queues", s.make("queue"), "move"), {"destination": s.make("other queue")}),
+                  "POST", s.at("queues", s.make("queue"), "messages", "move"), {"destination": s.make("other queue")}),
               differs=differs("the HTTP API can move messages between queues", rabbitmq=405, warren=None)),
     Operation("read a stream or its stored offsets", {"read": "stream"}, http=of_stream("GET", "messages"),
               differs=OWN_ROUTES),

@@ -10,12 +10,6 @@ package import Topology
 package struct MovedMessage: Sendable {
     package let envelope: Bytes
 
-    package init(_ taken: TakenMessage, to queue: QueueRecord) {
-        envelope =
-            taken.original.flatMap { MovedMessage($0, to: queue.name, .destination)?.envelope }
-            ?? Bytes(exchange: Bytes(), routingKey: Bytes(queue.name), properties: taken.properties, body: taken.body)
-    }
-
     /// Nil if the message cannot be read, or has no valid `x-death` entry for the requested address.
     package init?(_ storedEnvelope: Bytes, to queue: String, _ address: MoveOrder.Address) {
         let moved = storedEnvelope.withUnsafeBytes { buffer -> Bytes? in

@@ -15,8 +15,6 @@ package struct FetchedMessage {
     package let properties: Bytes
     /// The envelope in the format of AMQP 0-9-1.
     fileprivate let message: Bytes
-    /// The envelope as it is stored, if that is in another format.
-    fileprivate let original: Bytes?
 
     package func withEnvelope(_ body: (MessageView) -> Void) {
         message.withUnsafeBytes { if let envelope = try? MessageView($0) { body(envelope) } }
@@ -32,8 +30,6 @@ package struct TakenMessage: Sendable {
     package let redelivered: Bool
     /// The number of ready messages left in the queue.
     package let remaining: UInt64
-    /// The envelope as it is stored, if the other parts were converted from it.
-    let original: Bytes?
 }
 
 // Getting single messages, which requires a channel.
@@ -74,7 +70,7 @@ extension Operations {
                     exchange: Bytes(copying: envelope.exchange), routingKey: Bytes(copying: envelope.routingKey),
                     properties: fetched.properties, body: Bytes(copying: envelope.body),
                     redelivered: fetched.redelivered,
-                    remaining: fetched.remaining, original: fetched.original)
+                    remaining: fetched.remaining)
                 answer(.success(taken))
             }
         }
@@ -114,8 +110,7 @@ extension Operations {
                     autoAck: autoAck, redelivered: deliveryRecord.redelivered)
                 let fetched = FetchedMessage(
                     queue: record, session: session, number: number, redelivered: deliveryRecord.redelivered,
-                    remaining: remaining, properties: properties, message: message,
-                    original: converted == nil ? nil : storedEnvelope)
+                    remaining: remaining, properties: properties, message: message)
                 end(fetched, skippedNumbers: skippedNumbers)
             }
         }

@@ -100,12 +100,17 @@ const rules = queue => facts(
 /** @param {string} own */
 const moveForm = own => form("Move all messages", "Move all messages",
   field("To queue", "destination", { required: true }), async ({ destination }, say) => {
-    for (let moved = 0; ;) {
-      const step = await post(own + "/move", { destination })
+    // Few visits need this module, so the page does not wait for it.
+    const { Scan } = await import("./browser-scan.js")
+    const scan = new Scan("POST", own + "/messages/move", { destination }), notes = new Set()
+    let moved = 0
+    while (!scan.isFinished) {
+      const step = await scan.step()
       moved += step.messages
-      if (!step.messages) return [`Moved ${counted(moved, "message")} to ${destination}.`, ...step.notes ?? []].join(" ")
+      for (const note of step.notes) notes.add(note)
       say(`${number(moved)} messages moved …`)
     }
+    return [`Moved ${counted(moved, "message")} to ${destination}.`, ...notes].join(" ")
   })
 
 /** @param {Item} history */

@@ -105,7 +105,7 @@ struct RequestAuthentication: RouterMiddleware {
     }
 
     /// Operations on messages, such as `/api/queues/VHOST/NAME/get`, are logged only at debug level.
-    private static let messageActions: Set<Substring> = ["publish", "get", "move", "hold", "image", "restore"]
+    private static let messageActions: Set<Substring> = ["publish", "get", "hold", "image", "restore"]
 
     /// Writes an audit log line for each request other than GET and HEAD.
     private func log(_ request: Request, _ status: String, _ context: ManagementContext) {

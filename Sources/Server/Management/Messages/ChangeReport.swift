@@ -19,8 +19,6 @@ struct ChangeReport: ResponseEncodable, Sendable {
     var end: String?
     var scanned: Int?
     var total: Int?
-    /// Only for a move without a selection: the ready messages that remained for lack of time, or are reserved.
-    var left: Int?
 
     mutating func skip(_ ids: [MessageID], _ reason: @autoclosure () -> String) {
         guard !ids.isEmpty else { return }
@@ -45,10 +43,10 @@ struct ChangeReport: ResponseEncodable, Sendable {
             "Some messages were delivered or removed in the meantime, have expired, or are reserved for a move.")
     }
 
-    /// The report reduced to `messages` and `left`, unless it has a cursor or notes.
+    /// The report reduced to `messages`, unless it has a cursor or notes.
     var brief: ChangeReport {
         guard next == nil, notes == [] else { return self }
-        return ChangeReport(messages: messages, skipped: nil, skipped_ids: nil, notes: nil, left: left)
+        return ChangeReport(messages: messages, skipped: nil, skipped_ids: nil, notes: nil)
     }
 }
 

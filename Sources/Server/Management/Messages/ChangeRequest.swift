@@ -12,22 +12,19 @@ struct ChangeRequest {
     private static let criteria = ["ids", "filter", "text", "origin", "reason", "count", "end"]
     static let selectionFields = MessageSelection.members + ["all"]
 
-    /// The known fields that are not null, under their canonical names.
-    var members: [String: JSON]
-    let unknown: [String]
+    /// The known fields that are not null.
+    let members: [String: JSON]
     let isDryRun: Bool
 
     var json: JSON { .object(members) }
 
     init(_ body: JSON, _ request: Request, known: [String]) throws {
-        let names = known + ["dry_run"]
-        var (members, unknown) = ([String: JSON](), [String]())
+        var members: [String: JSON] = [:]
         let parameters = request.query.map { JSON.object([String($0.key): .string(String($0.value))]) }
         for case .object(let rawFields) in [body] + parameters {
-            for (key, value) in rawFields where value != .null && !key.isEmpty && key != "current" {
-                guard let name = key.spelled(as: names) else {
-                    unknown.append(String(key.prefix(100)))
-                    continue
+            for (name, value) in rawFields where value != .null && !name.isEmpty && name != "current" {
+                guard known.contains(name) || name == "dry_run" else {
+                    throw HTTPError(.badRequest, message: "unknown field '\(name.prefix(100))'")
                 }
                 if let other = members.updateValue(value, forKey: name), other.text != value.text {
                     throw HTTPError(.badRequest, message: "'\(name)' is given twice")
@@ -35,12 +32,7 @@ struct ChangeRequest {
             }
         }
         self.members = members
-        self.unknown = unknown.sorted()
         isDryRun = try JSON.object(members).flag("dry_run") ?? false
-    }
-
-    func refuseUnknown() throws {
-        if let name = unknown.first { throw HTTPError(.badRequest, message: "unknown field '\(name)'") }
     }
 
     /// Blank text does not count as a criterion, because a script with an unset variable would select all messages.
@@ -57,7 +49,7 @@ struct ChangeRequest {
 }
 
 extension NodeView {
-    func canEditMessages() async throws -> Bool {
+    private func canEditMessages() async throws -> Bool {
         if try await read({ $0.topology.isEnabled(.singleMessages) }) { return true }
         try? await refresh()
         return try await read { $0.topology.isEnabled(.singleMessages) }

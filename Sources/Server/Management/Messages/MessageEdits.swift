@@ -21,14 +21,12 @@ struct MessageEdits {
         group.delete("queues/:vhost/:name/messages") { request, context -> ChangeReport in
             let body = try await request.json(context)
             let changeRequest = try ChangeRequest(body, request, known: ChangeRequest.selectionFields + ["key"])
-            try changeRequest.refuseUnknown()
             if changeRequest.members["key"] != nil { return try await cancel(changeRequest, context) }
             return try await edit(.delete, "deleted", changeRequest, context)
         }
         group.post("queues/:vhost/:name/messages/requeue") { request, context -> ChangeReport in
             let changeRequest = try ChangeRequest(
                 try await request.json(context), request, known: ChangeRequest.selectionFields)
-            try changeRequest.refuseUnknown()
             return try await edit(.makeReady, "made ready", changeRequest, context)
         }
     }

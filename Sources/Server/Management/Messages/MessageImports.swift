@@ -40,7 +40,6 @@ struct MessageImports {
         _ body: JSON, of request: Request, for target: Target, _ context: ManagementContext
     ) async throws -> ChangeReport {
         let changeRequest = try ChangeRequest(body, request, known: ["id", "first", "messages"])
-        try changeRequest.refuseUnknown()
         guard changeRequest.members["id"] == nil || changeRequest.members["first"] != nil else {
             throw HTTPError(.badRequest, message: "'id' needs 'first', the number of this request's first message")
         }
@@ -131,7 +130,7 @@ struct MessageImports {
             while storedCount < messages.count {
                 let rest = messages[storedCount...]
                 let lengths = rest.lazy.map { $0.content.readyLength }
-                let count = try await target.batchSize(of: lengths, mayDrop: false, deadline: deadline, view)
+                let count = try await target.batchSize(of: lengths, deadline: deadline, view)
                 guard count > 0 else { break }
                 let refusedCount = try await publish(rest.prefix(count).map(\.content), to: queue)
                 storedCount += count - refusedCount

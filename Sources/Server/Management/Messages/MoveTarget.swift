@@ -41,13 +41,13 @@ struct MoveTarget: Sendable {
     /// A delayed message takes no room, and has the length nil.
     ///
     /// - Parameter deadline: until then, wait up to a second for the consumers of a full queue to make room.
-    func batchSize(of lengths: some Collection<Int?>, mayDrop: Bool, deadline: Instant, _ view: NodeView) async throws
+    func batchSize(of lengths: some Collection<Int?>, deadline: Instant, _ view: NodeView) async throws
         -> Int
     {
         guard isLimited else { return lengths.count }
         if case let delayed = lengths.prefix(while: { $0 == nil }).count, delayed > 0 { return delayed }
         let waitLimit = min(deadline, Instant.now + Interval.seconds(1))
-        while let numbers = try await leaderNumbers(areRequired: drops && !mayDrop, view) {
+        while let numbers = try await leaderNumbers(areRequired: drops, view) {
             var bytes = maxBytes - (numbers.message_bytes_ready ?? numbers.message_bytes)
             var count = 0
             for length in lengths.prefix(max(maxLength - numbers.messages_ready, 0)) {
@@ -55,7 +55,7 @@ struct MoveTarget: Sendable {
                 bytes -= length
                 count += 1
             }
-            if count > 0 || drops && mayDrop { return count }
+            if count > 0 { return count }
             guard numbers.consumers > 0, numbers.messages_ready > 0, Instant.now < waitLimit else {
                 return drops ? 0 : 1
             }

@@ -20,10 +20,6 @@ struct SelectedMove {
 
     let change: SelectedChange
     let goal: Goal
-    /// Whether a full destination may drop its oldest messages.
-    let mayDrop: Bool
-    /// Whether the client assumes that no message remains if the response has no `left` field.
-    let takesAll: Bool
 
     private var view: NodeView { change.view }
     private var source: QueueRecord { change.queue }
@@ -61,7 +57,6 @@ struct SelectedMove {
             // The deadline is checked only between pages, and a limited queue may take one message at a time.
             if target.isLimited { change.pageLimit = MessageEdit.idLimit }
             return try await change.run("moved", ["destination": "\(name)"], withBodies: true) { messages, report in
-                guard !takesAll else { return try await moveAll(messages, to: target, &report) }
                 let candidates = convert(
                     messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadableNote, &report)
                 try await move(candidates, to: target, &report)
@@ -124,32 +119,11 @@ struct SelectedMove {
         try await MessageEdits(view: view).apply(.makeReady, to: messages, of: change, &report)
     }
 
-    /// Fails at the first message that is too large, and counts those that another move has reserved as `left`.
-    private func moveAll(_ messages: [BrowsedMessage], to target: MoveTarget, _ report: inout ChangeReport) async throws
-    {
-        var rejected = ChangeReport()
-        let candidates = convert(
-            messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadableNote, &report)
-        let batch = try await prepare(candidates, for: target.queue, &rejected)
-        let skipped = report.skipped
-        try await send(
-            zip(batch, candidates).prefix { $0.0.message.id == $0.1.message.id }.map { $0.0 }, to: target, &report)
-        if let reason = rejected.notes?.first { throw HTTPError(.badRequest, message: reason) }
-        guard report.skipped != skipped else { return }
-        var selection = MessageSelection(state: .ready)
-        selection.ids = messages.map(\.id).sorted()
-        let rest = try await MessageBrowser(view: view).page(
-            of: source, selection, limit: messages.count, withBodies: false, deadline: .now + SelectedChange.timeLimit)
-        let reservedCount = rest.messages.count { $0.isReserved }
-        if reservedCount > 0 { report.left = (report.left ?? 0) + reservedCount }
-    }
-
     private func move(_ candidates: [Candidate], to target: MoveTarget, _ report: inout ChangeReport) async throws {
         let batch = try await prepare(candidates, for: target.queue, &report)
         guard !batch.isEmpty else { return }
         guard !change.isDryRun else {
-            let effect = mayDrop ? "drops its oldest messages" : "stops the move"
-            if target.drops { report.note("Queue '\(target.queue.name)' \(effect) at its length limit.") }
+            if target.drops { report.note("Queue '\(target.queue.name)' stops the move at its length limit.") }
             report.messages += batch.count
             return
         }
@@ -160,12 +134,8 @@ struct SelectedMove {
         var rest = messages[...]
         while !rest.isEmpty {
             let lengths = rest.lazy.map { $0.moving.content.readyLength }
-            var count = try await target.batchSize(of: lengths, mayDrop: mayDrop, deadline: change.roomDeadline, view)
-            if count == 0 {
-                guard mayDrop else { throw failure(.full, at: target.queue.name, moved: report.messages) }
-                report.note("Queue '\(target.queue.name)' is at its length limit, and has dropped its oldest messages.")
-                count = 1
-            }
+            let count = try await target.batchSize(of: lengths, deadline: change.roomDeadline, view)
+            guard count > 0 else { throw failure(.full, at: target.queue.name, moved: report.messages) }
             try await send(batch: Array(rest.prefix(count)), to: target, &report)
             rest = rest.dropFirst(count)
         }
@@ -187,7 +157,7 @@ struct SelectedMove {
         async throws -> [Candidate]
     {
         let (source, status, deadline) = (source, change.selection.state, Instant.now + NodeView.changeTimeout)
-        let order = MoveOrder(destination: target.queue.id, address: target.address, mustFit: !mayDrop)
+        let order = MoveOrder(destination: target.queue.id, address: target.address, mustFit: true)
         let outcome: MoveOutcome
         do {
             outcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
