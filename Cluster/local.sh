@@ -5,20 +5,10 @@ help_if_asked "$@"
 
 export WARREN_CLUSTER_DIR=${WARREN_CLUSTER_DIR:-$ROOT/.cluster}
 
-# Prints the executable that controls the cluster; fails if there is none. WARREN_BINARY may be a release without
-# 'warren local'. The nodes then run that release, and the checkout's own build controls them.
+# Prints the executable that controls the cluster; fails if there is none.
 find_controller() {
-    local candidate
-    for candidate in "${WARREN_BINARY:-}" "$ROOT/.build/release/warren"; do
-        [ -x "$candidate" ] || continue
-        # Asking takes as long as most commands. A build that is newer than this script has the command.
-        if [[ $candidate == "$ROOT"/.build/* && $candidate.checked -nt ${BASH_SOURCE[0]} ]] ||
-            [[ $("$candidate" local --help 2>&1) == *"USAGE: warren local "* ]]; then
-            echo "$candidate"
-            return
-        fi
-    done
-    return 1
+    local executable=${WARREN_BINARY:-$ROOT/.build/release/warren}
+    [ -x "$executable" ] && echo "$executable"
 }
 
 has_cluster() { compgen -G "$WARREN_CLUSTER_DIR/node-*/warren.conf" >/dev/null; }

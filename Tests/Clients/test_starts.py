@@ -60,7 +60,7 @@ def test_libcrypto_without_sha256_stops_the_start(tmp_path):
     assert done.returncode == 1 and "libcrypto cannot compute SHA-256" in done.stderr
 
 
-def test_single_node_with_data_starts_despite_a_node_list_numbered_from_0(tmp_path, monkeypatch):
+def test_a_list_that_gives_a_single_node_another_number_stops_the_start_and_keeps_the_data(tmp_path, monkeypatch):
     monkeypatch.setenv("WARREN_RABBITMQ_DIR", str(tmp_path))
     with WarrenCluster(tmp_path, 1, "cluster.allow_unencrypted=true") as cluster:
         node = cluster[0]
@@ -72,6 +72,7 @@ def test_single_node_with_data_starts_despite_a_node_list_numbered_from_0(tmp_pa
         members = [f"other@127.0.0.1:{free_port()}", f"{node.name}:{node.peer}"]
         (tmp_path / "rabbitmq.conf").write_text("".join(
             f"cluster_formation.classic_config.nodes.{number} = {member}\n" for number, member in enumerate(members)))
+        assert subprocess.run(node.command, capture_output=True, timeout=60, check=False).returncode == 1
+        (tmp_path / "rabbitmq.conf").unlink()
         node.start()
         assert node.depth("kept") == 1
-        assert "the list of nodes has no effect" in node.log()

@@ -35,11 +35,7 @@ package struct Cluster: Sendable {
     package static func current() throws(LocalFailure) -> Cluster {
         let directory = try currentDirectory()
         try Privileges.becomeOwner(of: directory)
-        let ports = try requestedPorts() ?? Ports(offset: 0)
-        if Privileges.runsAsOwner, let resolved = Files.resolved(directory) {
-            try Cluster(directory: resolved, portsIfNew: ports).reclaimFiles()
-        }
-        return Cluster(directory: directory, portsIfNew: ports)
+        return Cluster(directory: directory, portsIfNew: try requestedPorts() ?? Ports(offset: 0))
     }
 
     /// Returns the current cluster, or one in a temporary directory if its directory is not writable. A measurement of
@@ -66,15 +62,6 @@ package struct Cluster: Sendable {
         guard let configuredDirectory = Invocation.variable("WARREN_CLUSTER_DIR") else { return try defaultDirectory() }
         return configuredDirectory.hasPrefix("/")
             ? configuredDirectory : FileManager.default.currentDirectoryPath + "/" + configuredDirectory
-    }
-
-    /// Changes the owner of files that the scripts of release 0.2.0 created as root under `sudo`. A node's data
-    /// directory may be frozen, so its owner is changed only when it is needed.
-    private func reclaimFiles() throws(LocalFailure) {
-        let nodes = configuredNodes
-        let secrets = ClusterSecrets(self)
-        guard !nodes.isEmpty else { return }
-        try Privileges.reclaim(nodes.map(\.directory) + [secrets.peerSecret, secrets.key, secrets.certificate, report])
     }
 
     /// A cluster in a new temporary directory, on ports that stay reserved for as long as this process runs.

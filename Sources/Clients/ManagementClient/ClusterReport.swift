@@ -49,7 +49,7 @@ package struct ClusterReport: Sendable {
             page = QueuePage(try await client.list(["queues"]))
             leaders = QueueLeaders(queues: page.queues, nodes: view.nodes)
         } else {
-            leaders = try await QueueLeaders.fetch(client, nodes: view.nodes)
+            leaders = try await QueueLeaders(client)
         }
         if case .page(let paging) = selection { page = try await QueuePage.fetch(client, paging, of: leaders.count) }
     }
@@ -57,20 +57,15 @@ package struct ClusterReport: Sendable {
     /// Adds incomplete replicas, failed links, parked messages and the queues that depend on a single zone.
     package mutating func addHealth(_ client: ManagementClient) async throws(ManagementFailure) {
         guard !view.isIsolated else { return }
-        do {
-            let health = try await client.get(["warren", "health"])
-            incompleteReplicas = health["incomplete_replicas"]?.array ?? []
-            parkedQueues = health["parked_queues"]
-            zoneCriticalQueues = health["zone_critical_queues"]
-            metadataCriticalZones = (health["metadata_critical_zones"]?.array ?? []).map(\.text.printable)
-            // The node omits the counts while no link has failed.
-            guard let counts = health["failed_links"] else { return }
-            failedShovels = Int(try counts.required("shovels"))
-            failedFederationLinks = Int(try counts.required("federation_links"))
-        } catch {
-            // A node without this path has no streams or links.
-            guard case .refused(404, _) = error else { throw error }
-        }
+        let health = try await client.get(["warren", "health"])
+        incompleteReplicas = health["incomplete_replicas"]?.array ?? []
+        parkedQueues = health["parked_queues"]
+        zoneCriticalQueues = health["zone_critical_queues"]
+        metadataCriticalZones = (health["metadata_critical_zones"]?.array ?? []).map(\.text.printable)
+        // The node omits the counts while no link has failed.
+        guard let counts = health["failed_links"] else { return }
+        failedShovels = Int(try counts.required("shovels"))
+        failedFederationLinks = Int(try counts.required("federation_links"))
     }
 
     /// A report without queues.

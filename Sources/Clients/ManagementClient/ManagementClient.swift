@@ -99,7 +99,7 @@ package actor ManagementClient {
         try await ManagementClient.decode(getData(path, query: query))
     }
 
-    /// Returns nil if the path does not exist, for example in an older release.
+    /// Returns nil if the path does not exist.
     package func getIfPresent(_ path: [String]) async throws(ManagementFailure) -> JSON? {
         do {
             return try await get(path)
@@ -253,7 +253,7 @@ package actor ManagementClient {
                 ["definitions"] + [vhost].compactMap { $0 }, query: "\(Queries.skipUnsupported)=\(skipsUnsupported)"),
             headers: ["authorization": authorization], body: ByteBuffer(bytes: definitions))
         let answer = try await run(exchange, .definitions)
-        // Earlier releases return an empty body.
+        // RabbitMQ returns an empty body.
         let report = answer.isEmpty ? .null : try ManagementClient.decode(answer)
         func lines(_ name: String) -> [String] { report[name]?.array?.compactMap(\.string) ?? [] }
         return (lines("kept"), lines("skipped"))

@@ -6,16 +6,11 @@ package struct PendingMoves: Sendable, CustomStringConvertible {
     private let answer: JSON
     private let count: Int64
 
-    /// Returns nil if no move is pending, or if the node's release does not report moves.
+    /// Returns nil if no move is pending.
     package init?(_ client: ManagementClient, for queue: (vhost: String, name: String)?) async throws(ManagementFailure)
     {
         let query = queue.map { "vhost=\($0.vhost.percentEncoded)&name=\($0.name.percentEncoded)" }
-        do {
-            answer = try await client.get(["warren", "moves"], query: query ?? "")
-        } catch {
-            guard case .refused(404, _) = error else { throw error }
-            return nil
-        }
+        answer = try await client.get(["warren", "moves"], query: query ?? "")
         count = try answer.required("count")
         guard count > 0 else { return nil }
     }

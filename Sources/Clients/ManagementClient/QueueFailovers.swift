@@ -19,11 +19,11 @@ package struct QueueFailovers: Sendable {
     /// - Throws: 404 only if there is no such queue.
     package init(_ client: ManagementClient, vhost: String, queue: String) async throws(ManagementFailure) {
         guard let answer = try await client.getIfPresent(["warren", "raft", vhost, queue, "failovers"]) else {
-            // A node without this route also returns 404, so check whether the queue exists.
+            // A queue that is not replicated also gives 404, so check whether the queue exists.
             _ = try await client.get(["queues", vhost, queue])
             throw .refused(
                 status: 501,
-                reason: "failovers are not recorded: the queue is not replicated, or this node runs an older release")
+                reason: "failovers are not recorded: the queue is not replicated")
         }
         try self.init(answer)
     }

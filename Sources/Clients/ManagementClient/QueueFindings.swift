@@ -7,16 +7,8 @@ package struct QueueFindings: Sendable {
 
     package init(_ json: JSON) { self.json = json }
 
-    /// - Throws: 404 only if there is no such queue.
     package init(_ client: ManagementClient, queue path: [String]) async throws(ManagementFailure) {
-        if let answer = try await client.getIfPresent(path + ["why"]) {
-            json = answer
-            return
-        }
-        // A node without this route also returns 404, so check whether the queue exists.
-        _ = try await client.get(path)
-        throw .refused(
-            status: 501, reason: "this node runs an older release that cannot diagnose queues; ask an upgraded node")
+        json = try await client.get(path + ["why"])
     }
 
     package var concernsDeadLetters: Bool {

@@ -15,7 +15,8 @@ struct QueueLeaders: Sendable {
         leaderless = withoutLeader.map(\.name).filter { !$0.isEmpty }
     }
 
-    private init(_ answer: JSON) throws(ManagementFailure) {
+    init(_ client: ManagementClient) async throws(ManagementFailure) {
+        let answer = try await client.get(["warren", "leaders"])
         var leads: [String: Int] = [:]
         if let leaders = answer["leaders"], case .object(let members) = leaders {
             for node in members.keys { leads[node] = Int(try leaders.required(node)) }
@@ -23,11 +24,5 @@ struct QueueLeaders: Sendable {
         count = Int(try answer.required("queues"))
         self.leads = leads
         leaderless = (answer["without_leader"]?.array ?? []).map(\.text)
-    }
-
-    /// Requests the totals. If the node's release lacks that route, lists all queues instead.
-    static func fetch(_ client: ManagementClient, nodes: [NodeStatus]) async throws(ManagementFailure) -> Self {
-        if let answer = try await client.getIfPresent(["warren", "leaders"]) { return try QueueLeaders(answer) }
-        return QueueLeaders(queues: try await client.list(["queues"]).map(QueueSummary.init(json:)), nodes: nodes)
     }
 }

@@ -22,13 +22,8 @@ package struct QueuePage: Sendable {
 
         package var query: String {
             var parts = ["page=\(number)", "page_size=\(size)", Sparkline.query("lengths", step: QueuePage.step)]
-            if let first = order?.members.first {
-                // An older release ignores `most`. For it, `sort` and `sort_reverse` give nearly the same order.
-                parts += [
-                    "most=" + (order?.members ?? []).joined(separator: ","), "sort=\(first)", "sort_reverse=true",
-                ]
-            } else if order != nil {
-                parts.append("sort=name")
+            if let members = order?.members {
+                parts.append(members.isEmpty ? "sort=name" : "most=" + members.joined(separator: ","))
             }
             return parts.joined(separator: "&")
         }
@@ -63,7 +58,6 @@ package struct QueuePage: Sendable {
             paging.number = 1
             answer = try await client.get(["queues"], query: paging.query)
         }
-        if let all = answer.array { return QueuePage(all) }
         return QueuePage(answer["items"]?.array ?? [], paging: paging)
     }
 

@@ -30,11 +30,7 @@ struct Server: Service {
     let logger: Logger
     private let managementConnectionLimit: Int
 
-    /// Replaces `configuration` if the data directory turns out to belong to a single-node cluster.
-    private let singleNodeFallback: ServerConfiguration?
-
-    init(_ configuration: ServerConfiguration, singleNodeFallback: ServerConfiguration? = nil, logger: Logger) {
-        self.singleNodeFallback = singleNodeFallback
+    init(_ configuration: ServerConfiguration, logger: Logger) {
         var configuration = configuration
         let memory = SystemMemory.available(readText) ?? Server.assumedMemory
         let processors = ControlGroup.processors(online: System.coreCount, readText)
@@ -63,9 +59,7 @@ struct Server: Service {
         try await run(configuration, discovery: discovery)
     }
 
-    private func run(
-        _ configuration: ServerConfiguration, discovery: PeerDiscovery?, reusing openedDirectory: OpenedDirectory? = nil
-    ) async throws {
+    private func run(_ configuration: ServerConfiguration, discovery: PeerDiscovery?) async throws {
         var managementLogins = try configuration.managementLogins()
         let localNode = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
@@ -75,18 +69,7 @@ struct Server: Service {
         nodeConfiguration.encryption =
             certificates.peers?.peerEncryption
             ?? .generated(exempting: configuration.peers.allowsUnencrypted ? .loopbackAndOlderReleases : .loopback)
-        let openedDirectory =
-            if let openedDirectory { OpenedDirectory(openedDirectory, configuration: nodeConfiguration) } else {
-                try OpenedDirectory(configuration: nodeConfiguration, logger: logger)
-            }
-        if let singleNodeFallback, openedDirectory.soleInitialMember == (try singleNodeFallback.ownNode().id) {
-            for warning in singleNodeFallback.warnings where !configuration.warnings.contains(warning) {
-                logger.warning("\(warning)")
-            }
-            let server = Server(singleNodeFallback, logger: logger)
-            return try await server.run(
-                server.configuration.withLoginBackends(logger: logger), discovery: nil, reusing: openedDirectory)
-        }
+        let openedDirectory = try OpenedDirectory(configuration: nodeConfiguration, logger: logger)
         let limits = configuration.broker.resourceLimits
         logger.info(
             "memory and disk alarm thresholds",

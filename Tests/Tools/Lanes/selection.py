@@ -26,7 +26,7 @@ GATE = """
 JOBS_BY_SOURCE = {
     "Sources/Server/CConsoleFiles/* Sources/Server/History/*": "*-console* *-local_ui_* *-browsers *-history",
     "Sources/Clients/LocalCluster/* Sources/Programs/warren/Local/* Chaos/* Cluster/local.sh":
-        "*-local_* *-faults *_faults *-released_scripts *-manual_tutorial",
+        "*-local_* *-faults *_faults *-script_environments *-manual_tutorial",
     "Sources/Clients/FaultProbes/* Sources/Clients/Bench/* Sources/Programs/warren/Measuring/*":
         "*-failover *-measure* *-storm *-reports *-interruptions *_probes *-mqtt_tools *-verdicts",
     "Sources/Clients/ChaosRun/*": "*-chaos_run *-review",

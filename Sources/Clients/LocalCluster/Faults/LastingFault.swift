@@ -36,7 +36,7 @@ package struct LastingFault {
         for file in Files.names(in: cluster.directory) where file.hasPrefix("fault-") && Int(file.dropFirst(6)) != nil {
             let marker = "\(cluster.directory)/\(file)"
             let text = Files.text(marker)
-            guard let owningProcess = ProcessStatus(identity: text) ?? script(ofMarker: file, text: text) else {
+            guard let owningProcess = ProcessStatus(identity: text) else {
                 if cluster.exists { unlink(marker) }
                 continue
             }
@@ -46,11 +46,5 @@ package struct LastingFault {
             lines.append("Interrupted and ended \(name) (pid \(owningProcess.id)).")
         }
         return lines
-    }
-
-    /// The marker file of a script of release 0.2.0 contains only the path by which the script was called.
-    private static func script(ofMarker file: String, text: String?) -> ProcessStatus? {
-        guard let process = pid_t(file.dropFirst(6)).flatMap({ ProcessStatus($0) }) else { return nil }
-        return process.arguments.contains { $0 + "\n" == text } ? process : nil
     }
 }

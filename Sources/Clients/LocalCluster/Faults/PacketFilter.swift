@@ -31,10 +31,9 @@ struct PacketFilter {
     }
 
     /// The prefix of this cluster's rule comments. It is the same for every path to the directory.
-    private var prefix: String { prefix(for: Files.resolved(cluster.directory) ?? cluster.directory) }
-
-    /// Shortens the path, because an iptables comment is limited to 255 characters.
-    private func prefix(for directory: String) -> String {
+    /// The path is shortened, because an iptables comment is limited to 255 characters.
+    private var prefix: String {
+        let directory = Files.resolved(cluster.directory) ?? cluster.directory
         let path = directory.map { $0.isASCII && ($0.isLetter || $0.isNumber || "/._+-".contains($0)) ? $0 : "_" }
         return "warren +\(cluster.ports.offset) \(String(path.suffix(180))) "
     }
@@ -79,16 +78,14 @@ struct PacketFilter {
     }
 
     private func remove(_ currentRules: [Substring], beginning: String) throws(LocalFailure) -> Int {
-        // The scripts of release 0.2.0 name the directory as it was given to them.
-        let comments = [prefix, prefix(for: cluster.directory)].map { "--comment \"\($0)\(beginning)" }
-        let rules = currentRules.filter { rule in rule.hasPrefix("-A") && comments.contains { rule.contains($0) } }
+        let rules = currentRules.filter { $0.hasPrefix("-A") && $0.contains("--comment \"\(prefix)\(beginning)") }
         if !rules.isEmpty { try begin(rules.map { "-D" + $0.dropFirst(2) })() }
         return rules.count
     }
 
     /// - Returns: the number of rules.
     func removeAll() throws(LocalFailure) -> Int {
-        // As root, check even without a marker: release 0.2.0 wrote none, and rules outlast a deleted directory.
+        // As root, check even without a marker, because rules outlast a deleted directory.
         guard mayHaveRules || Privileges.hasRoot else { return 0 }
         guard Privileges.askForRoot("a partition can be ended") else {
             Output.warn("root may have left a partition; to end it, run sudo \(Invocation.chaos("heal"))")

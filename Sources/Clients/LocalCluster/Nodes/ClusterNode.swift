@@ -138,7 +138,7 @@ package struct ClusterNode: Sendable {
         Interruption.poll(for: .seconds(10)) { isRunning || ProcessStatus(id) == nil }
     }
 
-    /// Gives files of root to the cluster's owner. Earlier releases ran a node as root when `sudo` restarted it.
+    /// Gives files of root, such as those of a new disk image, to the cluster's owner.
     package func reclaimFiles() throws(LocalFailure) {
         guard Privileges.runsAsOwner else { return }
         let paths = [directory, log, data] + Files.names(in: data).map { "\(data)/\($0)" }

@@ -30,27 +30,11 @@ struct NodeConfiguration {
     private let cluster: Cluster
     /// The user's own lines, which are appended to each file.
     private let extra: [UInt8]
-    /// An older server's errors for the keys that it does not know. It ignores unknown STOMP and MQTT keys.
-    private let unknownKeyErrors: String
 
     init(_ cluster: Cluster, extra: [UInt8] = []) {
         self.cluster = cluster
         self.extra = extra
-        guard Files.resolved(cluster.executable) != Invocation.executable else {
-            unknownKeyErrors = ""
-            return
-        }
-        let settings = [
-            "web_amqp.tcp.port=15678", "shards=1", "cluster.bind_port=1", "segment_size=8MiB", "sync_delay_file=none",
-        ].flatMap { ["--set", $0] }
-        let check = Subprocess([cluster.executable, "config", "check", "--config", "/dev/null"] + settings)
-        unknownKeyErrors = (try? check.run())?.output ?? ""
     }
-
-    func serverKnows(_ key: String) -> Bool { !unknownKeyErrors.contains("unknown key '\(key)") }
-
-    /// `segment_size` was added in the release that first allowed more than seven nodes.
-    var allowsLargeClusters: Bool { serverKnows("segment_size") }
 
     func memberLine(_ node: Int) -> String {
         "\(NodeConfiguration.memberKey)\(node) = warren-\(node)@127.0.0.\(node):\(cluster.ports[.peer, node])"
@@ -58,7 +42,7 @@ struct NodeConfiguration {
 
     func contents(for node: ClusterNode, members: [Int]) -> [UInt8] {
         var lines = ["node.name = warren-\(node.number)", "data_dir = \(quoted(node.data))"]
-        for listener in NodeConfiguration.listeners where listener.service != .webAMQP || serverKnows("web_amqp") {
+        for listener in NodeConfiguration.listeners {
             if let key = listener.addressKey {
                 lines += ["\(key) = 127.0.0.1", "\(listener.key) = \(cluster.ports[listener.service, node.number])"]
             } else {
@@ -71,7 +55,7 @@ struct NodeConfiguration {
             "cluster_name = local", "cluster.secret_file = \(quoted(secrets.peerSecret))",
         ]
         // The nodes share this machine's cores.
-        lines += ["event_loops = 1"] + (serverKnows("shards") ? ["shards = 1"] : [])
+        lines += ["event_loops = 1", "shards = 1"]
         if members.count > 7 {
             // With the defaults, each node would preallocate 128 MiB and assume that it has most of the memory.
             lines += ["segment_size = 8MiB", "vm_memory_high_watermark = \(Double(100 / members.count) / 100)"]

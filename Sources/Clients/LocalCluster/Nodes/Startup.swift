@@ -33,7 +33,6 @@ package struct Startup {
             cluster = existing.successor(on: ports)
         }
         let configuration = NodeConfiguration(cluster, extra: extra)
-        if relay?.latency != nil { try RelayControl(cluster).requireSupport(configuration) }
         if isFresh {
             try checkReplacement(cluster, configuration)
             try await Shutdown(existing).delete(nextSize: size ?? Startup.defaultSize)
@@ -61,9 +60,6 @@ package struct Startup {
     private func checkSize(of existing: Cluster) throws(LocalFailure) {
         let nodes = size ?? (isFresh || existing.members.isEmpty ? Startup.defaultSize : existing.members.count)
         if let zones, zones > nodes { throw .failed("\(zones) zones need at least \(zones) nodes, not \(nodes)") }
-        guard nodes <= 7 || NodeConfiguration(existing).allowsLargeClusters else {
-            throw .failed("WARREN_BINARY=\(existing.executable) is a release that allows at most 7 nodes")
-        }
     }
 
     private func assignZones(in cluster: Cluster, _ configuration: NodeConfiguration) throws(LocalFailure) {

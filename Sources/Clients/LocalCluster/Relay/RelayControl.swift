@@ -53,13 +53,7 @@ package struct RelayControl {
     // MARK: The mode
 
     package var mode: RelayMode {
-        // Release 0.3.0 may have written a word instead of the latency.
-        Files.text(directory + "/mode").map { .on(latency: UInt32($0) ?? 0) } ?? .off
-    }
-
-    func requireSupport(_ configuration: NodeConfiguration) throws(LocalFailure) {
-        guard !configuration.serverKnows(RelayControl.setting) else { return }
-        throw .failed("the relay needs a newer release than \(cluster.executable)")
+        Files.text(directory + "/mode").flatMap { UInt32($0) }.map { .on(latency: $0) } ?? .off
     }
 
     /// Each node applies the mode when it next starts. A new latency applies at once.
@@ -132,7 +126,6 @@ package struct RelayControl {
         if mode == .off {
             // Check stopped nodes too, because the mode applies to every later start.
             for node in cluster.members { try check.runForRelay(of: node) }
-            try requireSupport(NodeConfiguration(cluster))
             try requireNonePaused()
             try setMode(.on(latency: 0))
         }

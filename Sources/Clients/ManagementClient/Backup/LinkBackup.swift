@@ -7,19 +7,17 @@ struct LinkBackup {
     let client: ManagementClient
 
     /// Must be called before any message is saved. A position that is newer than the saved messages would skip some.
-    ///
-    /// - Returns: nil if the cluster's release keeps no positions.
-    func read() async throws -> [JSON]? { try await fetchLinkStates()?["links"]?.array }
+    func read() async throws -> [JSON]? { try await fetchLinkStates()["links"]?.array }
 
-    private func fetchLinkStates() async throws -> JSON? {
-        try await client.retrying { try await client.getIfPresent(LinkBackup.path) }
+    private func fetchLinkStates() async throws -> JSON {
+        try await client.retrying { try await client.get(LinkBackup.path) }
     }
 
     /// Invalidates the positions in streams that were deleted since `read`, because the same offsets may name other
     /// messages in the backup. Such a shovel starts again at the first message.
     func droppingStalePositions(_ links: [JSON]) async throws -> [JSON] {
         guard links.contains(where: { $0["stream"] != nil }) else { return links }
-        let streams = Set((try await fetchLinkStates()?["streams"]?.array ?? []).compactMap(\.string))
+        let streams = Set((try await fetchLinkStates()["streams"]?.array ?? []).compactMap(\.string))
         return links.map { link in
             guard case .object(var members) = link, !streams.contains(link["stream"]?.string ?? "") else { return link }
             members["stream"] = nil
@@ -51,10 +49,6 @@ struct LinkBackup {
     }
 
     private func restore(_ link: JSON) async throws -> String? {
-        do {
-            return try await client.retrying { try await client.post(LinkBackup.path, link) }["warning"]?.string
-        } catch ManagementFailure.refused(let status, _) where status == 404 || status == 405 {
-            return link["state"] == nil ? nil : "may skip messages, because this release cannot restore its position"
-        }
+        try await client.retrying { try await client.post(LinkBackup.path, link) }["warning"]?.string
     }
 }

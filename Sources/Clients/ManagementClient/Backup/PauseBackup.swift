@@ -20,7 +20,7 @@ struct PauseBackup {
                 }
                 if answer["paused"]?.bool == true { summary.pausedQueues += 1 }
             } catch ManagementFailure.refused(let status, let reason) where [400, 404, 405].contains(status) {
-                // A cluster of an earlier release still gets the messages.
+                // The messages are restored all the same.
                 summary.omissions.append("\(queue) was paused, but this cluster cannot pause it: \(reason)")
             }
         }

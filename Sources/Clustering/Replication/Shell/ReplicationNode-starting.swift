@@ -113,25 +113,6 @@ package final class OpenedDirectory: Sendable {
             "data directory opened", metadata: OpenedDirectory.metadata(opening, directory: configuration.directory))
     }
 
-    /// Takes over the contents of an opened directory that no node uses yet, with a different configuration.
-    package init(_ other: OpenedDirectory, configuration: NodeConfiguration) {
-        self.configuration = configuration
-        (opening, directory) = (other.opening, other.directory)
-        contents = Mutex(other.takeContents())
-    }
-
-    /// The node that bootstrapped a single-node cluster on this directory; nil if none did.
-    package var soleInitialMember: NodeID? {
-        contents.withLock { contents in
-            guard let (_, recovered) = contents,
-                let created = recovered.groups.first(where: { $0.group == .topology })?.created,
-                let members = try? GroupDescriptor(decoding: created).members,
-                members.map(\.directoryID) == [recovered.directoryID]
-            else { return nil }
-            return members[0].node
-        }
-    }
-
     /// Continues a recovery that `warren recover --older-copy` of an earlier release has ordered.
     private static func orderRecovery(on disk: FileDisk) throws(LogStoreFailure) {
         var randomness = SystemRandomNumberGenerator()

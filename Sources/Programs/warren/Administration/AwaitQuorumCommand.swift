@@ -37,13 +37,7 @@ struct AwaitQuorumCommand: ReadingCommand {
     }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-        if beforeStop {
-            do throws(ManagementFailure) {
-                return try await waitBeforeStop(client)
-            } catch .refused(status: 404, _), .unauthorized {
-                printError("the node's release does not support --before-stop; waiting for all queues")
-            }
-        }
+        if beforeStop { return try await waitBeforeStop(client) }
         var reason = ""
         let isSafe = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
             let answer = try await client.check(["node-is-quorum-critical"])

@@ -40,9 +40,6 @@ struct CheckCommand: NodeCommand {
             } catch .unauthorized where check == .quorum {
                 // The check without a login gives the same verdict, but does not name the queues.
                 result = try await client.check(["quorum"])
-            } catch .refused(404, _) where path == ["listeners"] {
-                // An older release can check only individual ports.
-                continue
             }
             // A drained node counts as alive, so that a liveness probe does not restart it.
             guard result.isOk || check == .alive else {

@@ -68,15 +68,8 @@ extension QueueCommand.Name {
     fileprivate func put(
         _ action: String, _ body: JSON, by client: ManagementClient, for command: some NodeCommand
     ) async throws(ManagementFailure) {
-        do {
+        try await command.namingNotFound(description) { () throws(ManagementFailure) in
             try await client.put(path + [action], body)
-        } catch {
-            guard case .refused(404, _) = error else { throw error }
-            // A node of an earlier release answers 404 for the route itself.
-            _ = try await command.namingNotFound(description) { () throws(ManagementFailure) in
-                try await client.get(path)
-            }
-            throw .refused(status: 404, reason: "this node cannot pause queues: upgrade all nodes first")
         }
     }
 }

@@ -115,10 +115,7 @@ struct LocalCommands: AsyncParsableCommand {
             do {
                 status = try StatusCommand.parse(nodes + options)
             } catch {
-                // For compatibility, the wrapper script ignores invalid arguments.
-                guard Invocation.script != nil else { throw ValidationError(StatusCommand.message(for: error)) }
-                Output.warn("ignoring the arguments: \(StatusCommand.message(for: error))")
-                status = try StatusCommand.parse(nodes)
+                throw ValidationError(StatusCommand.message(for: error))
             }
             if Healing(cluster).hasNetworkFault {
                 Output.warn("a network fault has been injected; \(Invocation.chaos("heal")) ends it")

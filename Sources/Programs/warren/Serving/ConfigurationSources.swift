@@ -43,8 +43,6 @@ struct ConfigurationSources: ParsableArguments {
         let settings: [Setting]
         let configuration: ServerConfiguration
         var problems: [ConfigurationError] = []
-        /// The configuration to use instead if the data directory belongs to a single-node cluster.
-        var alone: (settings: [Setting], configuration: ServerConfiguration)?
     }
 
     private func read(readsDefinitions: Bool) -> LoadResult {
@@ -94,36 +92,24 @@ struct ConfigurationSources: ParsableArguments {
         }
         let checked = check(merged.settings)
         let problems = merged.problems + argumentProblems + checked.problems
-        var loadResult = LoadResult(
+        let loadResult = LoadResult(
             settings: checked.settings, configuration: checked.configuration, problems: problems)
-        guard argumentProblems.isEmpty, checked.configuration.hasData else { return loadResult }
+        guard !problems.isEmpty, argumentProblems.isEmpty, checked.configuration.hasData else { return loadResult }
         let fallback = UpgradeFallback(all: merged, own: SettingsLoader.loadOwnFiles(config: config, reader: reader))
-        if problems.isEmpty {
-            loadResult.alone = fallback.alone(insteadOf: checked.configuration, check: check)
-        } else if let resolved = fallback.resolve(check: check) {
-            loadResult = LoadResult(settings: resolved.settings, configuration: resolved.configuration)
-        }
-        return loadResult
+        return fallback.resolve(check: check).map { LoadResult(settings: $0, configuration: $1) } ?? loadResult
     }
 
-    /// Returns the server's configuration, and the fallback for a single-node cluster's data directory if that differs.
-    ///
     /// - Throws: an error that lists all problems, one per line.
-    func load() throws(ConfigurationError) -> (ServerConfiguration, alone: ServerConfiguration?) {
-        func withReportedSettings(_ settings: [Setting], _ loaded: ServerConfiguration) -> ServerConfiguration {
-            var configuration = loaded
-            configuration.managementOptions.settings = ServerConfiguration.effective(settings).map(ReportedSetting.init)
-            return configuration
-        }
+    func load() throws(ConfigurationError) -> ServerConfiguration {
         let loadResult = read(readsDefinitions: false)
         guard loadResult.problems.isEmpty else {
             // The argument parser prints "Error: " before the first line.
             throw ConfigurationError(loadResult.problems.map(\.description).joined(separator: "\nError: "))
         }
-        return (
-            withReportedSettings(loadResult.settings, loadResult.configuration),
-            loadResult.alone.map(withReportedSettings)
-        )
+        var configuration = loadResult.configuration
+        configuration.managementOptions.settings =
+            ServerConfiguration.effective(loadResult.settings).map(ReportedSetting.init)
+        return configuration
     }
 }
 

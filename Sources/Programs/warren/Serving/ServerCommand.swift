@@ -23,16 +23,14 @@ struct ServerCommand: AsyncParsableCommand {
                 "libcrypto cannot compute SHA-256, which is required for passwords and the cluster secret "
                     + "(\(reason)). Activate the default provider in OpenSSL's configuration; see OPENSSL_CONF")
         }
-        let (configuration, singleNodeFallback) = try sources.load()
+        let configuration = try sources.load()
         let logger = try Logger.forServer(configuration)
         // The log is flushed first, so that a startup error is printed after the lines that preceded it.
         defer { LogThread.finishAll() }
         for warning in configuration.warnings { logger.warning("\(warning)") }
         let group = ServiceGroup(
             configuration: .init(
-                services: [
-                    .init(service: Server(configuration, singleNodeFallback: singleNodeFallback, logger: logger))
-                ],
+                services: [.init(service: Server(configuration, logger: logger))],
                 gracefulShutdownSignals: [.sigterm, .sigint], logger: logger))
         try await group.run()
     }

@@ -1,4 +1,4 @@
-/// The settings to skip in a source that may be left over from a migration. Earlier releases ignored such a source, so
+/// The settings to skip in a source that may be left over from a migration. Nobody may expect it to be read, so
 /// reading it must not open a node to more clients, or change its identity or its definitions.
 enum LeftoverRules {
     private static let skippedKeys: [KeyPattern] = [

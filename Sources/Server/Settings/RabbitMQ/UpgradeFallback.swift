@@ -1,8 +1,7 @@
 package import Gateway
 import Primitives
 
-/// Lets a node with data start despite errors in RabbitMQ's files or variables, because earlier releases ran without
-/// reading those sources.
+/// Lets a node with data start despite errors in RabbitMQ's files or variables, which other programs may manage.
 ///
 /// Each group of keys with an error is read only from Warren's own sources, and the listeners that it protects stay
 /// closed.
@@ -59,24 +58,6 @@ package struct UpgradeFallback {
             report(problem, of: all.problemKeys[problem].flatMap(UpgradeFallback.group), in: &configuration)
         }
         return (lastValid.settings, configuration)
-    }
-
-    /// The configuration without RabbitMQ's list of nodes, for data that a single node wrote as node 1. Nil if the list
-    /// is not from RabbitMQ's sources, or if it also makes this node number 1.
-    package func alone(
-        insteadOf listed: ServerConfiguration, check: ([Setting]) -> CheckedConfiguration
-    ) -> (settings: [Setting], configuration: ServerConfiguration)? {
-        let list = all.settings.filter { $0.key.hasPrefix(ServerConfiguration.nodePrefix) }
-        guard let line = list.first, !list.contains(where: all.isOwn), let number = listed.ownNodeID,
-            number.rawValue != 1
-        else { return nil }
-        let checked = check(settings(omitting: ["cluster"]))
-        guard checked.problems.isEmpty else { return nil }
-        var configuration = checked.configuration
-        configuration.report(
-            ignored: "\(line.origin): the list of nodes has no effect, because it makes this node number "
-                + "\(number.rawValue), and its data is that of a single node; the node runs alone")
-        return (checked.settings, configuration)
     }
 
     /// Returns the addresses from RabbitMQ's sources that a start would fail to bind.

@@ -1,4 +1,4 @@
-"""Compatibility with the shell scripts of release 0.2.0, and with the cluster directories that they created."""
+"""The scripts of the local cluster in unusual directories, environments and accounts."""
 import base64
 import hmac
 import json
@@ -102,18 +102,7 @@ def test_fill_disk_accepts_a_duration_of_months(directory):
     assert "there is no cluster" in run("Chaos/fill-disk", 1, "--for", 9999999, check=False).stderr
 
 
-def test_heal_ends_a_fault_of_an_old_script(directory):
-    with (
-        subprocess.Popen(["bash", "-c", "read", "Chaos/slow-disk"], stdin=subprocess.PIPE) as holder,
-        subprocess.Popen(["bash", "-c", "read"], stdin=subprocess.PIPE) as unrelated,
-    ):
-        for process in (holder, unrelated):
-            (directory / f"fault-{process.pid}").write_text("Chaos/slow-disk\n")
-        assert "Interrupted and ended slow-disk" in run("Chaos/heal").stdout
-        assert (holder.poll(), unrelated.poll()) == (-signal.SIGTERM, None)
-
-
-def test_heal_ends_an_old_scripts_partition_through_sudo(user):
+def test_heal_ends_a_partition_through_sudo(user):
     rule = f'INPUT -m comment --comment "warren +{OWN_OFFSET} {user.cluster} ring;" -j DROP'
     tools = {"sudo": 'shift; "$@"', "iptables-save": f"echo '-A {rule}'", "iptables-restore": "/bin/cat >changes"}
     for name, text in tools.items():
@@ -125,16 +114,6 @@ def test_heal_ends_an_old_scripts_partition_through_sudo(user):
 
 def give_to_root(*paths):
     subprocess.run(["chown", "-R", "0:0", *paths], check=True)
-
-
-@needs_root
-@pytest.mark.parametrize("command", ["down", pytest.param("up", marks=pytest.mark.long), "up --fresh --nodes 1"])
-def test_sudo_gives_a_root_owned_cluster_back_to_the_user(user, command):
-    user.warren("local", "up", "--nodes", 1)
-    user.warren("local", "down")
-    give_to_root(*user.cluster.iterdir())
-    user.sudo("local", *command.split())
-    user.warren("local", "up")
 
 
 @needs_root
