@@ -1,4 +1,4 @@
-"""A health check fails if a configured listener is not open, or if a restriction is misspelt or ignored."""
+"""A health check fails if a configured listener is not open, or if a restriction is ignored."""
 import contextlib
 import http.client
 import os
@@ -7,8 +7,8 @@ import socket
 import subprocess
 import urllib.request
 
+import pika
 import pytest
-from mqtt_wire import MQTT
 from nameserver import private_network
 from scraping import GUEST
 from single import BINARY, free_port
@@ -76,26 +76,15 @@ def test_harmless_settings_fail_no_check(node):
     assert warren("config", "check", "--strict", "--set=mqtt.listeners.tcp.1=1883").returncode == 0
 
 
-def test_misspelt_allow_anonymous_key_takes_effect_and_is_reported(node):
-    port = free_port()
-    failing, kinds, status = health_report(node(f"mqtt.listeners.tcp.1=127.0.0.1:{port}", "mqtt.allow_anonymus=false"))
-    assert [MQTT.open(port).try_connect("c", user=user).code for user in (None, "guest")] == [0x86, 0]
-    assert (failing, kinds) == (["check config", "status"], ["misspelt_setting"])
-    assert "mqtt.allow_anonymus is read as mqtt.allow_anonymous" in status
-
-
-def test_misspelt_default_user_key_refuses_anonymous_clients(node):
-    mqtt, stomp = free_port(), free_port()
-    server = node(
-        f"mqtt.listeners.tcp.1=127.0.0.1:{mqtt}", f"stomp.listeners.tcp.1=127.0.0.1:{stomp}",
-        "mqtt.default_usr=admin", "stomp.default_usr=admin")
-    server.put("users/admin", {"password": "guest", "tags": ""})
-    server.put("permissions/%2F/admin", {"configure": ".*", "write": ".*", "read": ".*"})
-    assert [MQTT.open(mqtt).try_connect("c", user=user).code for user in (None, "admin")] == [0x86, 0]
-    for login, answer in [(b"", b"ERROR\n"), (b"login:admin\npasscode:guest\n", b"CONNECTED\n")]:
-        with socket.create_connection(("127.0.0.1", stomp), timeout=20) as client:
-            client.sendall(b"CONNECT\n" + login + b"\n\0")
-            assert client.makefile("rb").readline() == answer
+@pytest.mark.parametrize("line", ["mqtt.allow_anonymus = false", "credential_validator.min_lenght = 9"])
+def test_a_misspelt_restriction_in_rabbitmqs_file_stops_even_a_node_with_data(node, tmp_path, monkeypatch, line):
+    member = f"cluster_formation.classic_config.nodes.1=warren@127.0.0.1:{free_port()}"
+    node(member).stop()
+    monkeypatch.setenv("WARREN_RABBITMQ_DIR", str(tmp_path))
+    (tmp_path / "rabbitmq.conf").write_text(line)
+    with pytest.raises(pika.exceptions.AMQPError):
+        node(member)
+    assert f"rabbitmq.conf:1: {line.split()[0]} is misspelt; did you mean" in (tmp_path / "log").read_text()
 
 
 def test_ignored_restrictions_are_reported(node, monkeypatch):

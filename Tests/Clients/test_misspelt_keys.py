@@ -1,4 +1,4 @@
-"""A misspelt key or variable never admits more clients than the correct one does."""
+"""A misspelt key or variable that would restrict access stops the start."""
 import random
 import subprocess
 
@@ -110,6 +110,10 @@ def misspellings(pattern):
     return key, result
 
 
+def variable_of(key):
+    return "WARREN_" + key.upper().replace(".", "_")
+
+
 def closed_listeners(warnings):
     return {line.rsplit("; ", 1)[1] for line in warnings.splitlines() if "stays closed" in line}
 
@@ -125,7 +129,7 @@ def is_duplicate_of_mqtt_key(line):
 @pytest.mark.parametrize("line", [
     pytest.param(line, marks=[pytest.mark.long] if is_duplicate_of_mqtt_key(line) else [])
     for line in WITH_VARIABLES + ONLY_IN_FILES])
-def test_key_with_one_typo_is_no_more_permissive_than_the_correct_key(check, line, thorough):
+def test_key_with_one_typo_is_refused(check, line, thorough):
     pattern, value = line.split(" = ")
     key, typos = misspellings(pattern)
     others, rng = context(line), random.Random(line)
@@ -134,75 +138,57 @@ def test_key_with_one_typo_is_no_more_permissive_than_the_correct_key(check, lin
     assert f"{key} = {value}" not in others and (
         closed_listeners(correct_warnings) or any(one.startswith(key) for one in correct))
 
-    def assert_no_more_permissive(settings, warnings):
-        if "another key is as similar" in warnings:
-            assert "cannot be applied; " in warnings or key.startswith("ssl_options"), warnings
-        elif key.startswith(("mqtt.default_", "stomp.default_", "anonymous_login_pass")):
-            assert settings < correct and f"resembles {key}, so anonymous clients are refused" in warnings
-        else:
-            assert settings == correct and closed_listeners(warnings) >= closed_listeners(correct_warnings), warnings
-            assert f"is read as {key}" in warnings
-
-    # A mistake in the name of a section usually stops the start, so the sample is from the end of the key.
+    # A mistake in the name of a section is an error anyway, so the sample is from the end of the key.
     for wrong in [rng.choice(place) for place in typos] if thorough else [rng.choice(typos[-6:])[0]]:
-        settings, warnings = check(*others, f"{wrong} = {value}")
-        if settings is None:
-            assert wrong in warnings
-        else:
-            assert_no_more_permissive(settings, warnings)
+        settings, errors = check(*others, f"{wrong} = {value}")
+        assert settings is None and wrong in errors or f"is read as {key}" in errors and settings == correct
         if line in WITH_VARIABLES:
-            assert_no_more_permissive(*check(*others, **{"WARREN_" + wrong.upper().replace(".", "_"): value}))
+            settings, errors = check(*others, **{variable_of(wrong): value})
+            assert settings is None and f"{variable_of(wrong)} is misspelt; did you mean" in errors
+            assert thorough or variable_of(key) in errors or "cacertfile" in key
 
 
 @pytest.mark.parametrize("variable, value, setting", [
-    ("WARREN_DEFAULT_PASSWORD", "secret", "default_pass = ********"),
     ("WARREN_LOOPBACK_USERS_ADMIN", "true", "loopback_users.admin = true"),
-    ("WARREN_LOOPBACK_USERSS_ADMIN", "true", "loopback_users.admin = true"),
     ("WARREN_LOOPBACK_USERS__ADMIN", "true", "loopback_users._admin = true"),
-    ("WARREN_LOOPBAK_USERS__ADMIN", "true", "loopback_users._admin = true"),
-    ("WARREN_LOOPBACK_USER_SAM", "true", "loopback_users.sam = true"),
-    ("WARREN_LOOPBACK_USER_S3", "true", "loopback_users.s3 = true"),
-    ("WARREN_LOOPBACK_USER_SADMIN", "true", "loopback_users.admin = true"),
-    ("WARREN_LOOPBACK_USERSBOB", "true", "loopback_users.bob = true"),
-    ("WARREN_LOOPBACK_USERSÉVE", "true", "loopback_users.éve = true"),
-    ("WARREN_AUTH_MECHANISMS10", "EXTERNAL", "auth_mechanisms.10 = EXTERNAL"),
-    ("WARREN_AUTH_MECHANISM_S1", "EXTERNAL", "auth_mechanisms.1 = EXTERNAL"),
-    ("WARREN_LOOPBACK_USERS_GUST", "true", "loopback_users.guest = true"),
-    ("WARREN_MQTT_LISTENERS_TCP_DEFAULT", "127.0.0.1:1", "mqtt.listeners.tcp.default = 127.0.0.1:1"),
-    ("WARREN_ENABLED_PLUGINS", "rabbitmq_truststore", "enabled_plugins = rabbitmq_trust_store")])
-def test_misspelt_variable_is_read_as_the_intended_key(check, variable, value, setting):
-    assert setting in check(**{variable: value})[0]
+    ("WARREN_MQTT_LISTENERS_TCP_DEFAULT", "127.0.0.1:1", "mqtt.listeners.tcp.default = 127.0.0.1:1")])
+def test_a_variable_may_name_an_element_of_a_list(check, variable, value, setting):
+    settings, warnings = check(**{variable: value})
+    assert setting in settings and not warnings
 
 
-@pytest.mark.parametrize("lines, variables", [
-    (["auth_ldap..use_ssl = true"], {}), ([], {"WARREN_AUTH_LDAP_USE__SSL": "true"}),
-    ([], {"WARREN_AUTH__LDAP__USE__SSL": "true"})])
-def test_a_doubled_separator_gets_one_warning(check, lines, variables):
-    settings, warnings = check("auth_backends.1 = ldap", *BACKENDS["ldap"], *lines, **variables)
+@pytest.mark.parametrize("variable, value, suggestion", [
+    ("DEFAULT_PASSWORD", "secret", "WARREN_DEFAULT_PASS"), ("DEFAULT_USERNAME", "bob", "WARREN_DEFAULT_USER"),
+    ("DEFAULT_PASS2", "secret", "WARREN_DEFAULT_PASS"),
+    ("LOOPBACK_USERSS_ADMIN", "true", "WARREN_LOOPBACK_USERS_ADMIN"),
+    ("LOOPBAK_USERS__ADMIN", "true", "WARREN_LOOPBACK_USERS__ADMIN"),
+    ("LOOPBACK_USER_SAM", "true", "WARREN_LOOPBACK_USERS_SAM"),
+    ("LOOPBACK_USERSÉVE", "true", "WARREN_LOOPBACK_USERS_ÉVE"),
+    ("LOOPBACK_USERS_GUST", "true", "WARREN_LOOPBACK_USERS_GUEST"),
+    ("AUTH_MECHANISMS10", "EXTERNAL", "WARREN_AUTH_MECHANISMS_10"),
+    ("AUTH_BACKENDS11_AUTHZ", "internal", "WARREN_AUTH_BACKENDS_1_AUTHZ"),
+    ("AUTH_LDAP_USE__SSL", "true", "WARREN_AUTH_LDAP_USE_SSL"),
+    ("AUTH__LDAP__USE__SSL", "true", "WARREN_AUTH_LDAP_USE_SSL"),
+    ("AUTH_LDAP_USER_DN_PATERN", "cn=${username}", "WARREN_AUTH_LDAP_USER_DN_PATTERN"),
+    *((f"LISTENERS_{name}", "127.0.0.1:1", "WARREN_LISTENERS_TCP_LOCAL")
+      for name in ["TC_PLOCAL", "TCPLOCAL", "TCPP_LOCAL", "TCP__LOCAL"]),
+    ("ENABLED_PLUGINS", "rabbitmq_truststore", "rabbitmq_trust_store")])
+def test_misspelt_variable_is_refused_with_a_suggestion(check, variable, value, suggestion):
+    settings, errors = check(**{f"WARREN_{variable}": value})
+    assert settings is None and suggestion in errors.partition("is misspelt; did you mean")[2]
+    assert "secret" not in errors
+
+
+def test_a_doubled_dot_in_a_key_of_a_backend_gets_one_warning(check):
+    settings, warnings = check("auth_backends.1 = ldap", *BACKENDS["ldap"], "auth_ldap..use_ssl = true")
     assert "auth_ldap.use_ssl = true" in settings and warnings.count("is read as auth_ldap.use_ssl") == 1
 
 
-def test_doubled_separator_does_not_drop_a_restriction(check):
-    settings, _ = check(
-        "auth_backends.1 = ldap", "auth_backends..1.autz = internal", *BACKENDS["ldap"], "auth_ldap.use_ssl = true",
-        "auth_ldap..user_dn_pattern = cn=${username},ou=a", WARREN_AUTH_LDAP_USE__SSL="false",
-        WARREN_AUTH_LDAP_USER_DN_PATERN="cn=${username}", WARREN_AUTH_LDAP__USER_DN_PATTERN="cn=${username}",
-        WARREN_AUTH_LDAP__SSL_OPTIONS_VERIFY="verify_none")
-    assert "auth_ldap.ssl_options.verify = verify_none" not in settings
-    assert settings >= {
-        "auth_backends.1.authz = internal", "auth_ldap.use_ssl = true",
-        "auth_ldap.user_dn_pattern = cn=${username},ou=a"}
-
-
-@pytest.mark.parametrize("name", ["TC_PLOCAL", "TCPLOCAL", "TCPP_LOCAL", "TCP__LOCAL"])
-def test_misspelt_listener_variable_overrides_the_intended_listener(check, name):
-    settings, _ = check("listeners.tcp.local = 1", **{f"WARREN_LISTENERS_{name}": "127.0.0.1:1"})
-    assert settings == check("listeners.tcp.local = 127.0.0.1:1")[0]
-
-
-def test_misspelt_backend_index_applies_to_the_configured_backend(check):
-    settings, _ = check("auth_backends.1 = ldap", *BACKENDS["ldap"], WARREN_AUTH_BACKENDS11_AUTHZ="internal")
-    assert "auth_backends.1.authz = internal" in settings
+def test_a_doubled_separator_does_not_drop_a_restriction(check):
+    lines = ["auth_backends.1 = ldap", *BACKENDS["ldap"], "auth_ldap.use_ssl = true"]
+    assert "did you mean auth_backends.1.authz?" in check(*lines, "auth_backends..1.autz = internal")[1]
+    settings, _ = check(*lines, WARREN_AUTH_LDAP_USE__SSL="false", WARREN_AUTH_LDAP__SSL_OPTIONS_VERIFY="verify_none")
+    assert "auth_ldap.use_ssl = true" in settings and "auth_ldap.ssl_options.verify = verify_none" not in settings
 
 
 def test_variables_may_swap_the_ports_of_two_listeners(check):
@@ -223,7 +209,7 @@ def test_variables_configure_a_login_backend(check):
         "auth_ldap.groups.tags.some_tag.1 = cn=c", *BACKENDS["oauth2"], "auth_oauth2.issuer = https://127.0.0.1:1",
         "management.oauth_enabled = true", "management.oauth_client_id = console"]
     pairs = [line.split(" = ") for line in lines]
-    settings, warnings = check(**{"WARREN_" + key.upper().replace(".", "_"): value for key, value in pairs})
+    settings, warnings = check(**{variable_of(key): value for key, value in pairs})
     assert (settings, warnings) == check(*lines) and "auth_backends.2 = oauth2" in settings
 
 
@@ -233,7 +219,7 @@ def test_variables_override_and_extend_files(check):
         "loopback_users.guest = false"]
     settings, _ = check(
         *lines, WARREN_AUTH_LDAP_USE_SSL="true", WARREN_AUTH_LDAP_OTHER_BIND_PASSWORD="b",
-        WARREN_LOOPBACK_USER_GUEST="true", WARREN_RABBITMQ_DIR="etc", RABBITMQ_PLUGINS="rabbitmq_management")
+        WARREN_LOOPBACK_USERS_GUEST="true", WARREN_RABBITMQ_DIR="etc", RABBITMQ_PLUGINS="rabbitmq_management")
     assert {"auth_ldap.use_ssl = true", "loopback_users.guest = true"} <= settings
 
 
@@ -269,9 +255,14 @@ def test_rabbitmq_conf_does_not_extend_a_backend_chain_set_by_variables(check, t
     assert [line for line in settings if line.startswith("auth_backends")] == ["auth_backends.1 = ldap"]
 
 
-def test_a_backend_that_variables_leave_incomplete_closes_the_listeners(check):
-    settings, warnings = check(WARREN_AUTH_BACKENDS_1="ldap")
-    assert settings and "auth_ldap.servers.1 is not set" in warnings and "the AMQP listener stays closed" in warnings
+def test_a_backend_that_variables_leave_incomplete_is_refused(check):
+    settings, errors = check(WARREN_AUTH_BACKENDS_1="ldap")
+    assert settings is None and "auth_ldap.servers.1 is not set" in errors
+
+
+def test_an_invalid_variable_of_a_backend_that_restricts_nothing_gets_a_warning(check):
+    settings, warnings = check("auth_backends.1 = ldap", *BACKENDS["ldap"], WARREN_AUTH_LDAP_PORT="odd")
+    assert settings and "WARREN_AUTH_LDAP_PORT has no effect" in warnings
 
 
 def test_default_user_can_be_read_from_files(check, tmp_path):
@@ -289,15 +280,12 @@ def test_an_invalid_value_that_released_versions_ignore_gets_a_warning(check, na
     assert settings and "expected " in warnings
 
 
-def test_typo_correction_does_not_create_an_unintended_administrator(check):
-    assert check(WARREN_DEFAULT_USERNAME="bob")[0] == check()[0]
-    assert "default_user = bob" in check(WARREN_DEFAULT_USERNAME="bob", WARREN_DEFAULT_PASSWORD="other")[0]
-    settings, warnings = check(
-        "default_user = ann", "default_pass = right", WARREN_DEFAULT_USER2="bob", WARREN_DEFAULT_PASS2="other")
-    assert "default_user = ann" in settings and warnings.count("sets that key") == 2
+def test_a_misspelt_variable_may_repeat_the_value_of_its_key(check):
+    assert check("default_pass = right", WARREN_DEFAULT_PASSWORD="right")[0]
+    assert check("default_pass = right", WARREN_DEFAULT_PASSWORD="other")[0] is None
 
 
-def test_misspelt_keys_that_restrict_nothing_are_not_corrected(check):
+def test_misspelt_keys_that_restrict_nothing_get_a_warning(check):
     settings, warnings = check(
         "mqtt.allow_anonymus = true", "web_mqtt.alow_origins.1 = *", "stomp.listners.tcp.1 = 1", "mqtt.prefech = 1",
         WARREN_LOOPBACK_USERS_GUST="false", WARREN_DEFAULT_PATH="/", WARREN_DEFAULT_USER_TAGS="administrator",
@@ -306,30 +294,16 @@ def test_misspelt_keys_that_restrict_nothing_are_not_corrected(check):
     assert "did you mean 'mqtt.prefetch'?" in warnings
 
 
-def test_misspelt_key_does_not_enable_a_protocol(check):
-    _, warnings = check("enabled_plugins = rabbitmq_stomp", "mqtt.listners.tcp.1 = 127.0.0.1:1")
-    assert closed_listeners(warnings) == {"the MQTT listener stays closed (127.0.0.1:1)"}
-
-
-def test_a_misspelt_key_may_refer_to_a_variable(check):
-    assert "stomp.proxy_protocol = true" in check("stomp.proxy_protocl = $(NAME)", NAME="true")[0]
-    settings, warnings = check("stomp.proxy_protocl = $(NAME)")
-    assert settings and "STOMP stays off" in warnings
+def test_a_misspelt_key_is_recognized_if_it_refers_to_a_variable(check):
+    for variables in [{"NAME": "true"}, {}]:
+        assert "did you mean stomp.proxy_protocol?" in check("stomp.proxy_protocl = $(NAME)", **variables)[1]
     assert check("default_pass = $(WARREN_DEFAULT_PASSWORD)", WARREN_DEFAULT_PASSWORD="secret")[1] == ""
 
 
-@pytest.mark.parametrize("lines, variables, closed", [
-    (["listeners.ssl.1 = 2"], {"WARREN_SSL_OPTIONS_FAIL_IF_NO_PEER_CRT": "true"}, "the AMQPS listener stays closed"),
-    (["listeners.ssl.1 = 2", "enabled_plugins = rabbitmq_trust_store"], {"WARREN_SSL_OPTIONS_CACERTFIL": "missing"},
-     "AMQPS"),
-    (["listeners.ssl.1 = 2"], {"WARREN_SSL_OPTIONS_CCERTFILE": "other.pem"}, "the AMQPS listener stays closed"),
-    (["listeners.tcp.a = 1"], {"WARREN_LISTNERS_TCP_B": "127.0.0.1:1"}, "the AMQP listener stays closed"),
-    (["http_dispatch.auth_backend.1 = http"], {}, "the management API is closed to other machines"),
-    (["listeners.ssl.1 = 2", "enabled_plugins = [rabbitmq_trust_store].", "trust_store.providers.1 = http"], {},
-     "AMQPS")])
-def test_a_correction_that_would_stop_the_start_closes_listeners_instead(check, lines, variables, closed):
-    settings, warnings = check(*lines, **variables)
-    assert settings and closed in warnings
+def test_an_unsupported_trust_store_closes_the_tls_listeners(check):
+    settings, warnings = check(
+        "listeners.ssl.1 = 2", "enabled_plugins = [rabbitmq_trust_store].", "trust_store.providers.1 = http")
+    assert settings and "AMQPS" in warnings
 
 
 def test_a_plugin_that_warren_lacks_gets_a_warning(check):

@@ -61,6 +61,7 @@ package struct MQTTStoreHealth: Codable, Sendable {
 package struct ConfigurationFault: Codable, Hashable, Sendable {
     package enum Kind: String, CaseIterable, Sendable {
         case closedListener = "closed_listener"
+        /// Only a node of release 0.5.0 runs with one.
         case misspeltSetting = "misspelt_setting"
         case ignoredSetting = "ignored_setting"
     }

@@ -1,8 +1,8 @@
 import Gateway
 
-/// A key that can restrict client access. Ignored keys and unknown variables are checked for misspellings of it.
+/// A key that can restrict client access. A key or variable that resembles it stops the start.
 ///
-/// A key is not listed if every misspelling of it already prevents the node from starting.
+/// A key is not listed if every misspelling of it is an error anyway.
 struct AccessKey: Sendable {
     /// The name of a list key ends with a dot, after which comes the element's name or number.
     let name: String
@@ -17,7 +17,7 @@ struct AccessKey: Sendable {
     static let all: [AccessKey] = loginKeys + backendKeys + listeners + certificateKeys
 
     /// The keys that load definitions. They restrict access, because the node then does not create the default user.
-    static let definitions = ["load_definitions", "management.load_definitions", "definitions.local.path"]
+    private static let definitions = ["load_definitions", "management.load_definitions", "definitions.local.path"]
 
     /// Whether a setting has one of these keys, and a value that restricts access.
     static func restricts(_ setting: Setting) -> Bool {

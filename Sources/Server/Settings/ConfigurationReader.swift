@@ -44,7 +44,7 @@ package struct ConfigurationReader {
         }
     }
 
-    /// Whether earlier releases ignored a setting, so that a broken reference in it must not prevent the start.
+    /// Whether a node can run without a setting, so that a broken reference in it must not prevent the start.
     private static func mayBeUnresolved(_ setting: Setting) -> Bool {
         ServerConfiguration.optionalSection(of: setting.key) != nil
             || setting.key.hasPrefix("shovel.") || setting.key == "node_tags.az"
@@ -95,7 +95,8 @@ package struct ConfigurationReader {
     private func resolvingReferences(
         _ setting: Setting, _ values: [String: Setting], expanding: [String]
     ) throws(ConfigurationError) -> Setting {
-        guard setting.value.contains("$("), ServerConfiguration.isSupportedRabbitMQKey(Correction.key(meantBy: setting))
+        guard setting.value.contains("$("),
+            ServerConfiguration.isSupportedRabbitMQKey(AccessKeyMatch.key(meantBy: setting))
         else {
             return setting
         }

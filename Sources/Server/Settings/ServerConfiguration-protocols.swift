@@ -5,7 +5,7 @@ extension ServerConfiguration {
     /// The listeners to open, AMQP's first.
     package var clientListeners: [ConfiguredListener] { listeners.all(tls: tls) }
 
-    /// The sections whose keys earlier releases ignored, so that an invalid value must not prevent the start. Each maps
+    /// The sections that a node can run without, so that an invalid value must not prevent the start. Each maps
     /// to the consequence of such a value.
     private static let optionalSections = [
         "stomp": "STOMP stays off", "web_stomp": "Web STOMP stays off", "web_amqp": "Web AMQP stays off",

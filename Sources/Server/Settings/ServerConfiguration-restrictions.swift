@@ -8,12 +8,6 @@ extension ServerConfiguration {
         clientListeners.filter(\.isRequired).map(\.address) + [plainManagement, secureManagement].compactMap(\.self)
     }
 
-    /// The ports that two required listeners would both bind.
-    var clashingPorts: Set<Int> {
-        let addresses = requiredAddresses + [(try? ownNode())?.address].compactMap(\.self)
-        return Set(addresses.filter { addresses.count(where: $0.clashes) > 1 }.map(\.port))
-    }
-
     /// The hosts that the node must bind in order to start.
     var requiredHosts: Set<String> {
         Set(requiredAddresses.filter { !$0.isWildcard }.map(\.host) + [discovery?.listenHost].compactMap(\.self))
@@ -50,15 +44,6 @@ extension ServerConfiguration {
         }
     }
 
-    /// Refuses the anonymous clients for which `key` would set a user or a password.
-    mutating func refuseAnonymousClients(of key: String) {
-        let isShared = key.hasPrefix("anonymous_login_")
-        if isShared || key.hasPrefix("mqtt.") { broker.mqtt.anonymousUser = nil }
-        if isShared || key.hasPrefix("amqp1_0.") { broker.amqp10.anonymousUser = nil }
-        // An empty name matches no user, so the login fails.
-        if key.hasPrefix("stomp.") { broker.stomp.defaultUser = "" }
-    }
-
     private mutating func restrictManagementToLoopback(because reason: String) {
         if !management.isLoopback { management.host = "127.0.0.1" }
         if secureManagement?.isLoopback == false { secureManagement?.host = "127.0.0.1" }
@@ -68,11 +53,6 @@ extension ServerConfiguration {
     mutating func report(closure: String) {
         warnings.append(closure)
         managementOptions.faults.closedListeners.append(closure)
-    }
-
-    mutating func report(misspelling: String) {
-        warnings.append(misspelling)
-        managementOptions.faults.misspelt.append(misspelling)
     }
 
     mutating func report(ignored: String) {

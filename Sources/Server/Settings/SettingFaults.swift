@@ -2,8 +2,6 @@
 package struct SettingFaults: Hashable, Sendable {
     /// Listeners that are configured and stay closed.
     package internal(set) var closedListeners: [String] = []
-    /// Misspelt settings that restrict access.
-    package internal(set) var misspelt: [String] = []
     /// Ignored settings that restrict access in RabbitMQ, and unknown settings that may be intended to.
     package internal(set) var ignored: [String] = []
 }

@@ -110,7 +110,7 @@ import Topology
             replication: node, configuration: BrokerConfiguration(), record: record,
             defaults: TopologyBootstrap(user: UserRecord(name: "guest", passwordHash: nil)), loops: node.eventLoop,
             logger: logger, onFailure: { _ in }, onRestart: { _ in })
-        let faults = ConfigurationFaults(listeners: [], closed: [], misspelt: [], ignored: [])
+        let faults = ConfigurationFaults(listeners: [], closed: [], ignored: [])
         return NodeView(broker, eventLoop: node.eventLoop, historyMemory: 0, faults: faults, settings: .null)
     }
 }

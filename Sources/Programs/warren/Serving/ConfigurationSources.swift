@@ -94,7 +94,8 @@ struct ConfigurationSources: ParsableArguments {
         let problems = merged.problems + argumentProblems + checked.problems
         let loadResult = LoadResult(
             settings: checked.settings, configuration: checked.configuration, problems: problems)
-        guard !problems.isEmpty, argumentProblems.isEmpty, checked.configuration.hasData else { return loadResult }
+        guard !problems.isEmpty, argumentProblems.isEmpty, !checked.hasMisspelling, checked.configuration.hasData
+        else { return loadResult }
         let fallback = UpgradeFallback(all: merged, own: SettingsLoader.loadOwnFiles(config: config, reader: reader))
         return fallback.resolve(check: check).map { LoadResult(settings: $0, configuration: $1) } ?? loadResult
     }

@@ -49,7 +49,7 @@ extension ServerConfiguration {
         let recordedFaults = managementOptions.faults
         return ConfigurationFaults(
             listeners: clientListeners.map { ($0.kind, $0.address) }, closed: recordedFaults.closedListeners,
-            misspelt: recordedFaults.misspelt, ignored: recordedFaults.ignored)
+            ignored: recordedFaults.ignored)
     }
 
     /// Checks the files that the settings name, as the startup would.

@@ -11,11 +11,10 @@ package struct ConfigurationFaults: Sendable {
 
     /// - Parameter listeners: the listeners that the node tries to open. The other parameters have a line per fault.
     package init(
-        listeners: [(kind: ListenerKind, address: ListenAddress)], closed: [String], misspelt: [String],
-        ignored: [String]
+        listeners: [(kind: ListenerKind, address: ListenAddress)], closed: [String], ignored: [String]
     ) {
         self.listeners = listeners
-        startupFaults = [.closedListener: closed, .misspeltSetting: misspelt, .ignoredSetting: ignored]
+        startupFaults = [.closedListener: closed, .ignoredSetting: ignored]
     }
 
     /// Whether faults have left the node without any listener for clients.
@@ -55,7 +54,7 @@ package struct ConfigurationFaults: Sendable {
         checks.get("configuration") { _, _ in
             let faults = try await view.read { view.faults.list($0) }
             return HealthCheckResult(
-                faults.isEmpty ? nil : "a listener is closed, or a setting is misspelt or ignored; see 'warren status'")
+                faults.isEmpty ? nil : "a listener is closed, or a setting is ignored; see 'warren status'")
         }
     }
 }

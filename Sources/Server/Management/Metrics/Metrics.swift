@@ -82,7 +82,7 @@ struct Metrics {
             "Replicated queues led by this node that would lose their quorum if one more replica failed",
             Double(queues.critical))
         metrics.family(
-            .gauge, "warren_configuration_faults", "Closed listeners, and misspelt or ignored settings of this node",
+            .gauge, "warren_configuration_faults", "Closed listeners and ignored settings of this node",
             ConfigurationFault.Kind.allCases.map { kind in
                 ([("kind", kind.rawValue)], Double(node.faults.count { $0.kind == kind.rawValue }))
             })

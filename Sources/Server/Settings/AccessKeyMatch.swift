@@ -1,14 +1,21 @@
-/// The intended form of a misspelt setting that restricts access, and that would otherwise be ignored.
-struct Correction {
+import Gateway
+
+/// The `AccessKey` that an unknown key or variable stands for. Ignoring it would admit more clients than intended.
+struct AccessKeyMatch {
     /// The key, variable or plugin as it was written.
-    let written: String
+    private let written: String
     private(set) var setting: Setting
     /// False for a correct variable whose key cannot be listed, such as `WARREN_LOOPBACK_USERS_ADMIN`.
     private(set) var isMisspelt = true
-    /// Whether another key is equally similar, so that applying this one could admit the wrong clients.
-    private(set) var isAmbiguous = false
-    /// Equally similar keys of the same list. `user_sam` may mean `users.sam`, or `users.am` with two letters swapped.
-    private var alternatives: [String] = []
+    /// Several keys of a list may be equally similar: `user_sam` may mean `users.sam` or `users.am`.
+    private var suggestions: [String] = []
+
+    var refusal: ConfigurationError {
+        let isVariable = written == setting.origin
+        let names = suggestions.map { isVariable ? ConfigurationFile.variable(for: $0) : $0 }
+        let subject = isVariable ? written : "\(setting.origin): \(written)"
+        return ConfigurationError("\(subject) is misspelt; did you mean \(names.joined(separator: " or "))?")
+    }
 
     /// - Parameter original: a setting of a file or of the command line.
     init?(_ original: Setting) {
@@ -20,13 +27,13 @@ struct Correction {
                 let name = names.first(where: { Spelling($0).distance(to: plugin) != nil })
             else { return nil }
             written = name
-            setting.value = names.map { $0 == name ? EnabledPlugins.trustStore : $0 }.joined(separator: ",")
+            suggestions = [EnabledPlugins.trustStore]
             return
         }
         written = original.key
-        if let key = Correction.authorizationKey(original) {
+        if let key = AccessKeyMatch.authorizationKey(original) {
             setting.key = key
-        } else if let (section, name) = Correction.backendTLSKey(original.key) {
+        } else if let (section, name) = AccessKeyMatch.backendTLSKey(original.key) {
             let referenceSection = AccessKey.backendTLSSections[0] + "."
             guard match(referenceSection + name), setting.key.hasPrefix(referenceSection) else { return nil }
             setting.key = section + setting.key.dropFirst(referenceSection.count)
@@ -34,6 +41,7 @@ struct Correction {
             guard !ServerConfiguration.hasEffect(original), match(original.key) else { return nil }
         }
         guard setting.key != original.key else { return nil }
+        suggestions = [setting.key]
         isMisspelt = true
     }
 
@@ -54,67 +62,21 @@ struct Correction {
         // The element of a list may have several parts, as in `auth_backends.1.authz`.
         if let key = LoginKey.key(ofVariable: setting.key, value: value) {
             setting.key = key
-            alternatives = alternatives.compactMap { LoginKey.key(ofVariable: $0, value: value) }
             if variable.contains("__") { isMisspelt = true }
-        } else if let key = Correction.authorizationKey(setting) {
-            setting.key = key
-            isMisspelt = true
-        } else if !setting.key.hasPrefix("loopback_users.") {
+        } else if let key = AccessKeyMatch.authorizationKey(setting) {
+            (setting.key, suggestions, isMisspelt) = (key, [key], true)
+        } else if setting.key.contains("._"), !setting.key.hasPrefix("loopback_users.") {
             // An underscore before a list element is a typo, unless it begins a user name.
-            alternatives.append(setting.key.replacing("._", with: "."))
+            (suggestions, isMisspelt) = ([setting.key.replacing("._", with: ".")], true)
         }
     }
 
-    /// Returns the key that a setting would be corrected to. Its unresolved value is assumed to restrict access.
+    /// Returns the key that a setting stands for. Its unresolved value is assumed to restrict access.
     static func key(meantBy setting: Setting) -> String {
-        Correction(Setting(key: setting.key, value: "", origin: setting.origin))?.setting.key ?? setting.key
+        AccessKeyMatch(Setting(key: setting.key, value: "", origin: setting.origin))?.setting.key ?? setting.key
     }
 
-    /// Chooses among equally similar list elements. One that is already set is preferred, because the setting is
-    /// probably meant to override it.
-    ///
-    /// For loopback users, all candidates are returned, because a wrong choice would leave the intended user
-    /// unrestricted.
-    func candidateCorrections(among settings: [Setting]) -> [Correction] {
-        var keys = [setting.key] + alternatives
-        if !setting.key.hasPrefix("loopback_users.") {
-            func element(_ key: String) -> String { key.replacing(".authn", with: "").replacing(".authz", with: "") }
-            let configured = Set(settings.map { element($0.key) })
-            keys = [keys.first { configured.contains(element($0)) } ?? setting.key]
-        }
-        return keys.map { key in
-            var reading = self
-            reading.setting.key = key
-            return reading
-        }
-    }
-
-    /// Whether the correction names the user for anonymous clients, who could gain permissions by it.
-    var namesAnonymousUser: Bool {
-        let prefixes = ["anonymous_login_", "mqtt.default_", "stomp.default_", "amqp1_0.default_"]
-        let disablesAnonymous =
-            ["anonymous_login_user", "amqp1_0.default_user"].contains(setting.key) && setting.word == "none"
-        return prefixes.contains(where: setting.key.hasPrefix) && !disablesAnonymous
-    }
-
-    /// Returns why the configuration is safer without this correction; nil if it is not.
-    func reasonToSkip(among settings: [Setting]) -> String? {
-        guard isMisspelt, !["none", "false"].contains(setting.word), setting.key != EnabledPlugins.fileName,
-            let competitor = settings.last(where: { $0.key == setting.key }),
-            AccessKey.restricts(competitor)
-        else { return nil }
-        return "\(competitor.origin) sets that key"
-    }
-
-    /// Whether the correction would replace the default user with users that must not be created on a guess: one with
-    /// the password `guest`, or those of a definitions file. The default user is locked instead.
-    ///
-    /// - Parameter keys: the keys of all settings and corrections.
-    func locksFirstUser(among keys: [String]) -> Bool {
-        AccessKey.definitions.contains(setting.key) || (setting.key == "default_user" && !keys.contains("default_pass"))
-    }
-
-    /// Corrects a misspelt role of the internal backend to `authz`. The chain would ignore it and lose the restriction.
+    /// Recognizes a misspelt `authz` role of the internal backend, which the chain would ignore.
     private static func authorizationKey(_ setting: Setting) -> String? {
         let lists = ["auth_backends.", "http_dispatch.auth_backends."]
         guard let list = lists.first(where: setting.key.hasPrefix), setting.word.hasSuffix("internal") else {
@@ -134,7 +96,7 @@ struct Correction {
         return (String(key[..<sectionRange.upperBound]), String(key[sectionRange.upperBound...]))
     }
 
-    /// Keys that restrict nothing. A misspelling that is closer to one of these is not corrected.
+    /// Keys that restrict nothing. A misspelling that is closer to one of these gets only a warning.
     private static let nonRestrictingKeys: [Spelling] = {
         let names = ServerConfiguration.nonListKeys + RabbitMQKeys.names
         let backends = AccessKey.backendTLSSections.map { $0 + ".certfile" }
@@ -160,12 +122,11 @@ struct Correction {
             }
         }
         guard let best = matches.min(by: { $0.rank < $1.rank }) else { return false }
-        let competitor = Correction.nonRestrictingKeys.compactMap { spelling.distance(to: $0) }.min() ?? .max
+        let competitor = AccessKeyMatch.nonRestrictingKeys.compactMap { spelling.distance(to: $0) }.min() ?? .max
         guard best.distance <= competitor else { return false }
         setting.key = best.keys[0]
-        alternatives = Array(best.keys.dropFirst())
+        suggestions = best.keys
         isMisspelt = best.distance > 0 || extraSuffixLength > 0
-        isAmbiguous = best.distance == competitor
         return true
     }
 }
