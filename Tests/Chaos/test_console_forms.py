@@ -93,7 +93,7 @@ def test_definitions_are_exported_previewed_and_imported(create_object, page, tm
     document["bindings"].append(
         {"source": "same", "destination": "new", "destination_type": "queue", "routing_key": "#"})
     changed_file = tmp_path / "changed.json"
-    changed_file.write_text("// as people keep it\n" + json.dumps(document))
+    changed_file.write_text(json.dumps(document), "utf-16")
     page.fill("Import", file=str(changed_file), vhost=host)
     page.until(lambda: {row["Object"]: row["Effect"] for row in page.rows("Changes")} == {
         "policy cap": "will be updated", "queue new": "will be added",

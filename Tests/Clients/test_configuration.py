@@ -1,6 +1,7 @@
 """Configuration files as the executable reads them."""
 import json
 import os
+import re
 import socket
 import subprocess
 import urllib.request
@@ -56,7 +57,7 @@ def test_files_that_settings_name_are_read(tmp_path):
     assert check(file)[0] == 0
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_files_are_read_as_editors_save_them(tmp_path, encoding, end):
     file = tmp_path / "warren.conf"
@@ -64,6 +65,21 @@ def test_files_are_read_as_editors_save_them(tmp_path, encoding, end):
     file.write_bytes(text.replace("\n", end).encode(encoding))
     assert check(file) == (
         0, [f"heartbeat = 30  # {file}:3", f"cluster_name = caf\u00e9  # {file}:4"], [])
+
+
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("name, text", [
+    ("warren.conf", "# caf\u00e9\n"), ("advanced.config", "% caf\u00e9\n[]."), ("enabled_plugins", "% caf\u00e9\n[]."),
+    ("password", "caf\u00e9"), ("definitions.json", '{"name": "caf\u00e9"}')])
+def test_a_file_in_another_encoding_is_refused(tmp_path, encoding, name, text):
+    file = tmp_path / "warren.conf"
+    file.write_text(f"default_pass = $(<password)\nload_definitions = {tmp_path}/definitions.json")
+    (tmp_path / "password").write_text("secret", "utf-16")
+    (tmp_path / "definitions.json").write_text("{}", "utf-16")
+    assert check(file)[0] == 0
+    (tmp_path / name).write_text(text, encoding)
+    status, _, errors = check(file)
+    assert status == 1 and re.search(f"{name}:? is neither UTF-8 nor UTF-16 with a byte order mark", errors[0])
 
 
 def test_a_value_may_stand_elsewhere(tmp_path):

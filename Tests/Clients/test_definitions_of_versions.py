@@ -128,17 +128,25 @@ def test_import_command_reports_ineffective_and_skipped_items(api):
     assert all(line.startswith("warren: skipped: ") for line in lines)
 
 
-@pytest.mark.parametrize("change", [
-    lambda text: text.encode("utf-8-sig"),
-    lambda text: text.encode("utf-16"),
-    lambda text: text.replace("\n", "\r\n").encode(),
-    lambda text: b"```json\n" + text.encode() + b"```\n",
-    lambda text: b"// of mq-1\n" + text.replace("]\n}", "],\n}").encode(),
-    lambda text: text.replace('"queues"', '"Queues"').replace('"durable": true', '"Durable": "true"').encode(),
-], ids=["mark", "utf-16", "crlf", "fence", "comment and comma", "capitals and texts"])
-def test_import_accepts_other_encodings_and_lenient_json(api, change):
-    text = (FILES / "3.0.json").read_text()
-    assert warren("-", input=change(text)).returncode == 0
+@pytest.mark.parametrize("change, is_piped, reason", [
+    (lambda text: text.encode("utf-16"), True, "is not UTF-8"),
+    (lambda text: text.encode("utf-16-le"), False, "is neither UTF-8 nor UTF-16 with a byte order mark"),
+    (lambda text: b"```json\n" + text.encode() + b"```\n", False, "line 1, column 1: unexpected '`'"),
+    (lambda text: text.replace("]\n}", "],\n}").encode(), False, "expected a"),
+    (lambda text: text.replace('"queues"', '"Queues"').encode(), False, "did you mean 'queues'?"),
+], ids=["piped utf-16", "no mark", "fence", "comma", "capitals"])
+def test_import_refuses_other_encodings_and_syntax(api, tmp_path, change, is_piped, reason):
+    file = tmp_path / "definitions.json"
+    file.write_bytes(change((FILES / "3.0.json").read_text()))
+    done = warren("-", input=file.read_bytes()) if is_piped else warren(str(file))
+    assert done.returncode == 1 and reason in done.stderr.decode()
+
+
+@pytest.mark.parametrize("encoding, is_piped", [("utf-8-sig", True), ("utf-8-sig", False), ("utf-16", False)])
+def test_import_reads_what_notepad_and_powershell_save(api, tmp_path, encoding, is_piped):
+    file = tmp_path / "definitions.json"
+    file.write_text((FILES / "3.0.json").read_text(), encoding, newline="\r\n")
+    assert (warren("-", input=file.read_bytes()) if is_piped else warren(str(file))).returncode == 0
     queue, = api.get("queues/shop")
     assert queue["durable"] is True and queue["arguments"]["x-message-ttl"] == 60_000
 

@@ -118,9 +118,9 @@ def test_endless_and_unencrypted_redirects_are_refused(broker, provider, scheme,
     wait_for(lambda: reason in server.text())
 
 
-def test_tokens_must_be_strict_json_but_key_files_may_be_lenient(broker, provider):
+def test_tokens_must_be_strict_json(broker, provider):
     key = provider.add_key("secret", "HS256", publish=False)
-    key.file.write_text("// The shared secret\n" + key.file.read_text())
+    key.file.write_text("\ufeff" + key.file.read_text())
     server = broker(f"auth_oauth2.signing_keys.secret={key.file}")
     header = '{"alg":"HS256","kid":"secret"}'
     claims = f'{{"iss":"{provider.issuer}","aud":"rabbitmq","exp":9e9,"scope":"rabbitmq.read:*/*","x":%s}}'

@@ -336,7 +336,7 @@ package actor ManagementClient {
 
     static func decode(_ bytes: [UInt8]) throws(ManagementFailure) -> JSON {
         do {
-            return try JSONText.value(in: Data(bytes))
+            return try JSONText.value(inBytes: Array(bytes))
         } catch {
             throw .malformed("no JSON")
         }

@@ -17,7 +17,7 @@ package enum ObjectListing {
 extension JSON {
     /// Parses JSON (RFC 8259); nil if the text is invalid.
     package init?(text: String) {
-        guard let value = try? JSONText.value(in: Data(text.utf8)) else { return nil }
+        guard let value = try? JSONText.value(in: String(text)) else { return nil }
         self = value
     }
 }

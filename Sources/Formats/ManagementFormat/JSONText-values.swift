@@ -18,15 +18,9 @@ extension JSONText {
     private mutating func readWord() throws(JSONProblem) -> JSON {
         if skip("true") { return .bool(true) }
         if skip("false") { return .bool(false) }
-        let start = position
-        while let byte = next, byte.isLetter { position += 1 }
-        let word = String(decoding: bytes[start..<position], as: UTF8.self)
-        switch isStrict ? word : word.lowercased() {
-        case "true": return .bool(true)
-        case "false": return .bool(false)
-        case "null": return .null
-        default: throw problem("'\(word.prefix(32))' is not a JSON value", at: start)
-        }
+        if skip("null") { return .null }
+        let word = String(decoding: bytes[position...].prefix(32).prefix(while: \.isLetter), as: UTF8.self)
+        throw problem("'\(word)' is not a JSON value")
     }
 
     private mutating func readNumber() throws(JSONProblem) -> JSON {
@@ -34,13 +28,10 @@ extension JSONText {
         while let byte = next, byte.isInNumber { position += 1 }
         let text = String(decoding: bytes[start..<position], as: UTF8.self)
         let digits = text.drop { $0 == "-" }
-        var isPlain = !digits.hasPrefix("0") || digits.dropFirst().first.map { ".eE".contains($0) } ?? true
-        if isStrict && isPlain {
-            // Swift also reads "+1", ".5" and "1.e3".
-            isPlain = digits.split(separator: ".", omittingEmptySubsequences: false).allSatisfy {
-                $0.first?.isNumber == true
-            }
-        }
+        // Swift also reads "007", "+1", ".5" and "1.e3".
+        let isPlain =
+            (!digits.hasPrefix("0") || digits.dropFirst().first.map { ".eE".contains($0) } ?? true)
+            && digits.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { $0.first?.isNumber == true }
         if isPlain, let number = Int64(text) { return .integer(number) }
         guard isPlain, let last = text.last, last.isNumber, let number = Double(text), number.isFinite else {
             throw problem("'\(text.prefix(32))' is not a JSON number", at: start)
@@ -64,11 +55,11 @@ extension JSONText {
                 throw text.unexpected("expected a field name in double quotes")
             }
             let name = try text.readString()
-            try text.skipSpace()
+            text.skipSpace()
             guard text.skip(UInt8(ascii: ":")) else {
                 throw text.unexpected("expected a colon after '\(name.prefix(64))'")
             }
-            try text.skipSpace()
+            text.skipSpace()
             let value = try text.readValue(depth: depth)
             if let other = members.updateValue(value, forKey: name), other != value {
                 throw text.problem("duplicate field '\(name.prefix(64))' with a different value", at: start)
@@ -77,7 +68,7 @@ extension JSONText {
         return .object(members)
     }
 
-    /// Reads the elements between brackets. Unless the parser is strict, a trailing comma is allowed.
+    /// Reads the elements between brackets.
     private mutating func readElements(
         until end: UInt8, depth: Int, _ read: (inout JSONText) throws(JSONProblem) -> Void
     ) throws(JSONProblem) {
@@ -85,13 +76,13 @@ extension JSONText {
             throw problem("objects and lists are nested more than \(JSONText.depthLimit) levels deep")
         }
         position += 1
-        try skipSpace()
+        skipSpace()
         while !skip(end) {
             try read(&self)
-            try skipSpace()
+            skipSpace()
             if skip(UInt8(ascii: ",")) {
-                try skipSpace()
-                if isStrict && next == end { throw unexpected("expected another element after the comma") }
+                skipSpace()
+                if next == end { throw unexpected("expected another element after the comma") }
             } else if next != end {
                 throw unexpected("expected a comma or '\(Character(Unicode.Scalar(end)))'")
             }
@@ -123,9 +114,6 @@ extension JSONText {
         while let byte = next {
             switch byte {
             case UInt8(ascii: "\""), UInt8(ascii: "\\"):
-                guard isValid || String(validating: bytes[part..<position], as: UTF8.self) != nil else {
-                    throw problem("this string is not valid UTF-8; save the document as UTF-8", at: start)
-                }
                 let plain = String(decoding: bytes[part..<position], as: UTF8.self)
                 position += 1
                 if byte == UInt8(ascii: "\"") { return text.isEmpty ? plain : text + plain }

@@ -63,8 +63,7 @@ struct Server: Service {
         var managementLogins = try configuration.managementLogins()
         let localNode = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
-        let definitions =
-            try configuration.definitions.path.isEmpty ? nil : BootDefinitions(configuration.definitions.path)
+        let definitions = try configuration.bootDefinitions()
         var nodeConfiguration = try nodeConfiguration(localNode, among: configuration.nodes)
         nodeConfiguration.encryption =
             certificates.peers?.peerEncryption

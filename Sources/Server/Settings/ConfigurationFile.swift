@@ -20,24 +20,21 @@ package enum ConfigurationFile {
     ///
     /// - Parameter problems: gets an error for each line that is neither empty, a comment nor a setting.
     package static func read(_ text: String, name: String, problems: inout [ConfigurationError]) -> [Setting] {
-        entries(Array(text.utf8), name: name, problems: &problems).compactMap { entry in
+        entries(text, name: name, problems: &problems).compactMap { entry in
             guard case .setting(let setting) = entry else { return nil }
             return setting
         }
     }
 
     /// Parses a file into its settings and `include` directives, in order.
-    package static func entries(_ bytes: [UInt8], name: String, problems: inout [ConfigurationError]) -> [Entry] {
-        guard let text = ConfigurationText.utf8(bytes) else {
-            problems.append(ConfigurationError("\(name): is not a text file"))
-            return []
-        }
-        guard !ConfigurationText.isErlang(text) else {
+    package static func entries(_ text: String, name: String, problems: inout [ConfigurationError]) -> [Entry] {
+        let beginnings = text.split(whereSeparator: \.isNewline).lazy.compactMap { $0.first { !$0.isWhitespace } }
+        guard beginnings.first(where: { $0 != "%" }) != "[" else {
             problems.append(
                 ConfigurationError(
                     "\(name): contains Erlang terms, like RabbitMQ's advanced.config and rabbitmq.config; "
                         + "write its settings as 'key = value' lines, as in rabbitmq.conf"
-                        + (String(decoding: text, as: UTF8.self).contains("rabbitmq_shovel")
+                        + (text.contains("rabbitmq_shovel")
                             ? ". Static shovels can stay in advanced.config, or become shovel.static.NAME keys" : "")))
             return []
         }

@@ -10,9 +10,9 @@ struct ConfigurationLines {
     private var position = 0
     private var lineNumber = 0
 
-    /// `text` must be valid UTF-8 outside comments. `name` is the file's name, for error messages.
-    init(_ text: [UInt8], name: String) {
-        self.text = text
+    /// - Parameter name: the file's name, for error messages.
+    init(_ text: String, name: String) {
+        self.text = Array(text.utf8)
         self.name = name
     }
 
@@ -60,9 +60,6 @@ struct ConfigurationLines {
         let loose = ConfigurationLines.loose(String(decoding: text[equals + 1..<line.upperBound], as: UTF8.self))
         var setting = Setting(key: ConfigurationFile.unescaped(key), value: value.text ?? loose, origin: origin)
         setting.isFromFile = true
-        guard String(validating: text[start..<value.end], as: UTF8.self) != nil else {
-            throw ConfigurationError("\(origin): \(setting.key): not valid UTF-8; save the file as UTF-8")
-        }
         // A multi-line value in triple quotes is deliberate, so it needs no warning.
         let isTripleQuoted = text[equals + 1..<line.upperBound].drop { $0 <= 0x20 }.starts(with: "'''".utf8)
         if setting.value != loose && !(isTripleQuoted && value.end > line.upperBound) {

@@ -2,8 +2,9 @@ package import Gateway
 
 /// Reads configuration files and resolves their references: `include PATH`, `$(<FILE)`, `$(KEY)` and `$(VARIABLE)`.
 package struct ConfigurationReader {
-    /// The bytes of a file; nil when it cannot be read.
-    let file: (String) -> [UInt8]?
+    package typealias File = (_ path: String) -> Result<String, TextFileFailure>
+
+    let file: File
     /// The names in a directory; nil when there is none.
     let names: (String) -> [String]?
     let variables: [String: String]
@@ -13,9 +14,7 @@ package struct ConfigurationReader {
     /// The length limit for expanding a value's references, in bytes.
     private static let maxExpandedLength = 64 << 10
 
-    package init(
-        file: @escaping (String) -> [UInt8]?, names: @escaping (String) -> [String]?, variables: [String: String]
-    ) {
+    package init(file: @escaping File, names: @escaping (String) -> [String]?, variables: [String: String]) {
         self.file = file
         self.names = names
         self.variables = variables
@@ -51,14 +50,22 @@ package struct ConfigurationReader {
             || !ServerConfiguration.isSupportedRabbitMQKey(setting.key)
     }
 
+    func contents(_ path: String, label: String, problems: inout [ConfigurationError]) -> String? {
+        do {
+            return try file(path).get()
+        } catch {
+            problems.append(ConfigurationError("\(label): \(error)"))
+            return nil
+        }
+    }
+
+    func isUnreadable(_ path: String) -> Bool { file(path) == .failure(.unreadable) }
+
     private func read(
         _ path: String, errorLabel: String, depth: Int, problems: inout [ConfigurationError]
     ) -> [Setting] {
-        guard let bytes = file(path) else {
-            problems.append(ConfigurationError("\(errorLabel): cannot be read"))
-            return []
-        }
-        return ConfigurationFile.entries(bytes, name: path, problems: &problems).flatMap { entry -> [Setting] in
+        guard let text = contents(path, label: errorLabel, problems: &problems) else { return [] }
+        return ConfigurationFile.entries(text, name: path, problems: &problems).flatMap { entry -> [Setting] in
             switch entry {
             case .setting(let setting): return [setting]
             case .include(let pattern, let origin):
@@ -138,10 +145,9 @@ package struct ConfigurationReader {
             let path = name.dropFirst().trimmed
             let source = String(setting.origin[..<(setting.origin.lastIndex(of: ":") ?? setting.origin.endIndex)])
             let file = path.hasPrefix("/") ? path : ConfigurationReader.directory(of: source) + path
-            guard let text = self.file(file).flatMap(PasswordText.value) else {
-                throw ConfigurationError("\(location): \(file) cannot be read")
-            }
-            return text
+            return try self.file(file).map(PasswordText.value).mapError {
+                ConfigurationError("\(location): \(file) \($0)")
+            }.get()
         }
         if let other = values[name] {
             guard !expanding.contains(name), name != setting.key else {

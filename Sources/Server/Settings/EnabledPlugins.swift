@@ -45,8 +45,8 @@ package enum EnabledPlugins {
     }
 
     /// Returns the setting that the file stands for, or nil if it names no plugin.
-    package static func setting(_ bytes: [UInt8], origin: String) -> Setting? {
-        let names = names(in: String(decoding: ConfigurationText.utf8(bytes) ?? [], as: UTF8.self))
+    package static func setting(_ text: String, origin: String) -> Setting? {
+        let names = names(in: text)
         return names.isEmpty ? nil : Setting(key: fileName, value: names.joined(separator: ","), origin: origin)
     }
 }

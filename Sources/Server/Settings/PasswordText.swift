@@ -1,10 +1,8 @@
 /// Reads a password, or another single value, from a file or from standard input.
 package enum PasswordText {
-    /// Returns the text without a byte order mark and final line breaks, or nil if the bytes are not text.
-    package static func value(_ bytes: [UInt8]) -> String? {
-        guard var text = ConfigurationText.utf8(bytes).flatMap({ String(validating: $0, as: UTF8.self) }) else {
-            return nil
-        }
+    /// Returns the text without its final line breaks.
+    package static func value(_ content: String) -> String {
+        var text = content
         while text.last?.isNewline == true { text.removeLast() }
         return text
     }

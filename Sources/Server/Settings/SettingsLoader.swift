@@ -132,13 +132,13 @@ package struct SettingsLoader {
     private mutating func readLeftover(_ path: String) {
         let mayHaveQueries =
             merged.has("auth_ldap.*") && !merged.has("auth_ldap.queries.*_access") && !merged.has("auth_ldap.groups.*")
-        guard mayHaveQueries || reader.file(path) != nil else {
+        guard mayHaveQueries || !reader.isUnreadable(path) else {
             return merged.warnings.append("\(path) has no effect: it cannot be read")
         }
         readTerms(path, precedence: .leftover)
         let warrenOwn = merged.base.filter { $0.origin == path }
         let missing = warrenOwn.first {
-            KeyPattern("ssl_options.*file").matches($0.key) && reader.file($0.value) == nil
+            KeyPattern("ssl_options.*file").matches($0.key) && reader.isUnreadable($0.value)
         }
         let listeners = warrenOwn.filter { $0.key.hasPrefix("listeners.ssl.") }
         guard let missing, !listeners.isEmpty else { return }
@@ -161,8 +161,7 @@ package struct SettingsLoader {
         guard rabbitMQDirectory != nil else { return }
         for name in NamedPeers.variables where environment.has(name) {
             let list =
-                environment.value(of: name)
-                ?? environment.value(of: name + "_FILE").flatMap(reader.file).flatMap(PasswordText.value)
+                environment.value(of: name) ?? environment.value(of: name + "_FILE").flatMap { value(inFile: $0) }
             merged.namedPeers.append(NamedPeers(list ?? "", origin: RabbitMQEnvironment.prefix + name))
         }
         for name in NamedPeers.unprefixedVariables {
@@ -191,32 +190,31 @@ package struct SettingsLoader {
     private mutating func readFirstUserFiles() {
         for key in ["default_user", "default_pass"] {
             let name = "WARREN_\(key.uppercased())_FILE"
-            guard let value = reader.variables[name].flatMap(reader.file).flatMap(PasswordText.value), !value.isEmpty
-            else { continue }
+            guard let value = reader.variables[name].flatMap({ value(inFile: $0) }), !value.isEmpty else { continue }
             merged.base.append(Setting(key: key, value: value, origin: name))
         }
     }
 
     private mutating func readTerms(_ path: String, precedence: MergedSettings.Precedence) {
-        guard let bytes = contents(path) else { return }
-        AdvancedConfig(origin: path).read(bytes, into: &merged, precedence: precedence)
+        guard let text = contents(path) else { return }
+        AdvancedConfig(origin: path).read(text, into: &merged, precedence: precedence)
     }
 
     private mutating func plugins(beside directory: String?) -> [Setting] {
         for name in ["ENABLED_PLUGINS", "PLUGINS"] where rabbitMQDirectory != nil {
             guard let names = environment.take(name) else { continue }
-            let setting = EnabledPlugins.setting(Array(names.utf8), origin: RabbitMQEnvironment.prefix + name)
+            let setting = EnabledPlugins.setting(names, origin: RabbitMQEnvironment.prefix + name)
             return setting.map { [$0] } ?? []
         }
         let warrenOwn = directory.map { $0 + EnabledPlugins.fileName }
         guard let path = locate("ENABLED_PLUGINS_FILE", or: EnabledPlugins.fileName) ?? warrenOwn, exists(path) else {
             return []
         }
-        guard let bytes = reader.file(path) else {
+        guard !reader.isUnreadable(path) else {
             merged.warnings.append("\(path) has no effect: it cannot be read")
             return []
         }
-        return EnabledPlugins.setting(bytes, origin: path).map { [$0] } ?? []
+        return contents(path).flatMap { EnabledPlugins.setting($0, origin: path) }.map { [$0] } ?? []
     }
 
     /// Returns the file that a variable names, or else the one in RabbitMQ's directory. Neither has to exist.
@@ -246,9 +244,12 @@ package struct SettingsLoader {
         return reader.files(SettingsLoader.withSlash(directory) + "*.conf", beside: "")
     }
 
-    private mutating func contents(_ path: String) -> [UInt8]? {
-        let bytes = reader.file(path)
-        if bytes == nil { merged.problems.append(ConfigurationError("\(path): cannot be read")) }
-        return bytes
+    private mutating func contents(_ path: String) -> String? {
+        reader.contents(path, label: path, problems: &merged.problems)
+    }
+
+    /// Returns nil for an unreadable file, which only counts as a fault of its variable.
+    private mutating func value(inFile path: String) -> String? {
+        reader.isUnreadable(path) ? nil : contents(path).map(PasswordText.value)
     }
 }

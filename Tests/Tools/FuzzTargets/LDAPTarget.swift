@@ -30,10 +30,10 @@ private struct LDAPTarget: LDAPDirectory {
             let copy = try? ErlangTerm(parsing: Array(term.source.utf8), allowsControlEscapes: false)
             promise(copy == term, "a query reaches its key unchanged")
         }
-        let files = ["/advanced.config": bytes, "/rabbitmq-env.conf": bytes]
         let arguments = String(decoding: bytes, as: UTF8.self)
+        let files = ["/advanced.config": arguments, "/rabbitmq-env.conf": arguments]
         let reader = ConfigurationReader(
-            file: { files[$0] }, names: { _ in nil },
+            file: { files[$0].map { .success($0) } ?? .failure(.unreadable) }, names: { _ in nil },
             variables: ["WARREN_RABBITMQ_DIR": "/", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": arguments])
         let merged = SettingsLoader.load(config: nil, overrides: [], reader: reader) { files[$0] != nil }
         promise(merged.settings.allSatisfy { !$0.origin.isEmpty }, "each setting names its source")

@@ -39,9 +39,8 @@ private enum TokenTarget {
     }
 
     static func run(_ input: [UInt8]) {
-        if let value = try? JSONText.strictValue(in: input) {
-            promise((try? JSONText.value(inBytes: input)) == .some(value), "both modes read strict JSON alike")
-            promise(String(validating: input, as: UTF8.self) != nil, "strict JSON is UTF-8")
+        if (try? JSONText.value(inBytes: input)) != nil {
+            promise(String(validating: input, as: UTF8.self) != nil, "JSON is UTF-8")
         } else {
             promise((try? WebToken(parsing: token(claims: input))) == nil, "a token's claims are strict JSON")
         }

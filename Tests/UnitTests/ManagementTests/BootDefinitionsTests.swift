@@ -5,6 +5,11 @@ import Testing
 import Topology
 
 @Suite struct BootDefinitionsTests {
+    private func read(_ path: String) throws -> (Data, String) {
+        guard let bytes = FileManager.default.contents(atPath: path) else { throw ConfigurationError("cannot be read") }
+        return (bytes, String(decoding: bytes, as: UTF8.self))
+    }
+
     @Test func readsAllFilesOfADirectory() throws {
         let directory = FileManager.default.temporaryDirectory.appending(path: "definitions-\(UUID())")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
@@ -14,15 +19,15 @@ import Topology
         for (name, text) in [("2.json", access), ("1.json", user), ("notes", "no JSON")] {
             try Data(text.utf8).write(to: directory.appending(path: name))
         }
-        #expect(try BootDefinitions(directory.path()).initialUser?.user.name == "u")
+        #expect(try BootDefinitions(directory.path(), read: read).initialUser?.user.name == "u")
         let file = directory.appending(path: "notes").path()
-        let error = #expect(throws: ConfigurationError.self) { _ = try BootDefinitions(file) }
+        let error = #expect(throws: ConfigurationError.self) { _ = try BootDefinitions(file, read: read) }
         #expect(
             error?.description
                 == "load_definitions = \(file): the definitions are not valid JSON: line 1, column 1: "
                 + "'no' is not a JSON value"
         )
-        let missing = #expect(throws: ConfigurationError.self) { _ = try BootDefinitions(file + "-2") }
+        let missing = #expect(throws: ConfigurationError.self) { _ = try BootDefinitions(file + "-2", read: read) }
         #expect(missing?.description == "load_definitions = \(file)-2: cannot be read")
     }
 }

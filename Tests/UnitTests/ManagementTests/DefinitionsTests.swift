@@ -218,7 +218,7 @@ import Topology
                 "parameter 's' in vhost 'v': the component backup has no effect in Warren",
             ])
         var topology = try topology(text)
-        let inputJSON = try JSONText.value(in: Data(text.utf8))
+        let inputJSON = try JSONText.value(in: text)
         let document = DefinitionsDocument.cluster(topology, name: "c")
         #expect(document["quotas"] == inputJSON["quotas"])
         #expect(document["policies"] == inputJSON["policies"])
@@ -236,7 +236,7 @@ import Topology
         let read = try read(
             #"""
             {"parameters":[
-              {"vhost":"v","component":"shovel","name":"good","Paused":"true",
+              {"vhost":"v","component":"shovel","name":"good","paused":true,
                "value":{"src-uri":"amqp://","src-queue":"a","dest-uri":"amqp://host"}},
               {"vhost":"v","component":"federation-upstream","name":"bad","value":{"uri":"http://u:secret@h"}}]}
             """#)
@@ -248,20 +248,17 @@ import Topology
         #expect(!note.contains("secret"))
     }
 
-    @Test func acceptsAlternativeSpellingsOfFieldsAndValues() throws {
-        let plainDocument = #"""
-            {"queues":[{"vhost":"v","name":"1","durable":false,"auto_delete":true}],
-             "policies":[
-              {"vhost":"v","name":"p","pattern":"","apply-to":"all","definition":{"max-length":9},"priority":2}],
-             "bindings":[{"vhost":"v","source":"e","destination":"1","destination_type":"queue","routing_key":"7"}]}
-            """#
-        let other = #"""
-            {"Queues":[{"VHost":"v","Name":1,"Durable":"False","autoDelete":"true"}],
-             "POLICIES":[{"vhost":"v","name":"p","pattern":"","applyTo":"all","definition":{"max-length":"9"},
-                "priority":"2"}],
-             "bindings":[{"vhost":"v","source":"e","destination":1,"destination-type":"queue","Routing Key":7}]}
-            """#
-        #expect(try changes(other) == changes(plainDocument))
+    @Test(arguments: [
+        (#"{"Queues":[{"vhost":"v","name":"q"}]}"#, "did you mean 'queues'?"),
+        (#"{"queues":[{"vhost":"v","name":"q","autoDelete":true}]}"#, "did you mean 'auto_delete'?"),
+        (#"{"queues":[{"vhost":"v","name":1}]}"#, "'name' must be a string"),
+    ])
+    func anotherSpellingOrTypeOfAFieldIsRefused(text: String, reason: String) throws {
+        let read = try read(text)
+        #expect(read.stages.isEmpty && read.refusals.count == 1 && "\(read.refusals[0])".contains(reason))
+    }
+
+    @Test func unknownFieldsAreReported() throws {
         #expect(
             try read(#"{"queues":[{"vhost":"v","name":"q","durabel":false}]}"#).unknownFields == ["'durabel' of queues"]
         )

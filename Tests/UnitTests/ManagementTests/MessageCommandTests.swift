@@ -23,14 +23,14 @@ struct MessageSplitterTests {
             "\(first)\n\n\(second)", "\u{FEFF}\(first)\r\n \r\n\(second)\r\n", "[\(first),\r\r\t\(second)]\n",
         ]
         for text in layouts {
-            let pairs: [[UInt8]] = text.utf16.map { [UInt8($0 >> 8), UInt8(truncatingIfNeeded: $0)] }
+            let pairs: [[UInt8]] = ("\u{FEFF}" + text).utf16.map { [UInt8($0 >> 8), UInt8(truncatingIfNeeded: $0)] }
             let encodings: [[UInt8]] = [Array(text.utf8), pairs.flatMap { $0 }, pairs.flatMap { [$0[1], $0[0]] }]
             for bytes in encodings { #expect(try split(bytes, by: size) == expected) }
         }
     }
 
     @Test(arguments: [
-        "{}\n{\"a\":1", "{}\n{\"a\":1\n{}}", "{}\n{\"a\n\":1}", "{}\nid,body", "[{},\n{}", "{}\n]",
+        "{}\n{\"a\":1", "{}\n{\"a\":1\n{}}", "{}\n{\"a\n\":1}", "{}\nid,body", "[{},\n{}", "{}\n]", "{}\n\0{",
         "{}\n{\(String(repeating: " ", count: 99))}",
     ])
     func anErrorNamesItsLine(text: String) {

@@ -57,7 +57,7 @@ import Testing
         ("amqp1_0.protocol_strict_mode = true", "RabbitMQ 4"),
     ])
     func anInvalidOrObsoleteSettingIsAWarning(line: String, warning: String) throws {
-        let reader = ConfigurationReader(file: { _ in Array(line.utf8) }, names: { _ in nil }, variables: [:])
+        let reader = ConfigurationReader(file: { _ in .success(line) }, names: { _ in nil }, variables: [:])
         var problems: [ConfigurationError] = []
         let configuration = try ServerConfiguration(reader.settings(of: ["f"], problems: &problems))
         #expect(problems.isEmpty)

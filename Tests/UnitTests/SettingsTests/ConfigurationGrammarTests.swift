@@ -68,37 +68,16 @@ import Testing
 
     // MARK: Editors
 
-    private static let text = "heartbeat = 30\ncluster_name = b\u{FC}ro\n# end"
-
-    private static func utf16(_ isBigEndian: Bool) -> [UInt8] {
-        text.utf16.flatMap { isBigEndian ? [UInt8($0 >> 8), UInt8($0 & 255)] : [UInt8($0 & 255), UInt8($0 >> 8)] }
-    }
-
-    private static let fileEncodings: [[UInt8]] = [
-        Array(text.utf8), [0xEF, 0xBB, 0xBF] + text.utf8, [0xFF, 0xFE] + utf16(false), [0xFE, 0xFF] + utf16(true),
-        utf16(false), utf16(true), Array(text.utf8).map { $0 == 10 ? 13 : $0 },
-        Array(text.utf8).flatMap { $0 == 10 ? [32, 9, 13, 10] : [$0] },
-    ]
-
-    @Test(arguments: fileEncodings)
-    func readsByteOrderMarksUTF16AndAllLineEndings(bytes: [UInt8]) {
+    @Test(arguments: ["\n", "\r", " \t\r\n"])
+    func readsAllLineEndings(end: String) {
         var problems: [ConfigurationError] = []
-        let entries = ConfigurationFile.entries(bytes, name: "w.conf", problems: &problems)
+        let text = "heartbeat = 30\(end)cluster_name = b\u{FC}ro\(end)# end"
+        let entries = ConfigurationFile.entries(text, name: "w.conf", problems: &problems)
         let values = entries.map { entry in
             guard case .setting(let setting) = entry else { return "" }
             return "\(setting.origin) \(setting.value)"
         }
         #expect(values == ["w.conf:1 30", "w.conf:2 b\u{FC}ro"] && problems.isEmpty)
-    }
-
-    @Test func reportsTheLineWithInvalidUTF8() {
-        var problems: [ConfigurationError] = []
-        let bytes = Array("# caf".utf8) + [0xE9] + Array("\ndefault_user = caf".utf8) + [0xE9]
-        #expect(ConfigurationFile.entries(bytes, name: "w.conf", problems: &problems).isEmpty)
-        #expect(problems.map(\.description) == ["w.conf:2: default_user: not valid UTF-8; save the file as UTF-8"])
-        problems = []
-        #expect(ConfigurationFile.entries([1, 2, 0, 4, 5], name: "w.conf", problems: &problems).isEmpty)
-        #expect(problems.map(\.description) == ["w.conf: is not a text file"])
     }
 
     @Test func handlesTypographicQuotes() throws {
@@ -112,7 +91,7 @@ import Testing
 
     private func read(_ files: [String: String], _ variables: [String: String] = [:]) -> [String] {
         let reader = ConfigurationReader(
-            file: { files[$0].map { Array($0.utf8) } },
+            file: { files[$0].map { .success($0) } ?? .failure(.unreadable) },
             names: { directory in
                 files.keys.filter { $0.hasPrefix(directory) }.map { String($0.dropFirst(directory.count)) }
             }, variables: variables)

@@ -7,7 +7,7 @@ import Testing
     private func load(_ lines: String..., plugins: String = "") throws -> ServerConfiguration {
         let file = try ConfigurationFile.parse(lines.joined(separator: "\n"), name: "f")
         return try ServerConfiguration(
-            [EnabledPlugins.setting(Array(plugins.utf8), origin: "p")].compactMap(\.self) + file)
+            [EnabledPlugins.setting(plugins, origin: "p")].compactMap(\.self) + file)
     }
 
     /// The listeners besides AMQP's own.

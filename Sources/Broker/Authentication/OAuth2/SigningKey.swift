@@ -130,7 +130,7 @@ package final class SigningKey: @unchecked Sendable {
 
     /// Reads a PEM public key, a PEM certificate or a JSON Web Key. Returns nil if no algorithm can use the key.
     package static func read(file content: [UInt8]) -> SigningKey? {
-        if let members = JSON.lenientMembers(content) { return read(webKey: .object(members), allowsSecret: true) }
+        if let members = JSON.members(ofDocument: content) { return read(webKey: .object(members), allowsSecret: true) }
         return usableKey(publicKey(pem: content).map { .publicKey($0) }, declaredAlgorithm: nil)
     }
 
@@ -138,10 +138,7 @@ package final class SigningKey: @unchecked Sendable {
     ///
     /// Shared secrets are left out: whoever can download the set could sign tokens with them.
     package static func read(keySet content: [UInt8]) -> [String: [SigningKey]]? {
-        // A key set may be served from a file, and RFC 8259 allows a parser to ignore a byte order mark.
-        let byteOrderMark = "\u{FEFF}".utf8
-        let text = content.starts(with: byteOrderMark) ? Array(content.dropFirst(byteOrderMark.count)) : content
-        guard let keyEntries = JSON.members(text)?["keys"]?.array else { return nil }
+        guard let keyEntries = JSON.members(ofDocument: content)?["keys"]?.array else { return nil }
         var keys: [String: [SigningKey]] = [:]
         for entry in keyEntries.prefix(1_000) {
             guard let key = read(webKey: entry, allowsSecret: false) else { continue }

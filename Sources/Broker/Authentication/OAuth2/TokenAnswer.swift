@@ -12,7 +12,7 @@ struct TokenAnswer {
 
     init(status: Int, body: [UInt8]) {
         self.status = status
-        members = JSON.lenientMembers(body) ?? [:]
+        members = JSON.members(ofDocument: body) ?? [:]
     }
 
     var accessToken: String? { status == 200 ? members["access_token"]?.string : nil }

@@ -26,8 +26,8 @@ package struct WebToken: Sendable {
             throw .refused("the token is larger than \(WebToken.sizeLimit) bytes")
         }
         let parts = text.split(separator: UInt8(ascii: "."), maxSplits: 3, omittingEmptySubsequences: false)
-        guard parts.count == 3, let header = Base64.decodeURLSafe(parts[0]).flatMap(JSON.members),
-            let claims = Base64.decodeURLSafe(parts[1]).flatMap(JSON.members),
+        guard parts.count == 3, let header = Base64.decodeURLSafe(parts[0]).flatMap(JSON.members(_:)),
+            let claims = Base64.decodeURLSafe(parts[1]).flatMap(JSON.members(_:)),
             let signature = Base64.decodeURLSafe(parts[2]), header["kid"] == nil || header["kid"]?.string != nil
         else { throw .refused("the password is not a well-formed token") }
         guard let algorithm = header["alg"]?.string.flatMap(SignatureAlgorithm.init) else {
@@ -72,13 +72,13 @@ package struct WebToken: Sendable {
 }
 
 extension JSON {
-    /// Parses an object as strict JSON, so that this node and the token's signer cannot read it differently.
+    /// Parses a part of a token, which has no byte order mark, so that its signer cannot have read it differently.
     static func members(_ text: [UInt8]) -> [String: JSON]? {
-        if case .object(let members)? = try? JSONText.strictValue(in: text) { members } else { nil }
+        guard let text = String(validating: text, as: UTF8.self) else { return nil }
+        return if case .object(let members)? = try? JSONText.value(in: text) { members } else { nil }
     }
 
-    /// Parses an object that may have been written by hand.
-    static func lenientMembers(_ text: [UInt8]) -> [String: JSON]? {
+    static func members(ofDocument text: [UInt8]) -> [String: JSON]? {
         if case .object(let members)? = try? JSONText.value(inBytes: text) { members } else { nil }
     }
 

@@ -57,7 +57,7 @@ package final class OAuth2Client: Sendable {
             if let cached = discoveries.withLock({ $0[url] }), .now() < cached.expiry { return cached.result }
             let result = get(url, deadline: .now() + OAuth2Client.timeout).flatMapThrowing {
                 [self] body -> OAuth2Endpoints in
-                guard let document = JSON.lenientMembers(body) else {
+                guard let document = JSON.members(ofDocument: body) else {
                     throw BackendFailure("\(url): the answer is not a discovery document")
                 }
                 return provider.endpoints.completed(from: document)

@@ -40,7 +40,7 @@ package struct MessageImport: Sendable {
         let count = try await forEachBatch { batch, precedingCount in
             for record in batch {
                 do throws(JSONProblem) {
-                    _ = try JSONText.strictValue(in: record.text)
+                    _ = try JSONText.value(inBytes: record.text)
                 } catch {
                     throw MessageFileFailure(line: record.line + error.line - 1, error.reason)
                 }

@@ -16,7 +16,7 @@ package struct MessageFileFailure: Error, CustomStringConvertible {
 }
 
 /// Splits JSON Lines, a JSON array or `jq`'s indented output into objects, and buffers only one object at a time.
-/// The input is UTF-8 or UTF-16, with any line ends. The syntax inside an object is not checked.
+/// The input is UTF-8, or UTF-16 with a byte order mark. The syntax inside an object is not checked.
 package struct MessageSplitter {
     private enum Encoding { case utf8, utf16BigEndian, utf16LittleEndian }
 
@@ -92,6 +92,7 @@ package struct MessageSplitter {
         case " ", "\t", "\r", "\n", ",": break
         // The bytes of a byte order mark, which concatenated files also have in the middle.
         case "\u{EF}", "\u{BB}", "\u{BF}": break
+        case "\0": throw MessageFileFailure(line: line, "the file is neither UTF-8 nor UTF-16 with a byte order mark")
         default: throw MessageFileFailure(line: line, "expected a JSON object, as 'warren queue export' writes it")
         }
     }
@@ -121,8 +122,8 @@ package struct MessageSplitter {
         let bytes = undecoded + part
         if encoding == nil && bytes.count >= 2 {
             switch (bytes[0], bytes[1]) {
-            case (0xFE, 0xFF), (0, _): encoding = .utf16BigEndian
-            case (0xFF, 0xFE), (_, 0): encoding = .utf16LittleEndian
+            case (0xFE, 0xFF): encoding = .utf16BigEndian
+            case (0xFF, 0xFE): encoding = .utf16LittleEndian
             default: encoding = .utf8
             }
         }

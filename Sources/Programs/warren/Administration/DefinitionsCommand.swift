@@ -59,15 +59,14 @@ struct DefinitionsCommand: AsyncParsableCommand {
         var skipUnsupported = false
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let content =
-                file == "-"
-                ? FileHandle.standardInput.readDataToEndOfFile() : FileManager.default.contents(atPath: file)
-            guard let content else {
-                printError("\(file): cannot be read")
+            let text: String
+            // UTF-16 takes twice the room that the node allows.
+            do { text = try TextFile(file, limit: 128 << 20).text } catch {
+                printError("\(file): \(error)")
                 return false
             }
             let report = try await client.importDefinitions(
-                [UInt8](content), into: vhost, skipsUnsupported: skipUnsupported)
+                Array(text.utf8), into: vhost, skipsUnsupported: skipUnsupported)
             for line in report.kept { printError(line) }
             for line in report.skipped { printError("skipped: \(line)") }
             return true

@@ -32,10 +32,11 @@ struct LinkOptions: ParsableArguments {
     static func uris(_ given: [String], file: String?) throws(ManagementFailure) -> JSON? {
         var uris = given
         if let file {
-            let handle = file == "-" ? FileHandle.standardInput : FileHandle(forReadingAtPath: file)
-            let content = (try? handle?.read(upToCount: 1 << 20)) ?? Data()
-            let lines = String(decoding: content, as: UTF8.self).split(whereSeparator: \.isWhitespace)
-            guard !lines.isEmpty else { throw .refused(status: 400, reason: "\(file): cannot be read, or has no URI") }
+            let lines: [Substring]
+            do { lines = try TextFile(file).text.split(whereSeparator: \.isWhitespace) } catch {
+                throw .refused(status: 400, reason: "\(file): \(error)")
+            }
+            guard !lines.isEmpty else { throw .refused(status: 400, reason: "\(file): has no URI") }
             uris += lines.map { String($0) }
         }
         return uris.count > 1 ? .array(uris.map { .string($0) }) : uris.first.map { .string($0) }

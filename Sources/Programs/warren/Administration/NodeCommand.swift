@@ -130,7 +130,7 @@ struct NodeOptions: ParsableArguments {
         guard effectivePassword == nil, effectiveToken == nil, let file = environment.passwordFile else { return nil }
         // The value is not quoted, because it may be the password itself by mistake.
         guard let password = try? PasswordInput.firstLine(ofFile: file) else {
-            throw ValidationError("WARREN_PASSWORD_FILE names a file that cannot be read, or is empty.")
+            throw ValidationError("WARREN_PASSWORD_FILE names a file that cannot be read, is empty, or is not UTF-8.")
         }
         return password
     }

@@ -4,16 +4,20 @@ import Settings
 
 enum PasswordInput {
     static func firstLine(ofFile file: String) throws -> String {
-        let handle = file == "-" ? FileHandle.standardInput : FileHandle(forReadingAtPath: file)
-        guard let content = try? handle?.read(upToCount: 4_096) else {
-            throw ValidationError("\(file): cannot be read, or is empty")
-        }
-        return firstLine(of: Array(content), from: file)
+        let text: String
+        do { text = try TextFile(file).text } catch { throw ValidationError("\(file): \(error)") }
+        guard !text.isEmpty else { throw ValidationError("\(file): is empty") }
+        return firstLine(of: text, from: file)
+    }
+
+    /// Reads one line of standard input, which may stay open.
+    static func nextLine() throws(TextFileFailure) -> String {
+        let bytes = sequence(state: ()) { _ in UInt8(exactly: getchar()) }.prefix { $0 != UInt8(ascii: "\n") }
+        return firstLine(of: try TextFile(piped: Data(bytes)).text, from: "standard input")
     }
 
     /// Returns the first line, and warns if white space surrounds it.
-    static func firstLine(of bytes: [UInt8], from source: String) -> String {
-        let text = PasswordText.value(bytes) ?? String(decoding: bytes, as: UTF8.self)
+    private static func firstLine(of text: String, from source: String) -> String {
         let password = String(text.prefix { !["\n", "\r", "\r\n"].contains($0) })
         if let warning = PasswordText.warning(for: password) { StandardError.write("warning: \(source): \(warning)") }
         return password

@@ -36,7 +36,7 @@ extension UserCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             var body: [String: JSON] = [
-                "password": .string(readSecret(prompt: name == nil ? "Token: " : "Password: ")),
+                "password": .string(try readSecret(prompt: name == nil ? "Token: " : "Password: ")),
                 "vhost": .string(vhost),
             ]
             for (key, value) in [("username", name), ("queue", queue), ("exchange", exchange)] {

@@ -20,16 +20,20 @@ struct UserCommand: AsyncParsableCommand {
     }
 
     /// Reads a line from the terminal without showing it, or from standard input.
-    static func readSecret(prompt: String) -> String {
+    static func readSecret(prompt: String) throws(ManagementFailure) -> String {
         if isatty(STDIN_FILENO) != 0, let input = getpass(prompt) { return String(cString: input) }
-        return PasswordInput.firstLine(of: Array((readLine() ?? "").utf8), from: "standard input")
+        do { return try PasswordInput.nextLine() } catch {
+            throw .refused(status: 400, reason: "standard input \(error)")
+        }
     }
 
     struct NewPassword: ParsableArguments {
         @Argument(help: "The new password. If omitted, it is prompted for or read from standard input.")
         var newPassword: String?
 
-        func read() -> String { newPassword ?? readSecret(prompt: "Password: ") }
+        func read() throws(ManagementFailure) -> String {
+            if let newPassword { newPassword } else { try readSecret(prompt: "Password: ") }
+        }
 
         func validate() throws {
             if newPassword?.isEmpty == true { throw ValidationError("A password must not be empty.") }
@@ -73,7 +77,7 @@ struct UserCommand: AsyncParsableCommand {
             }
             var body: [String: JSON] = ["tags": .string(tags)]
             if !withoutPassword {
-                let secret = password.read()
+                let secret = try password.read()
                 guard !secret.isEmpty else {
                     printError("a password must not be empty")
                     return false
@@ -98,7 +102,7 @@ struct UserCommand: AsyncParsableCommand {
             let user = try await namingNotFound(subject.description) { () throws(ManagementFailure) in
                 try await client.get(subject.path)
             }
-            let secret = password.read()
+            let secret = try password.read()
             guard !secret.isEmpty else {
                 printError("a password must not be empty")
                 return false

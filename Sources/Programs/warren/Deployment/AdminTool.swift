@@ -148,7 +148,7 @@ struct AdminTool: AsyncParsableCommand {
             let text = String(word.dropFirst(name.count + 1))
             if AdminTool.jsonFields.contains(name) {
                 let literal = ["true", "false"].contains(text.lowercased()) ? text.lowercased() : text
-                fields[name] = try? JSONText.value(in: Data(literal.utf8))
+                fields[name] = try? JSONText.value(in: String(literal))
                 guard fields[name] != nil else { throw ValidationError("The value of \(name)= is not JSON.") }
             } else if AdminTool.textFields.contains(name), word.contains("=") {
                 fields[name] = .string(text)

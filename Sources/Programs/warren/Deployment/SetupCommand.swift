@@ -47,7 +47,7 @@ struct SetupCommand {
     private func delete(_ path: String...) -> Action { { try await $0.delete(path) } }
 
     private func parseJSON(_ text: String) throws -> JSON {
-        do { return try JSONText.value(inBytes: Array(text.utf8)) } catch {
+        do { return try JSONText.value(in: text) } catch {
             throw ValidationError("The definition is not JSON: \(error)")
         }
     }
@@ -180,11 +180,10 @@ struct SetupCommand {
 /// A file of definitions that one of RabbitMQ's tools names. `-` or no name stands for standard input or output.
 enum DefinitionsArgument {
     static func read(_ path: String?) throws -> JSON {
-        let file = path == nil || path == "-" ? "/dev/stdin" : path ?? ""
-        guard let bytes = try? FileHandle(forReadingAtPath: file)?.readToEnd() else {
-            throw ValidationError("Cannot read definitions from \(file).")
-        }
-        do { return try JSONText.value(in: bytes) } catch { throw ValidationError("\(file) is not JSON: \(error)") }
+        let file = path ?? "-"
+        let text: String
+        do { text = try TextFile(file).text } catch { throw ValidationError("\(file): \(error)") }
+        do { return try JSONText.value(in: text) } catch { throw ValidationError("\(file) is not JSON: \(error)") }
     }
 
     static func write(_ definitions: JSON, to path: String) throws {

@@ -55,17 +55,12 @@ struct CompareCommand: MeasuringCommand {
 }
 
 extension SavedValue {
-    private static let sizeLimit = 64 << 20
-
     /// Reads the runs in a file that `--json` has written.
     ///
     /// - Throws: `fileFailed`, which names any value that cannot be read.
     static func read<Run>(_ path: String, _ runs: (SavedValue) -> [Run]) throws -> [Run] {
-        guard let file = FileHandle(forReadingAtPath: path), let content = try? file.read(upToCount: sizeLimit + 1)
-        else {
-            throw BenchError.fileFailed("\(path) cannot be read, or is empty")
-        }
-        guard content.count <= sizeLimit else { throw BenchError.fileFailed("\(path) is larger than 64 MiB") }
+        let content: String
+        do { content = try TextFile(path).text } catch { throw BenchError.fileFailed("\(path) \(error)") }
         let document: SavedValue
         do { document = SavedValue(try JSONText.value(in: content)) } catch {
             throw BenchError.fileFailed("\(path) is not JSON: \(error)")

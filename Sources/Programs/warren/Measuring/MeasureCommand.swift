@@ -143,10 +143,8 @@ struct MeasureCommand: AsyncParsableCommand {
     }
 
     private static func text(of path: String) throws -> String {
-        guard let content = try? FileHandle(forReadingAtPath: path)?.read(upToCount: 1 << 20), content.count < 1 << 20
-        else {
-            throw BenchError.fileFailed("--attach: \(path) cannot be read, is empty, or has 1 MiB or more")
+        do { return try TextFile(path, limit: 1 << 20).text } catch {
+            throw BenchError.fileFailed("--attach: \(path) \(error)")
         }
-        return String(decoding: content, as: UTF8.self)
     }
 }

@@ -48,12 +48,12 @@ struct ConfigurationSources: ParsableArguments {
     private func read(readsDefinitions: Bool) -> LoadResult {
         let variables = ProcessInfo.processInfo.environment
         // A file may be a pipe, which can be read only once.
-        var contents: [String: [UInt8]] = [:]
+        var contents: [String: Result<String, TextFileFailure>] = [:]
         let reader = ConfigurationReader(
             file: { path in
-                let bytes = contents[path] ?? FileManager.default.contents(atPath: path).map { Array($0) }
-                contents[path] = bytes
-                return bytes
+                let text = contents[path] ?? Result { () throws(TextFileFailure) in try TextFile(path).text }
+                contents[path] = text
+                return text
             },
             names: { try? FileManager.default.contentsOfDirectory(atPath: $0) }, variables: variables)
         var argumentProblems: [ConfigurationError] = []

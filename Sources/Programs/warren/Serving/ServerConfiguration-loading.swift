@@ -13,10 +13,9 @@ extension ServerConfiguration {
 
     func peerSecretTexts() throws -> [String] {
         let file = try peers.secretFile.map { path in
-            guard let content = try? String(contentsOfFile: path, encoding: .utf8) else {
-                throw ConfigurationError("cluster.secret_file = \(path): cannot be read")
+            do { return try TextFile(path).text } catch {
+                throw ConfigurationError("cluster.secret_file = \(path): \(error)")
             }
-            return content
         }
         var secrets = peerSecrets(file: file)
         if secrets.isEmpty && nodes.count == 1 && (discovery == nil || !hasPeerSecret) {
@@ -27,6 +26,14 @@ extension ServerConfiguration {
                 "cluster.secret or cluster.secret_file: a cluster of several nodes needs a shared secret")
         }
         return secrets
+    }
+
+    func bootDefinitions() throws(ConfigurationError) -> BootDefinitions? {
+        guard !definitions.path.isEmpty else { return nil }
+        return try BootDefinitions(definitions.path) { path in
+            let file = try TextFile(path, limit: ImportedDefinitions.sizeLimit)
+            return (file.bytes, file.text)
+        }
     }
 
     var hasData: Bool { FileManager.default.fileExists(atPath: dataDirectory + "/store") }
@@ -59,7 +66,7 @@ extension ServerConfiguration {
     ///   - readsDefinitions: false if the startup reads the definitions itself, since a pipe can be read only once.
     func problemsAtStart(besides knownProblems: [ConfigurationError], readsDefinitions: Bool) -> [ConfigurationError] {
         var checks: [() throws -> Void] = []
-        if readsDefinitions, !definitions.path.isEmpty { checks.append { _ = try BootDefinitions(definitions.path) } }
+        if readsDefinitions { checks.append { _ = try bootDefinitions() } }
         checks.append { try checkLogDirectory() }
         // Certificates are not loaded if a required setting, such as a file name, is missing.
         let hasRequiredSettings = !knownProblems.contains { $0.description.contains(": needs ") }

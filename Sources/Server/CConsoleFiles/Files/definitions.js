@@ -37,13 +37,13 @@ const exportForm = () => form("Export", "Export", scope("Scope", "the whole clus
 /** @param {File} file @param {string} vhost */
 async function preview(file, vhost) {
   // Few visits need this module, so the first page does not wait for it.
-  const { effects, readDocument } = await import("./preview.js")
+  const { effects, readText } = await import("./preview.js")
   let document
   try {
-    document = readDocument(await file.arrayBuffer())
+    document = JSON.parse(await readText(file))
   } catch {
-    return h("p", { class: "warn" }, "No preview is available, because the browser cannot parse this file. ",
-      "The node accepts more syntax, and reports the position of any error.")
+    return h("p", { class: "warn" }, "No preview is available, because this file is not JSON in UTF-8 or UTF-16. ",
+      "The import reports the position of the error.")
   }
   const all = effects(document ?? {}, JSON.parse(await exported("")), vhost)
   /** @param {string} outcome */
@@ -72,8 +72,8 @@ function importForm() {
     field("File", "file", { type: "file", required: true, accept: ".json,application/json,text/plain" }),
     scope("Into", "the virtual hosts named in the file"), check("Skip unsupported definitions", "skips"), shown,
   ], async ({ file, vhost, skips }) => {
-    const query = `?skip-unsupported=${!!skips}`
-    const { kept, skipped } = JSON.parse(await request("POST", source(vhost) + query, { body: file, seconds: 600 }))
+    const query = `?skip-unsupported=${!!skips}`, body = await (await import("./preview.js")).readText(file)
+    const { kept, skipped } = JSON.parse(await request("POST", source(vhost) + query, { body, seconds: 600 }))
     fill(shown, [...skipped.map((/** @type {string} */ text) => "Skipped: " + text), ...kept]
       .map(text => h("p", { class: "warn" }, text)))
     return `${file.name} was imported.`

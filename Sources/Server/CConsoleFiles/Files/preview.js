@@ -94,14 +94,20 @@ export const effects = (document, cluster, into) => Object.entries(sections).fla
 })
 
 /**
- * A document as people keep it: with comments, and commas at the ends of lists.
- * @param {ArrayBuffer} content
+ * The text of a file in UTF-8, or in UTF-16 with a byte order mark.
+ * @param {File} file @returns {Promise<string>}
  */
-export function readDocument(content) {
-  const [first] = new Uint8Array(content)
-  const encoding = { 0xff: "utf-16le", 0xfe: "utf-16be" }[first] ?? "utf-8"
-  const text = new TextDecoder(encoding, { fatal: true }).decode(content)
-  try { return JSON.parse(text) } catch { /* the slower way */ }
-  return JSON.parse(text.replace(/("(?:[^"\\]|\\.)*")|(?:\/\/|#).*|\/\*[^]*?\*\//g, "$1")
-    .replace(/("(?:[^"\\]|\\.)*")|,(?=\s*[\]}])/g, "$1"))
+export async function readText(file) {
+  const reader = new FileReader()
+  await new Promise(resolve => {
+    reader.onloadend = resolve
+    reader.readAsText(file)
+  })
+  if (reader.error) throw reader.error
+  const text = String(reader.result)
+  // The reader replaces what it cannot decode, but a file in UTF-8 may also have that character.
+  try {
+    if (text.includes("\uFFFD")) new TextDecoder("utf-8", { fatal: true }).decode(await file.arrayBuffer())
+  } catch { throw new Error("The file is neither UTF-8 nor UTF-16.") }
+  return text
 }

@@ -1,4 +1,4 @@
-import Foundation
+package import Foundation
 package import Gateway
 import GatewayHost
 import Hummingbird
@@ -18,32 +18,25 @@ package struct BootDefinitions: Sendable {
 
     /// Reads a file, or a directory's `.json` files in name order.
     ///
+    /// - Parameter read: the checksum that the cluster remembers is that of a file's bytes.
     /// - Throws: an error that names the first file that cannot be read or is not a JSON object.
-    package init(_ path: String) throws(ConfigurationError) {
+    package init(_ path: String, read: (_ file: String) throws -> (bytes: Data, text: String))
+        throws(ConfigurationError)
+    {
         self.path = path
         var checksum = "0"
         var documents: [ImportedDefinitions] = []
         for file in try BootDefinitions.files(path) {
-            let content = try BootDefinitions.read(file)
             do {
-                documents.append(try ImportedDefinitions(content))
+                let (bytes, text) = try read(file)
+                documents.append(try ImportedDefinitions(Data(text.utf8)))
+                checksum = Array(checksum.utf8 + bytes).withUnsafeBytes { "\($0.count)-\(CRC32C.checksum($0))" }
             } catch {
                 throw BootDefinitions.failure(file, error)
             }
-            checksum = Array(checksum.utf8 + content).withUnsafeBytes { "\($0.count)-\(CRC32C.checksum($0))" }
         }
         definitions = ImportedDefinitions(documents)
         file = DefinitionsRecord.File(path: path, checksum: checksum)
-    }
-
-    private static func read(_ file: String) throws(ConfigurationError) -> Data {
-        let limit = ImportedDefinitions.sizeLimit
-        guard let handle = FileHandle(forReadingAtPath: file), let content = try? handle.read(upToCount: limit + 1)
-        else { throw ConfigurationError("load_definitions = \(file): cannot be read") }
-        guard content.count <= limit else {
-            throw ConfigurationError("load_definitions = \(file): is larger than \(limit) bytes")
-        }
-        return content
     }
 
     private static func files(_ path: String) throws(ConfigurationError) -> [String] {

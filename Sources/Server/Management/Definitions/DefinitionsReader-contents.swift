@@ -76,7 +76,8 @@ extension DefinitionsReader {
                 throw Refusals.validationFailed("the value is not a policy")
             }
             members["name"] = .string(name)
-            return try policy(.operator, DefinitionsSection.policies.form(.object(members)).item, vhost)
+            try DefinitionsSection.policies.checkSpelling(of: members.keys)
+            return try policy(.operator, .object(members), vhost)
         case .limits:
             readLimits(value, of: .virtualHost(vhost))
             return []
@@ -93,9 +94,8 @@ extension DefinitionsReader {
         if let problem { warn("has no effect in Warren: \(problem)") }
         links.append(
             ImportedLink(
-                item: itemName, id: id, value: value, isValid: problem == nil, isPaused: item["paused"] == true,
-                user: user
-            ))
+                item: itemName, id: id, value: value, isValid: problem == nil,
+                isPaused: try item.flag("paused") ?? false, user: user))
     }
 
     // MARK: Exchanges, queues and bindings

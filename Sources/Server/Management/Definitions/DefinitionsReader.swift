@@ -30,12 +30,11 @@ struct DefinitionsReader {
         self.vhost = vhost
         self.user = user
         self.document = document
-        for (name, value) in document.sorted(by: { $0.key < $1.key }) {
-            guard let section = name.spelled(as: DefinitionsSection.allCases.map(\.rawValue)),
-                self.document[section] == nil
-            else { continue }
-            self.document[section] = value
-            self.document[name] = nil
+        for name in document.keys.sorted() {
+            do { try name.checkSpelling(among: DefinitionsSection.allCases.map(\.rawValue)) } catch {
+                refusals.append(DefinitionsRefusal("'\(name)'", error))
+                self.document[name] = nil
+            }
         }
     }
 
@@ -73,10 +72,11 @@ struct DefinitionsReader {
         }
         return items.enumerated().flatMap { index, rawItem -> [DefinitionStep] in
             // Only bindings keep 2.0 distinct from 2, because headers exchanges compare types.
-            let (item, extraFields) = section.form(section == .bindings ? rawItem : rawItem.withWholeNumbers)
+            let (item, extraFields) = section.split(section == .bindings ? rawItem : rawItem.withWholeNumbers)
             itemName = section.itemName(of: item, in: vhost ?? item["vhost"]?.string)
             if itemName.contains(" ''") { itemName += " (number \(index + 1) of \(section.rawValue))" }
             do {
+                try section.checkSpelling(of: extraFields.keys)
                 let steps = try read(&self, item).map { DefinitionStep(itemName, $0) }
                 if section == .vhosts {
                     return steps + [try stepKeepingExtraFields(extraFields, item)].compactMap { $0 }

@@ -1,3 +1,4 @@
+import Hummingbird
 import ManagementFormat
 
 /// The top-level lists of a definitions document.
@@ -6,83 +7,54 @@ enum DefinitionsSection: String, CaseIterable {
     case topicPermissions = "topic_permissions"
     case globalParameters = "global_parameters"
 
-    private enum FieldType {
-        case text, flag, number, other
-    }
-
     private static let members = Dictionary(uniqueKeysWithValues: allCases.map { ($0, $0.members) })
 
     /// The fields that any RabbitMQ version writes for this section's items.
-    private var members: [String: FieldType] {
+    private var members: Set<String> {
         switch self {
         case .users:
             [
-                "name": .text, "password": .text, "password_hash": .text, "hashing_algorithm": .text, "tags": .other,
-                "limits": .other,
+                "name", "password", "password_hash", "hashing_algorithm", "tags",
+                "limits",
             ]
         case .vhosts:
-            ["name": .text, "description": .text, "default_queue_type": .text, "limits": .other, "metadata": .other]
-        case .permissions: ["user": .text, "vhost": .text, "configure": .text, "write": .text, "read": .text]
-        case .topicPermissions: ["user": .text, "vhost": .text, "exchange": .text, "write": .text, "read": .text]
-        case .parameters: ["vhost": .text, "component": .text, "name": .text, "value": .other, "paused": .flag]
-        case .globalParameters: ["name": .text, "value": .other]
+            ["name", "description", "default_queue_type", "limits", "metadata"]
+        case .permissions: ["user", "vhost", "configure", "write", "read"]
+        case .topicPermissions: ["user", "vhost", "exchange", "write", "read"]
+        case .parameters: ["vhost", "component", "name", "value", "paused"]
+        case .globalParameters: ["name", "value"]
         case .policies:
             [
-                "vhost": .text, "name": .text, "pattern": .text, "apply-to": .text, "definition": .other,
-                "priority": .number,
+                "vhost", "name", "pattern", "apply-to", "definition",
+                "priority",
             ]
         case .queues:
             [
-                "vhost": .text, "name": .text, "type": .text, "durable": .flag, "auto_delete": .flag,
-                "exclusive": .flag, "classic_defaults": .flag, "arguments": .other,
+                "vhost", "name", "type", "durable", "auto_delete",
+                "exclusive", "classic_defaults", "arguments",
             ]
         case .exchanges:
             [
-                "vhost": .text, "name": .text, "type": .text, "durable": .flag, "auto_delete": .flag,
-                "internal": .flag, "arguments": .other,
+                "vhost", "name", "type", "durable", "auto_delete",
+                "internal", "arguments",
             ]
         case .bindings:
             [
-                "vhost": .text, "source": .text, "destination": .text, "destination_type": .text,
-                "routing_key": .text, "properties_key": .text, "arguments": .other,
+                "vhost", "source", "destination", "destination_type",
+                "routing_key", "properties_key", "arguments",
             ]
         }
     }
 
-    /// Normalizes an item's field names and types to RabbitMQ's, such as `"Durable": "true"` or `"routing_key": 5`.
-    /// Unknown fields are returned in `others`.
-    func form(_ item: JSON) -> (item: JSON, others: [String: JSON]) {
-        guard case .object(let rawFields) = item, let knownFields = DefinitionsSection.members[self] else {
-            return (item, [:])
-        }
-        var form: [String: JSON] = [:]
-        var others: [String: JSON] = [:]
-        for (name, value) in rawFields {
-            if let content = knownFields[name] {
-                form[name] = DefinitionsSection.form(value, content)
-            } else {
-                others[name] = value
-            }
-        }
-        for (name, value) in others.sorted(by: { $0.key < $1.key }) {
-            guard let canonicalName = name.spelled(as: knownFields.keys), form[canonicalName] == nil,
-                let content = knownFields[canonicalName]
-            else {
-                continue
-            }
-            form[canonicalName] = DefinitionsSection.form(value, content)
-            others[name] = nil
-        }
-        return (.object(form), others)
+    /// Separates an item's unknown fields from those that RabbitMQ writes.
+    func split(_ item: JSON) -> (item: JSON, others: [String: JSON]) {
+        guard case .object(let fields) = item, let known = DefinitionsSection.members[self] else { return (item, [:]) }
+        return (.object(fields.filter { known.contains($0.key) }), fields.filter { !known.contains($0.key) })
     }
 
-    private static func form(_ value: JSON, _ content: FieldType) -> JSON {
-        switch (content, value) {
-        case (.text, .integer(let number)): .string("\(number)")
-        case (.flag, .string(let text)): Bool(text.lowercased()).map { .bool($0) } ?? value
-        case (.number, .string): value.writtenInteger.map { .integer($0) } ?? value
-        default: value
-        }
+    /// Refuses an unknown field that is another spelling of a known one, whose default would otherwise apply.
+    func checkSpelling(of others: some Sequence<String>) throws {
+        for name in others.sorted() { try name.checkSpelling(among: DefinitionsSection.members[self] ?? []) }
     }
 
     func itemName(of item: JSON, in vhost: String?) -> String {
@@ -111,10 +83,11 @@ extension JSON {
 }
 
 extension String {
-    /// Finds this string in `names`, ignoring case, underscores, hyphens and spaces.
-    func spelled(as names: some Sequence<String>) -> String? {
-        let normalizedSpelling = self.normalizedSpelling
-        return names.first { $0.normalizedSpelling == normalizedSpelling }
+    /// Throws 400 if this differs from one of the names only in case, underscores, hyphens and spaces.
+    func checkSpelling(among names: some Sequence<String>) throws {
+        let spelling = normalizedSpelling
+        guard let name = names.first(where: { $0 != self && $0.normalizedSpelling == spelling }) else { return }
+        throw HTTPError(.badRequest, message: "unknown field '\(self)'; did you mean '\(name)'?")
     }
 
     private var normalizedSpelling: String { lowercased().filter { $0 != "_" && $0 != "-" && $0 != " " } }

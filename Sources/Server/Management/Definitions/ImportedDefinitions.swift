@@ -29,7 +29,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
     ) throws {
         let document: JSON
         do {
-            document = try JSONText.value(inBytes: Array(content), valueLimit: valueLimit)
+            document = try JSONText.value(inBytes: content, valueLimit: valueLimit)
         } catch {
             throw HTTPError(.badRequest, message: "the definitions are not valid JSON: \(error)")
         }

@@ -35,6 +35,6 @@ struct JSONAnswer: ResponseEncodable {
 
 extension JSON {
     init(of value: some Encodable) throws {
-        self = try JSONText.value(in: try JSONEncoder().encode(value))
+        self = try JSONText.value(inBytes: try JSONEncoder().encode(value))
     }
 }

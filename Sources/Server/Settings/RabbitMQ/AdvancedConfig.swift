@@ -36,12 +36,10 @@ struct AdvancedConfig {
 
     let origin: String
 
-    func read(_ file: [UInt8], into merged: inout MergedSettings, precedence: MergedSettings.Precedence) {
-        let bytes: [UInt8] = ConfigurationText.utf8(file) ?? file.filter { $0 != 0 }
-        let text = String(decoding: bytes, as: UTF8.self)
+    func read(_ text: String, into merged: inout MergedSettings, precedence: MergedSettings.Precedence) {
         if text.split(whereSeparator: \.isNewline).allSatisfy({ $0.trimmed.first ?? "%" == "%" }) { return }
         do throws(ErlangSyntaxError) {
-            guard let applications = try ErlangTerm(parsing: bytes).properties else {
+            guard let applications = try ErlangTerm(parsing: Array(text.utf8)).properties else {
                 return merged.reject(
                     text, because: "\(origin): expected [{application, [{name, Value}, ...]}, ...]",
                     precedence: precedence)

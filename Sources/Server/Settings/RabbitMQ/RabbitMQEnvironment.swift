@@ -35,8 +35,7 @@ struct RabbitMQEnvironment {
     }
 
     /// Adds the assignments of `rabbitmq-env.conf`, a shell script. The process's variables override them.
-    mutating func read(script: [UInt8], path: String, into merged: inout MergedSettings) {
-        let text = String(decoding: ConfigurationText.utf8(script) ?? script, as: UTF8.self)
+    mutating func read(script text: String, path: String, into merged: inout MergedSettings) {
         for (index, line) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {
             let statement = line.trimmed.trimmingPrefix("export ").trimmingPrefix(RabbitMQEnvironment.prefix)
             if statement.isEmpty || statement.hasPrefix("#") { continue }

@@ -16,14 +16,14 @@ struct RabbitMQVariables {
     private var environment: RabbitMQEnvironment
     private var merged: MergedSettings
     private let defaultPrecedence: MergedSettings.Precedence
-    private let file: (String) -> [UInt8]?
+    private let file: ConfigurationReader.File
     /// Whether the default user is configured with the variables of Bitnami's image. Clients use these names too, so
     /// they count only in a container, and only if no other setting gives that user a password.
     private var usesBitnamiLogin = false
 
     private init(
         environment: RabbitMQEnvironment, merged: MergedSettings, precedence: MergedSettings.Precedence,
-        file: @escaping (String) -> [UInt8]?
+        file: @escaping ConfigurationReader.File
     ) {
         self.environment = environment
         self.merged = merged
@@ -34,7 +34,7 @@ struct RabbitMQVariables {
     /// Adds the settings of the variables, and a warning for each variable that has no effect.
     static func apply(
         _ environment: RabbitMQEnvironment, to merged: MergedSettings, precedence: MergedSettings.Precedence,
-        file: @escaping (String) -> [UInt8]?, home: String?
+        file: @escaping ConfigurationReader.File, home: String?
     ) -> MergedSettings {
         var variables = RabbitMQVariables(environment: environment, merged: merged, precedence: precedence, file: file)
         variables.readFirstUser()
@@ -61,9 +61,9 @@ struct RabbitMQVariables {
         }
         guard let path = environment.take(name + "_FILE") else { return }
         let origin = origin(name + "_FILE")
-        guard let value = file(path).flatMap(PasswordText.value) else {
-            let unreadable = ImportedSetting(key, failure: "\(path) cannot be read as text", origin: origin)
-            return merged.add([unreadable], precedence: .keys)
+        let value: String
+        do { value = PasswordText.value(try file(path).get()) } catch {
+            return merged.add([ImportedSetting(key, failure: "\(path) \(error)", origin: origin)], precedence: .keys)
         }
         if let warning = PasswordText.warning(for: value) { merged.warnings.append("\(origin): \(path): \(warning)") }
         merged.add([ImportedSetting(key, value, origin: origin)], precedence: precedence)
@@ -220,7 +220,7 @@ struct RabbitMQVariables {
         guard !merged.has("cluster.secret"), defaultPrecedence != .leftover else { return }
         let directories = [home, "/var/lib/rabbitmq", "/opt/bitnami/rabbitmq/.rabbitmq"].compactMap(\.self)
         let cookieFiles = directories.map { $0 + "/.erlang.cookie" }.compactMap { path in
-            file(path).flatMap(PasswordText.value).map { ImportedSetting("cluster.secret", $0, origin: path) }
+            (try? file(path).get()).map { ImportedSetting("cluster.secret", PasswordText.value($0), origin: path) }
         }
         if let cookie = merged.cookie ?? cookieFiles.first { merged.add([cookie], precedence: .keys) }
     }

@@ -22,7 +22,7 @@ enum UIAction: Sendable {
 
     init(_ bytes: [UInt8], members: [ClusterNode]) throws {
         func invalid(_ reason: String) -> HTTPError { HTTPError(.badRequest, message: reason) }
-        guard let body = try? JSONText.strictValue(in: bytes) else { throw invalid("the body is not JSON") }
+        guard let body = try? JSONText.value(inBytes: bytes) else { throw invalid("the body is not JSON") }
         func node(_ key: String = "node") throws -> ClusterNode {
             if let node = members.first(where: { $0.name == body[key]?.string }) { return node }
             throw invalid("'\(key)' must be one of \(members.map(\.name).joined(separator: ", "))")
