@@ -248,7 +248,7 @@ package final class Measurement: @unchecked Sendable {
         try await load.ask { [self] in for queue in queues { queue.beginDrain() } }
         let began = Instant.now()
         var (lowestPending, lastProgress, hasExplained) = (UInt64.max, began, false)
-        var (lossSeenAt, holdEnd) = (Instant?.none, began)
+        var (lossSeenAt, holdEnd, hasMarkedEnd) = (Instant?.none, began, false)
         for round in 1... {
             try await pause(seconds: 0.02)
             let (pending, isOpen, hold) = try await load.ask { [self] in
@@ -258,7 +258,10 @@ package final class Measurement: @unchecked Sendable {
                 return (load.ledger.pending, !open.isEmpty, serving.map(\.remainingHold).max() ?? .zero)
             }
             let now = Instant.now()
-            if !isOpen {
+            if !isOpen, pending == 0, !host.isInterrupted(), !exchange(&hasMarkedEnd, with: true) {
+                // A duplicate may wait behind the last confirmed message.
+                try await load.ask { [self] in for queue in queues { queue.sendMarkers() } }
+            } else if !isOpen {
                 // Give missing messages one more second to arrive.
                 lossSeenAt = lossSeenAt ?? now
                 if pending == 0 || now - (lossSeenAt ?? now) > .seconds(1) { return }
