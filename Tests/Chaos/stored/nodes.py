@@ -15,7 +15,7 @@ DAY = 86_400
 
 
 def kind_of(folder):
-    """The part of a folder's name after the release: "protocols", "work", "transit" or the empty string."""
+    """The part of a folder's name after the release: "protocols", "work", "transit", "tails" or nothing."""
     return folder.partition("-")[2]
 
 
@@ -85,6 +85,9 @@ class StoredCluster(Cluster):
 
     def start(self):
         super().start()
+        self.await_features()
+
+    def await_features(self):
         for node in self.nodes:
             wait_for(lambda node=node: is_ready(node), what=f"{node.name} and its features", describe=node.log)
 

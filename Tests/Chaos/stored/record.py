@@ -6,7 +6,7 @@ import sys
 import tempfile
 import time
 
-from stored import fill, protocols, transit, work
+from stored import fill, protocols, tails, transit, work
 from stored.compare import to_canonical_json, without_members
 from stored.look import capture_state
 from stored.nodes import STORED_DATA_DIRECTORY, StoredCluster, kind_of
@@ -18,19 +18,20 @@ def record(folder, scratch):
         sys.exit(f"{target} exists already")
     if kind:
         cluster.configure("shards=4")
+        cluster.configure(f"sync_delay_file={cluster[2].directory / 'sync-delay'}", only=cluster[2])
     else:
         shutil.copy(STORED_DATA_DIRECTORY / "definitions.json", cluster.directory)
         cluster.load_definitions()
     with cluster:
         if kind:
-            {"protocols": protocols, "work": work, "transit": transit}[kind].fill(cluster)
+            {"protocols": protocols, "work": work, "transit": transit, "tails": tails}[kind].fill(cluster)
         else:
             # Replace a data directory, so that the metadata has a record of a replaced one.
             cluster[2].kill()
             shutil.rmtree(cluster[2].directory / "data")
             cluster[2].start()
             ledger, _holders = fill.fill(cluster)
-        if kind != "transit":
+        if kind not in ("transit", "tails"):
             cluster.warren("backup", cluster.directory / "backup")
             cluster.shut_down()
     target.mkdir()
@@ -68,6 +69,6 @@ def record_expectations(folder, scratch):
 
 if __name__ == "__main__":
     if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
-        sys.exit("usage: python -m stored.record VERSION[-protocols|-work|-transit]")
+        sys.exit("usage: python -m stored.record VERSION[-protocols|-work|-transit|-tails]")
     with tempfile.TemporaryDirectory() as directory:
         record(sys.argv[1], pathlib.Path(directory))

@@ -124,7 +124,6 @@ def force_recovery(cluster):
             [BINARY, "recover", node.directory / "data", "--older-copy", "--unsafe", "--yes"], check=True,
             stdout=subprocess.DEVNULL)
     cluster.configure("consumer_disconnected_timeout=600000")
-    cluster.configure(f"sync_delay_file={cluster[2].directory / 'sync-delay'}", only=cluster[2])
     cluster.start()
 
 

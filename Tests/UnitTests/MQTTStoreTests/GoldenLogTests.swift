@@ -39,6 +39,19 @@ import Testing
         #expect(try RestoreCommand.all(in: backup) == store.export().flatMap(\.self))
     }
 
+    /// The simulator of release 0.5.0 wrote this log with `--mixed-releases`.
+    @Test func replayPassesThroughAnUpgrade() throws {
+        let file = GoldenLogTests.folder.appendingPathComponent("upgrade-mqtt-1.log")
+        var (machine, effects) = (MQTTStoreMachine(), [MQTTStoreEffect]())
+        for line in try String(contentsOf: file, encoding: .utf8).split(separator: "\n") {
+            let parts = line.split(separator: " ")
+            let entry = try Entry(Bytes(Array(try #require(Data(base64Encoded: String(parts[1]))))))
+            machine.apply(entry, into: &effects)
+            try #require("\(CRC32C.checksum(machine.snapshot))" == parts[0], "\(entry.index) has another effect")
+        }
+        #expect(machine.rules.version == 2)
+    }
+
     private static func encodeAgain(_ bodies: Bytes) throws -> [[UInt8]] {
         try bodies.decode { reader throws(DecodingFailure) in
             var commands: [[UInt8]] = []

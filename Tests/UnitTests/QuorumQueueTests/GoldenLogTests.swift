@@ -28,18 +28,25 @@ import Testing
                 """)
             return
         }
-        var machine = QueueMachine(settings: QueueSettings(version: version))
-        var effects: [QueueEffect] = []
-        for (number, line) in text.split(separator: "\n").enumerated() {
-            let parts = line.split(separator: " ")
-            let bytes = try #require(Data(base64Encoded: String(parts.last ?? "")), "\(name):\(number + 1)")
-            machine.apply(try Entry(Bytes(Array(bytes))), into: &effects)
-            guard "\(machine.stateHash())" == parts.first ?? "" else {
-                Issue.record("\(name):\(number + 1): the entry leads to another state than when it was written")
-                return
-            }
-        }
+        let machine = try GoldenLogTests.replay(text, on: QueueMachine(settings: QueueSettings(version: version)))
         #expect(machine.appliedIndex == LogIndex(UInt64(GoldenLogTests.length)))
+    }
+
+    /// The simulator of release 0.5.0 wrote these logs with `--mixed-releases`. They start with a new machine.
+    @Test(arguments: [1, 4, 5, 6, 7]) func replayPassesThroughUpgrades(from version: Int) throws {
+        let file = GoldenLogTests.folder.appendingPathComponent("upgrade-queue-\(version).log")
+        #expect(try GoldenLogTests.replay(String(contentsOf: file, encoding: .utf8), on: QueueMachine()).version == 8)
+    }
+
+    private static func replay(_ log: String, on initial: QueueMachine) throws -> QueueMachine {
+        var (machine, effects) = (initial, [QueueEffect]())
+        for line in log.split(separator: "\n") {
+            let parts = line.split(separator: " ")
+            let entry = try Entry(Bytes(Array(try #require(Data(base64Encoded: String(parts[1]))))))
+            machine.apply(entry, into: &effects)
+            try #require("\(machine.stateHash())" == parts[0], "\(entry.index) has another effect")
+        }
+        return machine
     }
 
     /// Commands that cause a backoff, a poison message and blocked dead letters, which random commands seldom do.

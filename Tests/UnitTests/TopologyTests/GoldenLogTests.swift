@@ -28,18 +28,28 @@ import Topology
                 """)
             return
         }
-        var topology = Topology()
-        for (number, line) in text.split(separator: "\n").enumerated() {
-            let parts = line.split(separator: " ")
-            let bytes = try #require(Data(base64Encoded: String(parts.last ?? "")), "\(name):\(number + 1)")
-            _ = topology.apply(try Entry(Bytes(Array(bytes))))
-            guard "\(topology.stateHash())" == parts.first ?? "" else {
-                Issue.record("\(name):\(number + 1): the entry leads to another state than when it was written")
-                return
-            }
-        }
+        let topology = try GoldenLogTests.replay(text)
         #expect(topology.lastApplied == LogIndex(UInt64(GoldenLogTests.length)))
         #expect(topology.featureLevel.rawValue == level)
+    }
+
+    /// Release 0.5.0 wrote these logs, most of them in the simulator with `--mixed-releases`. In the last two, queues
+    /// have message groups when the level rises.
+    @Test(arguments: ["4", "10", "11", "12", "13", "groups-11", "groups-12"])
+    func replayPassesThroughUpgrades(from level: String) throws {
+        let file = GoldenLogTests.folder.appendingPathComponent("upgrade-metadata-\(level).log")
+        #expect(try GoldenLogTests.replay(String(contentsOf: file, encoding: .utf8)).featureLevel.rawValue == 14)
+    }
+
+    private static func replay(_ log: String) throws -> Topology {
+        var topology = Topology()
+        for line in log.split(separator: "\n") {
+            let parts = line.split(separator: " ")
+            let entry = try Entry(Bytes(Array(try #require(Data(base64Encoded: String(parts[1]))))))
+            _ = topology.apply(entry)
+            try #require("\(topology.stateHash())" == parts[0], "\(entry.index) has another effect")
+        }
+        return topology
     }
 
     private static func write(_ level: UInt8) -> String {
