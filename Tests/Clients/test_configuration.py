@@ -82,6 +82,14 @@ def test_a_file_in_another_encoding_is_refused(tmp_path, encoding, name, text):
     assert status == 1 and re.search(f"{name}:? is neither UTF-8 nor UTF-16 with a byte order mark", errors[0])
 
 
+def test_a_path_is_resolved_as_the_kernel_resolves_it(tmp_path):
+    (tmp_path / "real/inner").mkdir(parents=True)
+    (tmp_path / "link").symlink_to("real/inner")
+    (tmp_path / "real/warren.conf").write_text("heartbeat = 30\n")
+    (tmp_path / "warren.conf").write_text("heartbeat = 10\n")
+    assert check(tmp_path / "link/../warren.conf")[1][0].startswith("heartbeat = 30 ")
+
+
 def test_a_value_may_stand_elsewhere(tmp_path):
     (tmp_path / "more").mkdir()
     (tmp_path / "more" / "a.conf").write_text("default_user = $(SHOP_USER)\ndefault_pass = x\n")

@@ -101,7 +101,7 @@ def test_ignored_restrictions_are_reported(node, monkeypatch):
     ("prometheus.tcp.port=15692", 200), ("prometheus.tcp.ip=127.0.0.1", 403),
     ("prometheus.tcp.ip=192.0.2.2", 403), ("prometheus.tcp.ip=192.0.2.1", 200), ("prometheus.tcp.listener=none", 403),
     ("prometheus.tcp.listener=nome", 403), ("prometheus.ssl.ip=127.0.0.1", 403),
-    ("prometheus.ssl.fail_if_no_peer_cert=true", 403), ("prometheus.authentication.enabld=true", 403)])
+    ("prometheus.ssl.fail_if_no_peer_cert=true", 403)])
 def test_metrics_can_be_limited_to_this_machine(node, setting, remote):
     def status(source, path):
         client = http.client.HTTPConnection(source, server.http, source_address=(source, 0))

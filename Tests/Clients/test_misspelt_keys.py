@@ -159,7 +159,10 @@ def test_a_variable_may_name_an_element_of_a_list(check, variable, value, settin
 
 @pytest.mark.parametrize("variable, value, suggestion", [
     ("DEFAULT_PASSWORD", "secret", "WARREN_DEFAULT_PASS"), ("DEFAULT_USERNAME", "bob", "WARREN_DEFAULT_USER"),
-    ("DEFAULT_PASS2", "secret", "WARREN_DEFAULT_PASS"),
+    ("DEFAULT_PASS2", "secret", "WARREN_DEFAULT_PASS"), ("DEFAULT_USR", "app", "WARREN_DEFAULT_USER"),
+    ("LOAD_DEFINITION", "app", "WARREN_LOAD_DEFINITIONS"), ("GUEST_ACESS", "loopback", "WARREN_GUEST_ACCESS"),
+    ("stomp_default_user", "app", "WARREN_STOMP_DEFAULT_USER"),
+    ("PROMETHEUS_AUTHENTICATION_ENABLD", "true", "WARREN_PROMETHEUS_AUTHENTICATION_ENABLED"),
     ("LOOPBACK_USERSS_ADMIN", "true", "WARREN_LOOPBACK_USERS_ADMIN"),
     ("LOOPBAK_USERS__ADMIN", "true", "WARREN_LOOPBACK_USERS__ADMIN"),
     ("LOOPBACK_USER_SAM", "true", "WARREN_LOOPBACK_USERS_SAM"),
@@ -317,3 +320,9 @@ def test_enabled_plugins_accepts_the_erlang_list_syntax(check):
         "enabled_plugins = [rabbitmq_mqtt,rabbitmq_trust_store].", "trust_store.directory = t",
         "listeners.tcp.1 = 1883")
     assert warnings == "warning: port 1883 is used by another listener; the MQTT listener stays closed\n"
+
+
+@pytest.mark.parametrize("comment", ["%", "#", "//"])
+def test_a_comment_enables_no_plugin(check, comment):
+    settings, _ = check(WARREN_ENABLED_PLUGINS=f"[rabbitmq_mqtt].\n{comment} rabbitmq_stomp")
+    assert "rabbitmq_mqtt" in str(settings) and settings == check(WARREN_ENABLED_PLUGINS="[rabbitmq_mqtt].")[0]

@@ -363,13 +363,12 @@ def test_a_password_from_standard_input_ends_at_any_line_break(node):
         assert (b"white space" in result.stderr) == password.endswith(" ")
 
 
-@pytest.mark.parametrize("name", ["WARREN_DEFAULT_USR", "WARREN_LOAD_DEFINITION", "WARREN_DEFAULT_PASS_FILE"])
-def test_invalid_default_user_setting_admits_nobody(prepare, name):
+def test_an_unreadable_password_file_admits_nobody(prepare):
     port, http = free_port(), free_port()
     options = prepare({"warren.conf": "\n".join([
         f"listeners.tcp.1 = 127.0.0.1:{port}", "management.tcp.ip = 127.0.0.1", f"management.tcp.port = {http}",
         f"cluster_formation.classic_config.nodes.1 = warren@127.0.0.1:{free_port()}"])}, {})
-    options["env"][name] = "app"
+    options["env"]["WARREN_DEFAULT_PASS_FILE"] = "app"
 
     def check(what):
         return subprocess.run([BINARY, "check", what, f"--node=http://127.0.0.1:{http}"], check=False).returncode

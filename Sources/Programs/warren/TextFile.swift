@@ -17,9 +17,12 @@ struct TextFile {
             try self.init(piped: bytes)
             return
         }
+        // Foundation would resolve `..` and `~` by its own rules, and so read another file.
+        guard let resolved = realpath(path, nil) else { throw .unreadable }
+        defer { free(resolved) }
+        let url = URL(filePath: String(cString: resolved))
         var encoding = String.Encoding.utf8
-        try self.init(
-            bytes, try? String(contentsOf: URL(filePath: path), usedEncoding: &encoding), or: .unknownEncoding)
+        try self.init(bytes, try? String(contentsOf: url, usedEncoding: &encoding), or: .unknownEncoding)
     }
 
     /// Foundation recognizes an encoding only in a regular file.

@@ -40,6 +40,7 @@ struct AccessKey: Sendable {
         keys(["loopback_users.guest", "loopback_users."]) { $0 == "true" },
         keys(qualifiedKeys(["mqtt", "stomp", "stream"], "ssl_cert_login"), unless: "false"),
         keys(["mqtt.ssl_cert_client_id_from"], unless: "none"),
+        keys(["guest_access"], unless: "subnet"),
         keys(["web_stomp.use_http_auth", "management.disable_basic_auth"], unless: "false"),
         keys(["management.login_session_timeout"]) { UInt32($0) != nil },
         keys(["prometheus.authentication.enabled"], unless: "false"),

@@ -59,6 +59,12 @@ struct AccessKeyMatch {
         // Doubled underscores in a login key do not count towards the limit of mistakes.
         let words = name.split(separator: "_").joined(separator: "_")
         guard match(LoginKey.key(ofVariable: words, value: value) ?? name) else { return nil }
+        // Only the name of a list's element may have small letters.
+        if ConfigurationFile.variable(for: setting.key) != variable,
+            AccessKey.all.contains(where: { $0.name == setting.key })
+        {
+            isMisspelt = true
+        }
         // The element of a list may have several parts, as in `auth_backends.1.authz`.
         if let key = LoginKey.key(ofVariable: setting.key, value: value) {
             setting.key = key

@@ -37,10 +37,10 @@ package enum EnabledPlugins {
         served.contains(name) || name == "rabbitmq_top" ? nil : name.nearest(of: served)
     }
 
-    /// Returns the names in an Erlang list, or in a list with only commas or spaces.
+    /// Returns the names in an Erlang list, or in a list with only commas or spaces. Comments name no plugin.
     package static func names(in text: String) -> [String] {
         text.split(whereSeparator: \.isNewline).flatMap { line in
-            line.prefix { $0 != "%" }.split { !$0.isLetter && !$0.isNumber && $0 != "_" && $0 != "-" }
+            line.prefix { !"%#/".contains($0) }.split { !$0.isLetter && !$0.isNumber && $0 != "_" && $0 != "-" }
         }.map { String($0) }
     }
 

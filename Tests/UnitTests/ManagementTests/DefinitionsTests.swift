@@ -251,11 +251,17 @@ import Topology
     @Test(arguments: [
         (#"{"Queues":[{"vhost":"v","name":"q"}]}"#, "did you mean 'queues'?"),
         (#"{"queues":[{"vhost":"v","name":"q","autoDelete":true}]}"#, "did you mean 'auto_delete'?"),
-        (#"{"queues":[{"vhost":"v","name":1}]}"#, "'name' must be a string"),
+        (#"{"topic_permissions":[{"vhost":"v","user":"u","Write":""}]}"#, "did you mean 'write'?"),
     ])
-    func anotherSpellingOrTypeOfAFieldIsRefused(text: String, reason: String) throws {
-        let read = try read(text)
-        #expect(read.stages.isEmpty && read.refusals.count == 1 && "\(read.refusals[0])".contains(reason))
+    func anotherSpellingOfAFieldCannotBeSkipped(text: String, reason: String) {
+        let error = #expect(throws: (any Error).self) { try read(text) }
+        #expect(error.map { "\($0)".contains(reason) } == true)
+    }
+
+    @Test(arguments: [("name", #"{"vhost":"v","name":1}"#), ("vhost", #"{"vhost":7,"name":"q"}"#)])
+    func anotherTypeOfAFieldIsRefused(field: String, queue: String) throws {
+        let read = try read(#"{"queues":[\#(queue)]}"#)
+        #expect(read.stages.isEmpty && "\(read.refusals)".contains("'\(field)' must be a string"))
     }
 
     @Test func unknownFieldsAreReported() throws {

@@ -12,6 +12,8 @@ struct DefinitionsReader {
     var passwordRule = PasswordRule.any
 
     private(set) var refusals: [DefinitionsRefusal] = []
+    /// Other spellings of known fields. They cannot be skipped, because the item may restrict access.
+    private(set) var misspellings: [DefinitionsRefusal] = []
     /// Warnings about items that are stored but have no effect.
     private(set) var kept: [String] = []
     private(set) var unknownFields: Set<String> = []
@@ -19,7 +21,7 @@ struct DefinitionsReader {
     /// Shovels and federation definitions, which are imported after all other items.
     var links: [ImportedLink] = []
 
-    private var document: [String: JSON]
+    private let document: [String: JSON]
     private(set) var itemName = ""
     /// Limits are deferred until their user or virtual host has been created.
     private var limits: [DefinitionStep] = []
@@ -32,8 +34,7 @@ struct DefinitionsReader {
         self.document = document
         for name in document.keys.sorted() {
             do { try name.checkSpelling(among: DefinitionsSection.allCases.map(\.rawValue)) } catch {
-                refusals.append(DefinitionsRefusal("'\(name)'", error))
-                self.document[name] = nil
+                misspellings.append(DefinitionsRefusal("the definitions", error))
             }
         }
     }
@@ -75,8 +76,10 @@ struct DefinitionsReader {
             let (item, extraFields) = section.split(section == .bindings ? rawItem : rawItem.withWholeNumbers)
             itemName = section.itemName(of: item, in: vhost ?? item["vhost"]?.string)
             if itemName.contains(" ''") { itemName += " (number \(index + 1) of \(section.rawValue))" }
+            do { try section.checkSpelling(of: extraFields.keys) } catch {
+                misspellings.append(DefinitionsRefusal(itemName, error))
+            }
             do {
-                try section.checkSpelling(of: extraFields.keys)
                 let steps = try read(&self, item).map { DefinitionStep(itemName, $0) }
                 if section == .vhosts {
                     return steps + [try stepKeepingExtraFields(extraFields, item)].compactMap { $0 }
@@ -98,6 +101,7 @@ struct DefinitionsReader {
 
     func host(_ item: JSON) throws -> String {
         if let name = vhost ?? item["vhost"]?.string { return name }
+        guard item["vhost"] ?? .null == .null else { throw HTTPError(.badRequest, message: "'vhost' must be a string") }
         throw HTTPError(
             .badRequest,
             message: "no virtual host is given; import the definitions of a single virtual host into a "

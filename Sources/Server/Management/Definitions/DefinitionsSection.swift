@@ -12,37 +12,17 @@ enum DefinitionsSection: String, CaseIterable {
     /// The fields that any RabbitMQ version writes for this section's items.
     private var members: Set<String> {
         switch self {
-        case .users:
-            [
-                "name", "password", "password_hash", "hashing_algorithm", "tags",
-                "limits",
-            ]
-        case .vhosts:
-            ["name", "description", "default_queue_type", "limits", "metadata"]
+        case .users: ["name", "password", "password_hash", "hashing_algorithm", "tags", "limits"]
+        case .vhosts: ["name", "description", "default_queue_type", "limits", "metadata"]
         case .permissions: ["user", "vhost", "configure", "write", "read"]
         case .topicPermissions: ["user", "vhost", "exchange", "write", "read"]
         case .parameters: ["vhost", "component", "name", "value", "paused"]
         case .globalParameters: ["name", "value"]
-        case .policies:
-            [
-                "vhost", "name", "pattern", "apply-to", "definition",
-                "priority",
-            ]
-        case .queues:
-            [
-                "vhost", "name", "type", "durable", "auto_delete",
-                "exclusive", "classic_defaults", "arguments",
-            ]
-        case .exchanges:
-            [
-                "vhost", "name", "type", "durable", "auto_delete",
-                "internal", "arguments",
-            ]
+        case .policies: ["vhost", "name", "pattern", "apply-to", "definition", "priority"]
+        case .queues: ["vhost", "name", "type", "durable", "auto_delete", "exclusive", "classic_defaults", "arguments"]
+        case .exchanges: ["vhost", "name", "type", "durable", "auto_delete", "internal", "arguments"]
         case .bindings:
-            [
-                "vhost", "source", "destination", "destination_type",
-                "routing_key", "properties_key", "arguments",
-            ]
+            ["vhost", "source", "destination", "destination_type", "routing_key", "properties_key", "arguments"]
         }
     }
 

@@ -22,7 +22,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
     /// - Parameters:
     ///   - vhost: overrides each item's virtual host. Cluster-wide items are then ignored.
     ///   - user: the user who requests the import.
-    /// - Throws: an `HTTPError` if the document is not a valid JSON object.
+    /// - Throws: an `HTTPError` if the document is not a valid JSON object, or has a misspelt field.
     package init(
         _ content: Data, into vhost: String? = nil, by user: String = "", passwordRule: PasswordRule = .any,
         valueLimit: Int = .max
@@ -39,6 +39,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
         var reader = DefinitionsReader(document: members, vhost: vhost, user: user)
         reader.passwordRule = passwordRule
         stages = reader.stages()
+        if let first = reader.misspellings.first { throw HTTPError(.badRequest, message: first.description) }
         links = reader.links
         refusals = reader.refusals
         kept = reader.kept
