@@ -56,6 +56,8 @@ let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-colle
 let hashTrees: Target.Dependency = .product(name: "HashTreeCollections", package: "swift-collections")
 let hummingbird: Target.Dependency = .product(name: "Hummingbird", package: "hummingbird")
 let hummingbirdCore: Target.Dependency = .product(name: "HummingbirdCore", package: "hummingbird")
+let subprocess: Target.Dependency = .product(name: "Subprocess", package: "swift-subprocess")
+let system: Target.Dependency = .product(name: "SystemPackage", package: "swift-system")
 let histogram: Target.Dependency = .product(name: "Histogram", package: "hdrhistogram-swift")
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
@@ -90,6 +92,8 @@ let package = Package(
         // Without the trait that has swift-configuration compiled.
         .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: ["FullFoundation"]),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
+        .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2", traits: []),
+        .package(url: "https://github.com/apple/swift-system", from: "1.8.1"),
     ],
     swiftLanguageModes: [.v6]
 )
@@ -248,7 +252,7 @@ add(
             "FaultProbes",
             [
                 "AMQP", "AMQPClient", "Bench", "LocalCluster", "MQTT", "ManagementClient", "ManagementFormat",
-                "Primitives", nioCore, nioPosix,
+                "Primitives", nioCore, nioPosix, subprocess, system,
             ],
             offMessagePath),
         module(
@@ -264,7 +268,10 @@ add(
         module("ClientObserver", ["AMQP", "Primitives"]),
         module(
             "LocalCluster",
-            ["AMQP", "CCrypto", "ClientObserver", "ManagementClient", "ManagementFormat", "Primitives"],
+            [
+                "AMQP", "CCrypto", "ClientObserver", "ManagementClient", "ManagementFormat", "Primitives", nioCore,
+                nioPosix,
+            ],
             offMessagePath),
         module(
             "ChaosRun",

@@ -145,7 +145,7 @@ def test_a_taken_port_of_the_relay_stops_no_node(user):
     nodes = user.processes()
     attempts = {
         ("127.0.0.2", 25682 + OWN_OFFSET): ["local ui", "local up --relay", "local up --fresh --relay"],
-        ("127.0.0.1", 25680 + OWN_OFFSET): ["chaos delay all --by 1"]}
+        ("127.0.0.1", 25681 + OWN_OFFSET): ["chaos delay all --by 1"]}
     for (host, port), commands in attempts.items():
         with socket.create_server((host, port)):
             for command in commands:

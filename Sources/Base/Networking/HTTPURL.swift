@@ -1,3 +1,4 @@
+import FoundationEssentials
 import Primitives
 
 /// An `http` or `https` URL, in the parts that a request needs.
@@ -49,20 +50,9 @@ package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
 
     /// Resolves a reference, such as the location of a redirect. The login is kept only within the same origin.
     package func resolving(_ reference: String) -> HTTPURL? {
-        let path = target.prefix { $0 != "?" }
-        let base: String
-        if reference.prefix(while: { !"/?#".contains($0) }).contains(":") {
-            base = ""
-        } else if reference.hasPrefix("//") {
-            base = isSecure ? "https:" : "http:"
-        } else if reference.hasPrefix("/") {
-            base = origin
-        } else if reference.hasPrefix("?") {
-            base = origin + path
-        } else {
-            base = origin + path[..<(path.lastIndex(of: "/") ?? path.startIndex)] + "/"
-        }
-        guard var url = HTTPURL(base + reference) else { return nil }
+        guard let resolved = URL(string: reference, relativeTo: URL(string: origin + target)),
+            var url = HTTPURL(resolved.absoluteString)
+        else { return nil }
         if url.origin == origin && url.login == nil { url.login = login }
         return url
     }

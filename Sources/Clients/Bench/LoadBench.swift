@@ -1,4 +1,5 @@
 import AMQPClient
+import ManagementFormat
 import NIOCore
 import Primitives
 

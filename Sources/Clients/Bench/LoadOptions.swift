@@ -1,5 +1,6 @@
 package import AMQPClient
 import MQTT
+import ManagementFormat
 
 /// The options of a load: its clients, their messages, and its duration.
 package struct LoadOptions: Hashable, Sendable {

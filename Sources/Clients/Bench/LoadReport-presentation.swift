@@ -1,3 +1,4 @@
+import ManagementFormat
 import Primitives
 
 extension LoadReport {

@@ -1,6 +1,7 @@
 import Bench
 import ClientObserver
 import LocalCluster
+import ManagementFormat
 import Primitives
 
 /// Finds reconnection, publishing and consuming mistakes in the recorded connections of one client.

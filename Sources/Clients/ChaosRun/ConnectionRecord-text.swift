@@ -2,6 +2,7 @@ import Bench
 import ClientObserver
 package import LocalCluster
 import ManagementClient
+import ManagementFormat
 import Primitives
 
 extension ConnectionRecord {

@@ -1,6 +1,7 @@
 import Bench
 import ClientObserver
 import LocalCluster
+import ManagementFormat
 import Primitives
 
 /// Checks what happened to one client's messages. Only a provably lost or stranded message results in a finding.

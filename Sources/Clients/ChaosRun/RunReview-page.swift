@@ -1,6 +1,7 @@
 package import Bench
 import ClientObserver
 import LocalCluster
+import ManagementFormat
 import Primitives
 
 extension RunReview {

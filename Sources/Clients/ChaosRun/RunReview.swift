@@ -1,6 +1,7 @@
 import Bench
 import ClientObserver
 import LocalCluster
+import ManagementFormat
 import Primitives
 
 /// The result of a run: its faults, and the review of each client.

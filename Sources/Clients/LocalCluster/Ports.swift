@@ -59,14 +59,13 @@ package struct Ports: Sendable {
 
     /// The port of `warren local ui`.
     package var ui: Int { 15_670 + offset }
-    var relayControl: Int { self[.behindRelay, 0] }
     /// A port that acts as a lock: listening on it reserves the offset for a cluster that may not be running yet.
     private var lockPort: Int { self[.peer, 0] }
 
     package var isServing: Bool { LoopbackSocket.isTaken(host: 1, port: self[.http, 1]) }
 
     private func areFree(nodes: Int) -> Bool {
-        !LoopbackSocket.isTaken(host: 1, port: relayControl) && !LoopbackSocket.isTaken(host: 1, port: ui)
+        !LoopbackSocket.isTaken(host: 1, port: ui)
             && !(1...nodes).contains { node in
                 Service.allCases.contains { LoopbackSocket.isTaken(host: $0.host(of: node), port: self[$0, node]) }
             }

@@ -50,64 +50,36 @@ package struct LocalClock: Sendable {
     }
 
     private func time(_ clock: TimeOfDay, days: Int, after start: Int64) -> Int64? {
-        calendar.date(byAdding: .day, value: days, to: LocalClock.date(start)).flatMap {
-            LocalClock.time(clock, on: calendar.dateComponents([.year, .month, .day], from: $0), in: calendar)
-        }
+        guard let day = calendar.date(byAdding: .day, value: days, to: LocalClock.date(start)) else { return nil }
+        var parts = calendar.dateComponents([.year, .month, .day], from: day)
+        (parts.hour, parts.minute, parts.second) = (clock.hour, clock.minute, clock.second)
+        return calendar.date(from: parts).map { LocalClock.milliseconds($0) + Int64(clock.millisecond) }
     }
 
     /// `2026-03-01 14:00:00`, in the local time zone.
-    package func text(_ time: Int64) -> String {
-        let localDate = LocalClock.date(time).addingTimeInterval(Double(offset(at: time)))
-        return localDate.formatted(Date.ISO8601FormatStyle()).dropLast().replacingOccurrences(of: "T", with: " ")
-    }
+    package func text(_ time: Int64) -> String { String(textWithZone(time).prefix(19)) }
 
     /// `2026-03-01 14:00:00 +01:00`.
     package func textWithZone(_ time: Int64) -> String {
-        let minutes = offset(at: time) / 60
-        func digits(_ number: Int) -> String { (number < 10 ? "0" : "") + "\(number)" }
-        return "\(text(time)) \(minutes < 0 ? "-" : "+")\(digits(abs(minutes) / 60)):\(digits(abs(minutes) % 60))"
+        let style = Date.ISO8601FormatStyle(
+            dateTimeSeparator: .space, timeZoneSeparator: .colon, timeZone: calendar.timeZone)
+        let text = LocalClock.date(time).formatted(style).replacing("Z", with: "+00:00")
+        return "\(text.dropLast(6)) \(text.suffix(6))"
     }
-
-    private func offset(at time: Int64) -> Int { calendar.timeZone.secondsFromGMT(for: LocalClock.date(time)) }
 
     /// Parses `YYYY-MM-DD`, optionally followed by `T` or a space, a time of day, and `Z` or an offset from UTC.
     private func dateAndTime(_ text: String) -> Int64? {
-        let parts = text.prefix(10).split(separator: "-", omittingEmptySubsequences: false)
-        let numbers = parts.compactMap { TimeOfDay.number($0) }
-        guard parts.map(\.count) == [4, 2, 2], numbers.count == 3 else { return nil }
-        let day = DateComponents(year: numbers[0], month: numbers[1], day: numbers[2])
-        guard day.isValidDate(in: calendar) else { return nil }
-        var rest = text.dropFirst(10)
-        if rest.isEmpty { rest = "T00:00" }
-        guard let separator = rest.popFirst(), "T ".contains(separator) else { return nil }
-        let local = rest.prefix { !"Z+- ".contains($0) }
-        let zone = rest.dropFirst(local.count).drop { $0 == " " }
-        var calendar = calendar
-        if !zone.isEmpty {
-            guard let offset = LocalClock.offset(zone), let fixedZone = TimeZone(secondsFromGMT: offset) else {
-                return nil
-            }
-            calendar.timeZone = fixedZone
-        }
-        return TimeOfDay(local).flatMap { LocalClock.time($0, on: day, in: calendar) }
-    }
-
-    /// Parses `Z`, `+01`, `+0100` or `+01:00` into seconds.
-    private static func offset(_ zone: Substring) -> Int? {
-        if zone == "Z" { return 0 }
-        let digits = zone.dropFirst().filter { $0 != ":" }
-        guard zone.hasPrefix("+") || zone.hasPrefix("-"), [2, 4].contains(digits.count),
-            let number = TimeOfDay.number(digits[...])
+        let pattern = /(\d{4}-\d\d-\d\d)(?:[T ]([\d:.]+) *(Z|[+-][01]\d(?::?[0-5]\d)?)?)?/
+        let dayStyle = Date.ISO8601FormatStyle(timeZone: calendar.timeZone).year().month().day()
+        // The parser turns 30 February into a day of March.
+        guard let (_, dayText, clockText, zone) = text.wholeMatch(of: pattern)?.output,
+            let day = try? dayStyle.parse(String(dayText)), day.formatted(dayStyle) == dayText,
+            let clock = TimeOfDay(clockText ?? "00:00")
         else { return nil }
-        let (hours, minutes) = digits.count == 2 ? (number, 0) : (number / 100, number % 100)
-        return minutes < 60 ? (zone.hasPrefix("-") ? -60 : 60) * (hours * 60 + minutes) : nil
-    }
-
-    private static func time(_ clock: TimeOfDay, on day: DateComponents, in calendar: Calendar) -> Int64? {
-        let parts = DateComponents(
-            year: day.year, month: day.month, day: day.day, hour: clock.hour, minute: clock.minute, second: clock.second
-        )
-        return calendar.date(from: parts).map { milliseconds($0) + Int64(clock.millisecond) }
+        guard let zone else { return time(clock, days: 0, after: LocalClock.milliseconds(day)) }
+        let midnight = try? Date("\(dayText)T00:00:00\(zone)", strategy: .iso8601)
+        let seconds = (clock.hour * 60 + clock.minute) * 60 + clock.second
+        return midnight.map { LocalClock.milliseconds($0) + Int64(seconds * 1_000 + clock.millisecond) }
     }
 
     private static func date(_ time: Int64) -> Date { Date(timeIntervalSince1970: Double(time) / 1_000) }

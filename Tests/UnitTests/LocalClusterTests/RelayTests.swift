@@ -12,13 +12,12 @@ import Testing
         line.append(.end, due: at(5))
         line.append(.bytes([5]), due: at(0))
         #expect(line.first(at: at(19)) == nil && line.nextDue == at(20))
-        line.removeFirst(count: 2)
         var items: [DelayLine.Item] = []
         while let item = line.first(at: at(20)) {
             items.append(item)
             line.removeFirst()
         }
-        #expect(items == [.bytes([3]), .bytes([4]), .end] && line.isFinished)
+        #expect(items == [.bytes([1, 2, 3]), .bytes([4]), .end] && line.isFinished)
     }
 
     @Test func fullDelayLineRefusesInputUntilItDrains() {

@@ -102,9 +102,12 @@ enum Arrows {
         "Simulator": ["ArgumentParser", "Glibc", "Synchronization"],
         "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL", "Synchronization"],
         "Bench": ["Histogram", "NIOCore", "NIOPosix", "Glibc", "Musl"],
-        "FaultProbes": ["NIOCore", "NIOPosix", "Glibc", "Musl"],
+        "FaultProbes": [
+            "Foundation", "NIOCore", "NIOPosix", "Glibc", "Musl", "Subprocess", "Synchronization", "SystemPackage",
+        ],
         "ChaosRun": ["Foundation"],
-        "LocalCluster": ["Foundation", "Glibc", "Synchronization"],
+        "Networking": ["FoundationEssentials"],
+        "LocalCluster": ["Foundation", "Glibc", "NIOCore", "NIOPosix", "Synchronization"],
         "warren": [
             "ArgumentParser", "Foundation", "Logging", "NIOCore", "NIOPosix", "ServiceLifecycle", "UnixSignals",
             "Glibc", "HTTPTypes", "Hummingbird", "HummingbirdCore", "Musl", "Synchronization",

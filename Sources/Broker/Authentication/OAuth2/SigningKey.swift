@@ -226,23 +226,22 @@ package final class SigningKey: @unchecked Sendable {
         return key.map { .publicKey($0) }
     }
 
-    /// Reads the first block of a PEM file.
+    /// Reads the first certificate or public key of a PEM file.
     private static func publicKey(pem content: [UInt8]) -> OpaquePointer? {
-        let parts = String(decoding: content, as: UTF8.self).split(separator: "-----")
-        guard let start = parts.dropLast().firstIndex(where: { $0.hasPrefix("BEGIN ") }),
-            let der = Base64.decode(String(parts[start + 1].filter { !$0.isWhitespace })), !der.isEmpty
-        else { return nil }
-        return der.withUnsafeBufferPointer { buffer -> OpaquePointer? in
-            var cursor = buffer.baseAddress
-            switch parts[start] {
-            case "BEGIN PUBLIC KEY": return d2i_PUBKEY(nil, &cursor, buffer.count)
-            case "BEGIN RSA PUBLIC KEY": return d2i_PublicKey(NID_rsaEncryption, nil, &cursor, buffer.count)
-            case "BEGIN CERTIFICATE":
-                guard let certificate = d2i_X509(nil, &cursor, buffer.count) else { return nil }
-                defer { X509_free(certificate) }
-                return X509_get_pubkey(certificate)
-            default: return nil
+        // libcrypto reads neither indented lines nor those that end with a lone CR.
+        let lines = String(decoding: content, as: UTF8.self).split(whereSeparator: \.isNewline)
+        var text = Array(lines.map { $0.drop(while: \.isWhitespace) }.joined(separator: "\n").utf8)
+        // Without a password, libcrypto would ask for one on the terminal.
+        var password: CChar = 0
+        return text.withUnsafeMutableBytes { bytes in
+            guard let input = BIO_new_mem_buf(bytes.baseAddress, Int32(clamping: bytes.count)) else { return nil }
+            defer { BIO_free(input) }
+            guard lines.first(where: { $0.contains("-----BEGIN") })?.contains("CERTIFICATE") == true else {
+                return PEM_read_bio_PUBKEY(input, nil, nil, &password)
             }
+            guard let certificate = PEM_read_bio_X509(input, nil, nil, &password) else { return nil }
+            defer { X509_free(certificate) }
+            return X509_get_pubkey(certificate)
         }
     }
 }

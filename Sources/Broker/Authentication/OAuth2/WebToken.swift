@@ -89,20 +89,3 @@ extension JSON {
 extension String {
     var words: [String] { utf8.split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) } }
 }
-
-extension Base64 {
-    /// Decodes the URL-safe alphabet without padding (RFC 7515, section 2).
-    static func decodeURLSafe(_ text: some Sequence<UInt8>) -> [UInt8]? {
-        var digits: [UInt8] = []
-        for byte in text {
-            switch Unicode.Scalar(byte) {
-            case "-": digits.append(UInt8(ascii: "+"))
-            case "_": digits.append(UInt8(ascii: "/"))
-            case "+", "/", "=": return nil
-            default: digits.append(byte)
-            }
-        }
-        while !digits.count.isMultiple(of: 4) { digits.append(UInt8(ascii: "=")) }
-        return decode(String(decoding: digits, as: UTF8.self))
-    }
-}

@@ -61,7 +61,7 @@ package final class ConsoleLogin: Sendable {
         let standardParameters = [
             "response_type": "code", "client_id": client.id ?? "", "redirect_uri": redirectURI,
             "scope": client.scopes ?? "openid profile", "state": state,
-            "code_challenge": ConsoleLogin.base64URL(digest), "code_challenge_method": "S256",
+            "code_challenge": Base64.encodeURLSafe(digest), "code_challenge_method": "S256",
         ]
         let parameters = client.authorizationParameters.merging(standardParameters) { $1 }.sorted { $0.key < $1.key }
         guard let endpoint = try await endpoints().authorization else {
@@ -110,9 +110,7 @@ package final class ConsoleLogin: Sendable {
         }
     }
 
-    private static func randomText() -> String { base64URL((0..<32).map { _ in UInt8.random(in: .min ... .max) }) }
-
-    private static func base64URL(_ bytes: [UInt8]) -> String {
-        Base64.encode(bytes).replacing("+", with: "-").replacing("/", with: "_").replacing("=", with: "")
+    private static func randomText() -> String {
+        Base64.encodeURLSafe((0..<32).map { _ in UInt8.random(in: .min ... .max) })
     }
 }

@@ -1,3 +1,5 @@
+import ManagementFormat
+
 /// One figure of a saved run, with a sample from each of its repetitions.
 package struct Figure: Sendable {
     static let failoverTime = "Failover time"

@@ -1,3 +1,4 @@
+import ManagementFormat
 import Primitives
 
 /// Several runs side by side, each compared with the first.

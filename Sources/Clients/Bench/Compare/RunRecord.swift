@@ -1,3 +1,4 @@
+import ManagementFormat
 import Primitives
 
 /// What any measuring command has found on one cluster, as read from its JSON. The files of all releases can be read.

@@ -1,3 +1,5 @@
+import ManagementFormat
+
 extension Chart {
     package struct Segment: Sendable {
         /// The name in the legend; empty for none.

@@ -1,3 +1,4 @@
+import ManagementFormat
 import Primitives
 
 /// A chart as SVG. It uses no style sheet, so it looks the same inside a page and as a file.

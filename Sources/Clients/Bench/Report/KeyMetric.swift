@@ -1,3 +1,5 @@
+import ManagementFormat
+
 /// A headline metric at the top of a report, on the page and in the terminal.
 package struct KeyMetric: Sendable {
     package let label: String

@@ -1,3 +1,5 @@
+import ManagementFormat
+
 /// A breakdown of what happened to the messages of a run, as totals that are each the sum of their parts.
 package struct MessageAccount: Sendable {
     package enum Role: String, Sendable {

@@ -1,3 +1,5 @@
+import ManagementFormat
+
 /// A self-contained HTML report. The verdict and whatever is added before the first section make up the first screen,
 /// and the sections are folded. The page has no scripts and loads nothing.
 package struct ReportPage: Sendable {

@@ -1,4 +1,5 @@
 import Glibc
+import ManagementFormat
 import Primitives
 
 /// When, where and how a measurement was started.

@@ -1,3 +1,4 @@
+import ManagementFormat
 package import Primitives
 
 /// Lays out text for a terminal of 100 columns.
@@ -12,43 +13,7 @@ package enum TerminalText {
 
     /// Aligns the first `labels` columns to the left and the others to the right. Long cells are shortened.
     package static func table(_ rows: [[String]], labels: Int = 1) -> String {
-        var widths = [Int](repeating: 0, count: rows.map(\.count).max() ?? 0)
-        for row in rows {
-            for (column, cell) in row.enumerated() { widths[column] = max(widths[column], cell.count) }
-        }
-        while widths.reduce(0, +) + 2 * widths.count > columns,
-            let widest = widths.indices.max(by: { widths[$0] < widths[$1] }), widths[widest] > 1
-        {
-            widths[widest] -= 1
-        }
-        return rows.map { row($0, widths: widths, labels: labels) }.joined(separator: "\n")
-    }
-
-    /// One row of a table whose column widths are known in advance.
-    package static func row(_ cells: [String], widths: [Int], labels: Int = 0) -> String {
-        var line = ""
-        for (column, (cell, width)) in zip(cells, widths).enumerated() {
-            let text = cell.count > width ? String(cell.prefix(width - 1)) + "…" : cell
-            let padding = String(repeating: " ", count: width - text.count)
-            line += "  " + (column < labels ? text + padding : padding + text)
-        }
-        while line.last == " " { line.removeLast() }
-        return line
-    }
-}
-
-extension BinaryInteger {
-    package var withCommas: String {
-        var text = ""
-        for (position, digit) in String(magnitude).reversed().enumerated() {
-            text = String(digit) + (position > 0 && position % 3 == 0 ? "," : "") + text
-        }
-        return self < 0 ? "-" + text : text
-    }
-
-    /// The number with a noun in the singular or plural: `1 trial`, `2 trials`.
-    package func counted(_ noun: String, plural: String? = nil) -> String {
-        "\(withCommas) \(self == 1 ? noun : plural ?? noun + "s")"
+        TextTable(rows: rows).text(labels: labels, within: columns, indent: "  ")
     }
 }
 

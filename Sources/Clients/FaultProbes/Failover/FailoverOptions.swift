@@ -1,5 +1,6 @@
 package import AMQPClient
 package import Bench
+import ManagementFormat
 package import Primitives
 
 package enum ClientPlacement: String, CaseIterable, Sendable {

@@ -1,4 +1,5 @@
 import Bench
+import ManagementFormat
 import Primitives
 
 extension FailoverSuiteReport {

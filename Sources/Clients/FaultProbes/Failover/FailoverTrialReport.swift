@@ -169,7 +169,7 @@ package struct FailoverTrialReport: Sendable {
     }
 
     private static let briefWidths = [21, 5, 13, 19, 7, 4]
-    package static let briefHeading = TerminalText.row(
+    package static let briefHeading = TextTable.row(
         ["", "trial", "failover time", "longest client wait", "at risk", "lost"], widths: briefWidths, labels: 1)
 
     func briefRow(of total: Int) -> String {
@@ -177,14 +177,14 @@ package struct FailoverTrialReport: Sendable {
             "The" + fault.texts.clause.dropFirst(3), "\(number)/\(total)", unavailability?.phrase ?? "throughout",
             waits.after.forMessage.phrase, atRisk.withCommas, integrity.lost.withCommas,
         ]
-        return TerminalText.row(cells, widths: Self.briefWidths, labels: 1)
+        return TextTable.row(cells, widths: Self.briefWidths, labels: 1)
     }
 
     package var heading: String {
         TerminalText.wrap(
             "Fault \(fault.trialName) on \(server.text)" + (target == .queue ? "" : ", target \(target.rawValue)"))
             + "\n"
-            + TerminalText.row(columns, widths: Self.widths)
+            + TextTable.row(columns, widths: Self.widths)
     }
 
     /// The trial's row in a terminal, followed by anything that went wrong.
@@ -196,7 +196,7 @@ package struct FailoverTrialReport: Sendable {
         if !connections.losses.isEmpty {
             notes.append("Connections lost: \(connections.losses.joined(separator: "; ")).")
         }
-        let row = TerminalText.row(cells(of: total), widths: Self.widths)
+        let row = TextTable.row(cells(of: total), widths: Self.widths)
         return ([row] + notes.map { TerminalText.wrap($0, indent: 13) }).joined(separator: "\n")
     }
 

@@ -1,5 +1,6 @@
 import Bench
 import Glibc
+import ManagementFormat
 
 /// The CPU contention on this machine just before a trial.
 ///

@@ -2,6 +2,7 @@ import AMQP
 import AMQPClient
 import Bench
 import MQTT
+import ManagementFormat
 import NIOCore
 import Primitives
 

@@ -60,7 +60,7 @@ package struct TrialTimeline: Sendable {
                 event.kind.map { "\(time(of: event).fixed(1)) \(Self.label($0))" }
             }
             if lane.events.count > Self.eventLimit { steps.insert("…", at: 0) }
-            var line = TerminalText.row([lane.node], widths: [width], labels: 1)
+            var line = TextTable.row([lane.node], widths: [width], labels: 1)
             line += String(repeating: " ", count: max(0, width + 4 - line.count)) + (steps.first ?? "no events")
             for step in steps.dropFirst() {
                 if line.count + step.count + 3 > TerminalText.columns {

@@ -2,6 +2,7 @@ import AMQP
 package import AMQPClient
 package import Bench
 package import LocalCluster
+import ManagementFormat
 package import Primitives
 
 package struct MeasureOptions: Sendable {

@@ -1,6 +1,6 @@
 import AMQPClient
 package import Bench
-import Glibc
+import Foundation
 import LocalCluster
 import ManagementFormat
 package import Primitives
@@ -167,21 +167,16 @@ package struct MeasuredRun: Sendable {
     // MARK: JSON
 
     /// The local time, to the millisecond.
-    func timeOfDay(_ time: Instant) -> String { format(time, "%H:%M:%S", localtime_r) }
+    func timeOfDay(_ time: Instant) -> String {
+        date(time).formatted(Date.ISO8601FormatStyle(timeZone: .current).time(includingFractionalSeconds: true))
+    }
 
-    private func timestamp(_ time: Instant) -> JSON { .string(format(time, "%Y-%m-%dT%H:%M:%S", gmtime_r) + "Z") }
+    private func timestamp(_ time: Instant) -> JSON {
+        .string(date(time).formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true)))
+    }
 
-    private func format(
-        _ time: Instant, _ pattern: String,
-        _ split: (UnsafePointer<time_t>, UnsafeMutablePointer<tm>) -> UnsafeMutablePointer<tm>?
-    ) -> String {
-        let milliseconds = clock.microseconds(at: time) / 1_000
-        var (seconds, parts) = (time_t(milliseconds / 1_000), tm())
-        _ = split(&seconds, &parts)
-        var text = [CChar](repeating: 0, count: 32)
-        let length = strftime(&text, text.count, pattern, &parts)
-        return String(decoding: text[..<length].map(UInt8.init(bitPattern:)), as: UTF8.self) + "."
-            + String(1_000 + milliseconds % 1_000).dropFirst()
+    private func date(_ time: Instant) -> Date {
+        Date(timeIntervalSince1970: Double(clock.microseconds(at: time)) / 1e6)
     }
 
     private func json(_ outage: OutageLog.Outage) -> JSON {

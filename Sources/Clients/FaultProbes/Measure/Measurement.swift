@@ -1,6 +1,7 @@
 import AMQPClient
 import Bench
 package import LocalCluster
+import ManagementFormat
 import NIOCore
 import Primitives
 

@@ -1,4 +1,5 @@
 import Bench
+import ManagementFormat
 package import Primitives
 
 package struct StormFault: Hashable, Sendable {

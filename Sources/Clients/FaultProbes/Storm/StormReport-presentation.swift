@@ -1,4 +1,5 @@
 package import Bench
+import ManagementFormat
 import Primitives
 
 extension StormReport {

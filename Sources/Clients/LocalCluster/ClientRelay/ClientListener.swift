@@ -1,4 +1,4 @@
-import Glibc
+import NIOCore
 
 /// A node's client port on which the client relay listens. The port is open only while the node listens behind the
 /// relay, so that a node that is down refuses connections.
@@ -7,7 +7,9 @@ struct ClientListener {
     let port: Int
     let title: String
     let key: NodeConfiguration.Listener
-    private(set) var file: Int32?
+    private(set) var socket: RelayListener?
+
+    var isOpen: Bool { socket != nil }
 
     /// Returns the node's listeners, except the HTTP API and those whose address the user has changed.
     static func all(of node: ClusterNode) -> [ClientListener] {
@@ -35,15 +37,12 @@ struct ClientListener {
         return key.addressKey.map { "\($0)=\(host)" } ?? "\(key.key)=\(host):\(port)"
     }
 
-    mutating func openIfNodeListens() {
-        guard file == nil, !LoopbackSocket.isTaken(host: 1, port: port),
+    mutating func openIfNodeListens(on loop: any EventLoop, accept: @escaping @Sendable (any Channel) throws -> Void) {
+        guard !isOpen, !LoopbackSocket.isTaken(host: 1, port: port),
             LoopbackSocket.accepts(host: ClientRelayControl.host(of: node), port: port)
         else { return }
-        file = LoopbackSocket.listen(host: 1, port: port)
+        socket = LoopbackSocket.listen(host: 1, port: port).map { RelayListener($0, on: loop, accept: accept) }
     }
 
-    mutating func close() {
-        if let file { Glibc.close(file) }
-        file = nil
-    }
+    func close() { socket?.close() }
 }

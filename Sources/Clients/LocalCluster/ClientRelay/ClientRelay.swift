@@ -1,10 +1,12 @@
 import ClientObserver
 import Foundation
+import NIOCore
+import NIOPosix
 import Primitives
 
 /// A TCP proxy process that observes client connections and injects faults into them. It is separate from the relay
-/// between the nodes, so that a busy client cannot delay their heartbeats.
-package final class ClientRelay {
+/// between the nodes, so that a busy client cannot delay their heartbeats. It is confined to one event loop.
+package final class ClientRelay: @unchecked Sendable {
     private struct WatchedNode {
         var process: Int32?
         var listeners: [ClientListener] = []
@@ -13,14 +15,11 @@ package final class ClientRelay {
         var fault: Int?
     }
 
-    private static let tickMilliseconds: Int32 = 50
-
     private let cluster: Cluster
     private let control: ClientRelayControl
+    private let loop = MultiThreadedEventLoopGroup.singleton.next()
     private var nodes: [Int: WatchedNode] = [:]
     private var connections: [TappedConnection] = []
-    /// The poll entries, two for each connection.
-    private var interests: [pollfd] = []
     private var faults: [FaultRecord] = []
     private var accepted = 0
     /// Keeps descriptors free for requests, and bounds the memory of all buffers.
@@ -28,7 +27,6 @@ package final class ClientRelay {
     /// The journal's file descriptor. Only a temporary cluster has a journal, because it grows with every connection.
     private var journal: Int32?
     private var ledger: MessageLedger?
-    private var buffer = [UInt8](repeating: 0, count: 64 << 10)
 
     package init(_ cluster: Cluster) {
         self.cluster = cluster
@@ -36,8 +34,7 @@ package final class ClientRelay {
     }
 
     /// Runs until the process is stopped or its files are deleted.
-    package func run() throws(LocalFailure) {
-        signal(SIGPIPE, SIG_IGN)
+    package func run() async throws {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         limit.rlim_cur = limit.rlim_max
@@ -45,75 +42,28 @@ package final class ClientRelay {
         connectionLimit = min(connectionLimit, Int(clamping: limit.rlim_cur) / 2 - 200)
         if Files.exists(cluster.temporaryMarker) {
             journal = open(control.journal, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
-            guard journal != -1 else { throw .system("write \(control.journal)") }
+            guard journal != -1 else { throw LocalFailure.system("write \(control.journal)") }
             ledger = MessageLedger()
         }
-        let requests = try control.socket.listen()
-        var nextTick = 0.0
-        var nextCheck = ClientJournal.now + 10
-        while true {
-            poll(requests)
-            let now = ClientJournal.now
-            guard now >= nextTick else { continue }
-            nextTick = now + Double(Self.tickMilliseconds) / 1_000
-            for node in nodes.keys { watch(node) }
-            for connection in connections where connection.hasFaults { connection.tick(at: now) }
-            removeClosedConnections()
-            guard now >= nextCheck else { continue }
-            guard control.process.isThisProcess else { return }
-            nextCheck = now + 2
-        }
+        loop.scheduleRepeatedTask(initialDelay: .zero, delay: .milliseconds(50)) { _ in self.tick() }
+        try await control.socket.serve(as: control.process, on: loop) { self.answer($0) }
     }
 
-    private func poll(_ requests: Int32) {
-        let listeners = nodes.values.flatMap(\.listeners)
-        let timeout = advanceSlowedConnections()
-        let count = interests.count
-        var events = interests
-        for file in listeners.map({ $0.file ?? -1 }) + [requests] {
-            events.append(pollfd(fd: file, events: Int16(POLLIN), revents: 0))
-        }
-        guard Glibc.poll(&events, nfds_t(events.count), timeout) > 0 else { return }
-        // Listeners come first, because handling a connection may close them.
-        for index in events.indices.dropLast().reversed() where events[index].revents != 0 {
-            guard index < count else {
-                accept(from: listeners[index - count])
-                continue
-            }
-            let connection = connections[index / 2]
-            connection.handle(events[index].revents, of: index % 2 == 0 ? .client : .node, &buffer) {
-                watch(connection.node)
-                applyNodeFaults(to: connection)
-            }
-            interests.replaceSubrange((index & ~1)...(index | 1), with: connection.interests)
-        }
-        if events[events.count - 1].revents != 0 { RequestSocket.serve(requests, answer) }
+    private func tick() {
+        for node in nodes.keys { watch(node) }
+        for connection in connections where connection.hasFaults { connection.tick(at: ClientJournal.now) }
+        removeClosedConnections()
     }
 
-    /// Forwards delayed data that is now due, and returns the milliseconds until more is due.
-    private func advanceSlowedConnections() -> Int32 {
-        var timeout = Self.tickMilliseconds
-        for index in connections.indices where connections[index].hasDelayedData {
-            let (connection, now) = (connections[index], Instant.current)
-            connection.advance(to: now)
-            interests.replaceSubrange(2 * index...2 * index + 1, with: connection.interests)
-            guard let due = connection.nextDue, !connection.isClosed else { continue }
-            timeout = min(timeout, Int32(clamping: ((due - now).nanoseconds + 999_999) / 1_000_000))
+    private func accept(_ channel: any Channel, node: Int, port: Int, title: String) throws {
+        guard connections.count < connectionLimit else { return channel.close(promise: nil) }
+        accepted += 1
+        let record = ConnectionRecord(id: accepted, node: node, listener: title)
+        let connection = try TappedConnection(accepted: channel, record, port: port, ledger: ledger) { [unowned self] in
+            watch(node)
+            applyNodeFaults(to: $0)
         }
-        return timeout
-    }
-
-    private func accept(from listener: ClientListener) {
-        while let (file, _) = listener.file.flatMap(LoopbackSocket.accept) {
-            guard connections.count < connectionLimit else {
-                close(file)
-                continue
-            }
-            accepted += 1
-            let connection = TappedConnection(accepted: file, id: accepted, listener, ledger: ledger)
-            connections.append(connection)
-            interests += connection.interests
-        }
+        connections.append(connection)
     }
 
     private func removeClosedConnections() {
@@ -122,7 +72,6 @@ package final class ClientRelay {
             if connection.record.activity.opened != nil { write(.closed(connection.record)) }
         }
         connections.removeAll(where: \.isClosed)
-        interests = connections.flatMap(\.interests)
         end { fault in fault.connectionFault != nil && !connections.contains { $0.isAffected(fault.id) } }
     }
 
@@ -186,13 +135,17 @@ package final class ClientRelay {
         defer { nodes[number] = watchedNode }
         let process = node.isEnding || !control.hasPorts(of: node) ? nil : node.process
         if process?.id != watchedNode.process {
-            for index in watchedNode.listeners.indices { watchedNode.listeners[index].close() }
+            for listener in watchedNode.listeners { listener.close() }
             watchedNode.listeners = process == nil ? [] : ClientListener.all(of: node)
             watchedNode.process = process?.id
         }
-        for index in watchedNode.listeners.indices { watchedNode.listeners[index].openIfNodeListens() }
+        for (index, listener) in watchedNode.listeners.enumerated() {
+            watchedNode.listeners[index].openIfNodeListens(on: loop) { [port = listener.port, title = listener.title] in
+                try self.accept($0, node: number, port: port, title: title)
+            }
+        }
         let wasUp = watchedNode.isUp
-        watchedNode.isUp = watchedNode.listeners.contains { $0.file != nil }
+        watchedNode.isUp = watchedNode.listeners.contains(where: \.isOpen)
         if watchedNode.isUp != wasUp { write(.node(number, isUp: watchedNode.isUp, time: ClientJournal.now)) }
         let isPaused = process?.isPaused == true
         if watchedNode.isUp && !isPaused {

@@ -38,18 +38,7 @@ package struct ClientRelayControl: Sendable {
     var journal: String { cluster.directory + "/clients.jsonl" }
 
     @discardableResult
-    func ask(_ request: Request) throws(LocalFailure) -> Answer {
-        var answer: Answer?
-        Interruption.poll(for: .seconds(10)) {
-            answer = socket.ask(request)
-            return answer != nil || !process.isRunning
-        }
-        guard let answer else {
-            throw .failed(
-                "the client relay has failed: \(Files.tail(process.log, lines: 1).first ?? "it does not answer")")
-        }
-        return answer
-    }
+    func ask(_ request: Request) throws(LocalFailure) -> Answer { try socket.ask(request, of: process) }
 
     /// Nil unless the cluster is a temporary one.
     package func messages() throws(LocalFailure) -> MessageSummary? { try ask(.summary).messages }

@@ -1,18 +1,19 @@
 import AMQP
 import ClientObserver
 import Glibc
+import NIOCore
 import Primitives
 
 /// One client's connection through the client relay, with its faults.
-final class TappedConnection {
-    /// `POLLRDHUP`, which Glibc's module does not export.
-    private static let peerClosed: Int16 = 0x2000
+final class TappedConnection: RelayTap {
     /// How many seconds data is dropped before the reset.
     private static let dropDuration = 0.2
     private static let heartbeatInterval = 0.5
 
     private let sockets: RelayedConnection
-    private var network = RelayNetwork()
+    private let network = RelayNetwork()
+    /// Called if the node has closed the connection, before the end is recorded.
+    private let nodeClosed: (TappedConnection) -> Void
     private var tap: ClientTap
     private var storedRecord: ConnectionRecord
     /// The faults that have not ended, oldest first.
@@ -26,18 +27,19 @@ final class TappedConnection {
     private var bytesPerSecond: Int?
     /// For each sender, when the bandwidth limit allows the next read.
     private var nextReadTimes = [Instant.zero, .zero]
-    /// Whether a fault has ever delayed the connection's data, which then needs a timer.
-    private(set) var hasDelayedData = false
     private var hasCrashed = false
+    private let hasLedger: Bool
 
-    init(accepted file: Int32, id: Int, _ listener: ClientListener, ledger: MessageLedger?) {
-        tap = ClientTap(ledger: ledger, connection: id)
-        let direction = Direction(from: 1, to: ClientRelayControl.host(of: listener.node))
-        sockets = RelayedConnection(accepted: file, direction, targetPort: listener.port, capacity: 128 << 10)
-        storedRecord = ConnectionRecord(id: id, node: listener.node, listener: listener.title)
-        sockets.forward(&network)
-        (storedRecord.peerPort, storedRecord.clientPort) = (sockets.sourcePort, sockets.originPort)
-        if ledger != nil { sockets.onUnread = { [unowned self] in tap.discard($0, at: ClientJournal.now) } }
+    init(
+        accepted channel: any Channel, _ record: ConnectionRecord, port: Int, ledger: MessageLedger?,
+        nodeClosed: @escaping (TappedConnection) -> Void
+    ) throws {
+        tap = ClientTap(ledger: ledger, connection: record.id)
+        let direction = Direction(from: 1, to: ClientRelayControl.host(of: record.node))
+        sockets = try RelayedConnection(accepted: channel, direction, targetPort: port, network, capacity: 128 << 10)
+        (storedRecord, hasLedger, self.nodeClosed) = (record, ledger != nil, nodeClosed)
+        storedRecord.clientPort = channel.remoteAddress?.port
+        sockets.tap = self
     }
 
     /// Call once the sockets are closed.
@@ -63,65 +65,28 @@ final class TappedConnection {
 
     func isAffected(_ id: Int) -> Bool { faults.contains { $0.id == id } }
 
-    /// Whether the relay reads from this sender. Unread data waits in the kernel, as it would in the network.
-    private func reads(_ sender: ClientTap.Sender) -> Bool { !has(.silence) && (sender == .node || !tap.isHolding) }
+    func connected(sourcePort: Int?) { storedRecord.peerPort = sourcePort ?? 0 }
 
-    /// The events to poll for, by sender.
-    var interests: [pollfd] {
-        var interests = sockets.interests
-        guard hasFaults else { return interests }
-        for index in nextReadTimes.indices where nextReadTimes[index] != .zero {
-            interests[index].events &= Int16(POLLOUT)
-            if interests[index].events == 0 { interests[index].fd = -1 }
-        }
-        for sender in ClientTap.Sender.allCases where !reads(sender) {
-            let index = sender.rawValue
-            interests[index].events = interests[index].events & Int16(POLLOUT) | Self.peerClosed
-            if sender == .node || storedRecord.end != nil { interests[index].fd = -1 }
-        }
-        return interests
+    /// Most data that the relay does not take waits in the kernel, as it would in the network.
+    func allowance(of side: Int) -> (from: Instant, bytes: Int)? {
+        guard !has(.silence), side == ClientTap.Sender.node.rawValue || !tap.isHolding else { return nil }
+        return (nextReadTimes[side], bytesPerSecond.map { max(1, $0 / 50) } ?? 64 << 10)
     }
 
-    var nextDue: Instant? {
-        (nextReadTimes.filter { $0 != .zero } + [sockets.nextDue(network)].compactMap(\.self)).min()
+    func ended(_ side: Int, isWaiting: Bool) {
+        guard storedRecord.end == nil else { return }
+        let isNode = side == ClientTap.Sender.node.rawValue
+        // An AMQP client that hangs up here has lost its connection. Other clients may just have finished.
+        guard !isWaiting else { return isNode ? () : recordEnd(isByClient: !tap.activity.isDecoded) }
+        let isByNode = isNode || tap.observer.isClosedByNode
+        if isByNode && !tap.observer.isClosing { nodeClosed(self) }
+        recordEnd(isByClient: !isByNode)
     }
 
-    func advance(to now: Instant) {
-        for index in nextReadTimes.indices where nextReadTimes[index] <= now { nextReadTimes[index] = .zero }
-        if !isClosed { sockets.forward(&network) }
-    }
+    func discard(_ bytes: ArraySlice<UInt8>) { if hasLedger { tap.discard(bytes, at: ClientJournal.now) } }
 
-    /// - Parameter nodeClosed: called if the node has closed the connection, before the end is recorded.
-    func handle(_ events: Int16, of sender: ClientTap.Sender, _ buffer: inout [UInt8], nodeClosed: () -> Void) {
-        guard !isClosed else { return }
-        if reads(sender) {
-            let limit = bytesPerSecond.map { max(1, $0 / 50) } ?? .max
-            if nextReadTimes[sender.rawValue] == .zero {
-                sockets.receive(from: sender.rawValue, into: &buffer, limit: limit, &network) {
-                    filter($0, from: sender)[...]
-                }
-            } else {
-                sockets.resumeOutput(to: sender.rawValue)
-            }
-        } else {
-            sockets.resumeOutput(to: sender.rawValue)
-            // An AMQP client that hangs up here has lost its connection. Other clients may just have finished.
-            if sender == .client && events & ~Int16(POLLOUT | POLLIN) != 0 {
-                recordEnd(isByClient: !tap.activity.isDecoded)
-            }
-        }
-        // A failed write ends both directions, so the order of these checks decides which side closed.
-        for ended in [sender, sender == .client ? .node : .client] {
-            if storedRecord.end == nil && sockets.hasEnded(ended.rawValue) {
-                let isByNode = ended == .node || tap.observer.isClosedByNode
-                if isByNode && !tap.observer.isClosing { nodeClosed() }
-                recordEnd(isByClient: !isByNode)
-            }
-            if ended == sender { sockets.forward(&network) }
-        }
-    }
-
-    private func filter(_ bytes: ArraySlice<UInt8>, from sender: ClientTap.Sender) -> [UInt8] {
+    func filter(_ bytes: ArraySlice<UInt8>, from side: Int) -> [UInt8] {
+        let sender: ClientTap.Sender = side == ClientTap.Sender.node.rawValue ? .node : .client
         let now = ClientJournal.now
         let previous = tap.activity.lastMessage
         let settled = tap.activity.acknowledged + tap.activity.autoAcknowledged
@@ -181,7 +146,6 @@ final class TappedConnection {
         network.base.delay = UInt32(clamping: amounts(.latency).max() ?? 0)
         bytesPerSecond = amounts(.bandwidth).min().map { max(1, $0) }
         if bytesPerSecond == nil { nextReadTimes = [.zero, .zero] }
-        hasDelayedData = hasDelayedData || network.base.delay > 0 || bytesPerSecond != nil
     }
 
     /// - Parameter resets: also resets a connection that had no traffic for the fault to drop.
@@ -199,9 +163,10 @@ final class TappedConnection {
         } else {
             lastEnded = (fault.id, ClientJournal.now)
         }
-        guard tap.holdsPublishes, !has(.block) else { return }
+        guard tap.holdsPublishes, !has(.block) else { return sockets.advance() }
         tap.holdsPublishes = false
-        sockets.insert(filter([], from: .client), from: ClientTap.Sender.client.rawValue, &network)
+        let client = ClientTap.Sender.client.rawValue
+        sockets.insert(filter([], from: client), from: client)
         notify(ConnectionUnblocked())
     }
 
@@ -210,14 +175,14 @@ final class TappedConnection {
         // Send heartbeats for the blocked client: the node does not know of the block, and would time it out.
         guard tap.isHolding, tap.activity.isDecoded, now >= lastHeartbeat + Self.heartbeatInterval else { return }
         lastHeartbeat = now
-        sockets.insert(FrameFormat.heartbeat, from: ClientTap.Sender.client.rawValue, &network)
+        sockets.insert(FrameFormat.heartbeat, from: ClientTap.Sender.client.rawValue)
     }
 
     private func notify(_ method: some MethodPayload) {
         guard tap.activity.isDecoded, tap.observer.supportsBlockedNotifications else { return }
         var writer = ByteWriter()
         method.encodeFrame(channel: 0, into: &writer)
-        sockets.insert(writer.withUnsafeBytes { Array($0) }, from: ClientTap.Sender.node.rawValue, &network)
+        sockets.insert(writer.withUnsafeBytes { Array($0) }, from: ClientTap.Sender.node.rawValue)
     }
 
     private func reset() {

@@ -15,7 +15,7 @@ package struct ClusterCondition: Sendable {
     package init(_ cluster: Cluster) {
         let members = cluster.members
         let relay = RelayControl(cluster)
-        var network = RelayNetwork()
+        let network = RelayNetwork()
         network.base.delay = relay.mode.latency ?? 0
         network.faults = relay.faults.merging(PacketFilter(cluster).faults) { $0.combined(with: $1) }
         nodes = members.map { ($0, $0.state) }

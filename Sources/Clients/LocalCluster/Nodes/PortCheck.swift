@@ -39,11 +39,8 @@ package struct PortCheck {
     }
 
     func runForRelay(of node: ClusterNode) throws(LocalFailure) {
-        guard usesRelay else { return }
-        let behindRelayAddresses = size > 1 ? [(node.number, cluster.ports[.behindRelay, node.number])] : []
-        // Do not bind as a test, because the relay may be starting for another node.
-        for (host, port) in [(1, cluster.ports.relayControl)] + behindRelayAddresses
-        where isTaken(host: host, port: port, for: node, mayBind: false) {
+        let (host, port) = (node.number, cluster.ports[.behindRelay, node.number])
+        if usesRelay, size > 1, isTaken(host: host, port: port, for: node, mayBind: false) {
             throw .failed(
                 "port \(port) of the relay is taken on 127.0.0.\(host); free it, or do without the relay "
                     + "(\(Invocation.local("up --no-relay")))\(advice)")

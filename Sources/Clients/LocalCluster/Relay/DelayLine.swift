@@ -38,15 +38,8 @@ package struct DelayLine {
 
     package func first(at now: Instant) -> Item? { items.first.flatMap { $0.due <= now ? $0.item : nil } }
 
-    /// Removes the first item, or only `count` of its bytes.
-    package mutating func removeFirst(count: Int = .max) {
-        guard let first = items.popFirst(), case .bytes(let bytes) = first.item else { return }
-        size -= min(count, bytes.count)
-        guard count < bytes.count else {
-            size -= DelayLine.overhead
-            return
-        }
-        items.prepend((first.due, .bytes(bytes.dropFirst(count))))
+    package mutating func removeFirst() {
+        if case .bytes(let bytes)? = items.popFirst()?.item { size -= bytes.count + DelayLine.overhead }
     }
 
     /// Drops everything, because the receiver is gone.

@@ -12,6 +12,8 @@ package enum RelayMode: Equatable, Sendable {
 
 /// Starts and configures a cluster's relay. All settings are files, so a restarted relay finds them again.
 package struct RelayControl {
+    struct Reload: Codable {}
+
     private static let setting = "cluster.bind_port"
 
     private let cluster: Cluster
@@ -23,31 +25,14 @@ package struct RelayControl {
     }
 
     var process: BackgroundProcess { BackgroundProcess(name: "the relay", stem: directory + "/relay") }
-    /// The relay's reply to a reload. It includes the directory, to detect another cluster's relay on the port.
-    var acknowledgement: String { "ok \(Files.resolved(directory) ?? directory)" }
+    var socket: RequestSocket { RequestSocket(directory: directory) }
 
     private func reload() throws(LocalFailure) {
         try Files.exclusively(in: directory) { () throws(LocalFailure) in
             if !process.isRunning { try process.start(["local", "relay"], in: cluster) }
         }
-        var answer: String?
-        Interruption.poll(for: .seconds(10)) {
-            answer = requestReload()
-            return answer != nil || !process.isRunning
-        }
-        guard answer != acknowledgement else { return }
-        let reason = answer ?? Files.tail(process.log, lines: 1).first ?? "it does not answer"
-        throw .failed("the relay has failed: \(reason)")
-    }
-
-    private func requestReload() -> String? {
-        let file = LoopbackSocket.make(blocks: true)
-        defer { close(file) }
-        LoopbackSocket.set(SO_RCVTIMEO, timeval(tv_sec: 5, tv_usec: 0), of: file)
-        guard LoopbackSocket.connect(file, host: 1, port: cluster.ports.relayControl) else { return nil }
-        var buffer = [UInt8](repeating: 0, count: 8 << 10)
-        let count = recv(file, &buffer, buffer.count, Int32(MSG_WAITALL))
-        return count > 0 ? String(decoding: buffer[..<count], as: UTF8.self) : nil
+        let errors: [String] = try socket.ask(Reload(), of: process)
+        if let error = errors.first { throw .failed("the relay has failed: \(error)") }
     }
 
     // MARK: The mode
@@ -151,7 +136,9 @@ package struct RelayControl {
     private func stop(keepingMode: Bool) throws(LocalFailure) {
         try process.stop()
         let markers = relayedNodes.map { "\(directory)/node-\($0)" }
-        for file in markers + ruleFiles + [process.log] + (keepingMode ? [] : [directory + "/mode"]) { unlink(file) }
+        for file in markers + ruleFiles + [process.log, socket.path] + (keepingMode ? [] : [directory + "/mode"]) {
+            unlink(file)
+        }
         rmdir(directory)
     }
 

@@ -1,4 +1,6 @@
 import Foundation
+import NIOCore
+import Primitives
 
 /// A Unix socket that carries one request and its answer for each connection, as JSON. Only its owner can use it.
 struct RequestSocket {
@@ -8,29 +10,42 @@ struct RequestSocket {
 
     var path: String { "\(directory)/\(Self.name)" }
 
-    func listen() throws(LocalFailure) -> Int32 {
+    /// Answers requests on the event loop, until the PID file names another process or none.
+    func serve<Request: Decodable & Sendable, Answer: Encodable & Sendable>(
+        as process: BackgroundProcess, on loop: any EventLoop, _ answer: @escaping @Sendable (Request) -> Answer
+    ) async throws {
         unlink(path)
-        guard let file = open(with: Glibc.bind), chmod(path, 0o600) == 0, Glibc.listen(file, 128) == 0 else {
-            throw .system("listen at \(path)")
+        guard let file = open(with: Glibc.bind), chmod(path, 0o600) == 0 else {
+            throw LocalFailure.system("listen at \(path)")
         }
-        return file
+        let listener = RelayListener(file, on: loop) { channel in
+            try channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
+            try channel.pipeline.syncOperations.addHandler(Responder(answer))
+        }
+        defer { listener.close() }
+        try await Task.sleep(for: .seconds(10))
+        while process.isThisProcess { try await Task.sleep(for: .seconds(2)) }
     }
 
-    /// Returns nil if nobody answers.
-    func ask<Answer: Decodable>(_ request: some Encodable) -> Answer? {
+    /// Waits until the process, which may be starting, answers.
+    func ask<Answer: Decodable>(_ request: some Encodable, of process: BackgroundProcess) throws(LocalFailure) -> Answer
+    {
+        var answer: Answer?
+        Interruption.poll(for: .seconds(10)) {
+            answer = ask(request)
+            return answer != nil || !process.isRunning
+        }
+        if let answer { return answer }
+        throw .failed("\(process.name) has failed: \(Files.tail(process.log, lines: 1).first ?? "it does not answer")")
+    }
+
+    private func ask<Answer: Decodable>(_ request: some Encodable) -> Answer? {
         guard let file = open(with: Glibc.connect) else { return nil }
         defer { close(file) }
-        Self.limitWaits(of: file, seconds: 30)
-        Self.send(request, to: file)
-        return Self.receive(from: file)
-    }
-
-    static func serve<Request: Decodable>(_ listener: Int32, _ answer: (Request) -> some Encodable) {
-        let file = accept(listener, nil, nil)
-        guard file >= 0 else { return }
-        defer { close(file) }
-        limitWaits(of: file, seconds: 5)
-        if let request: Request = receive(from: file) { send(answer(request), to: file) }
+        LoopbackSocket.set(SO_RCVTIMEO, timeval(tv_sec: 30, tv_usec: 0), of: file)
+        Files.write(Array((try? JSONEncoder().encode(request)) ?? Data()), to: file)
+        shutdown(file, Int32(SHUT_WR))
+        return Files.bytes(from: file).flatMap { try? JSONDecoder().decode(Answer.self, from: Data($0)) }
     }
 
     private func open(with call: (Int32, UnsafePointer<sockaddr>?, socklen_t) -> Int32) -> Int32? {
@@ -50,19 +65,24 @@ struct RequestSocket {
         if result != 0 { close(file) }
         return result == 0 ? file : nil
     }
+}
 
-    private static func limitWaits(of file: Int32, seconds: Int) {
-        for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
-            LoopbackSocket.set(option, timeval(tv_sec: seconds, tv_usec: 0), of: file)
-        }
+private final class Responder<Request: Decodable, Answer: Encodable>: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+
+    private let answer: (Request) -> Answer
+    private var received = Data()
+
+    init(_ answer: @escaping (Request) -> Answer) { self.answer = answer }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        received.append(contentsOf: Self.unwrapInboundIn(data).readableBytesView)
     }
 
-    private static func send(_ value: some Encodable, to file: Int32) {
-        Files.write(Array((try? JSONEncoder().encode(value)) ?? Data()), to: file)
-        shutdown(file, Int32(SHUT_WR))
-    }
-
-    private static func receive<Value: Decodable>(from file: Int32) -> Value? {
-        Files.bytes(from: file).flatMap { try? JSONDecoder().decode(Value.self, from: Data($0)) }
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard case ChannelEvent.inputClosed? = event as? ChannelEvent else { return }
+        let reply = try? JSONEncoder().encode(answer(JSONDecoder().decode(Request.self, from: received)))
+        let channel = context.channel
+        channel.writeAndFlush(ByteBuffer(bytes: reply ?? Data())).whenComplete { _ in channel.close(promise: nil) }
     }
 }

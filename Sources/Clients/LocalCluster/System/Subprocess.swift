@@ -19,8 +19,6 @@ package struct Subprocess: Sendable {
     package var environment = ProcessInfo.processInfo.environment
     /// Whether the child can regain root when this program runs under `sudo`; see ``Privileges``.
     package var keepsRoot = false
-    /// Whether the child blocks and ignores the same signals as the thread that starts it.
-    package var inheritsSignals = false
 
     package init(_ arguments: [String]) { self.arguments = arguments }
 
@@ -74,7 +72,7 @@ package struct Subprocess: Sendable {
         for number in [SIGINT, SIGTERM, SIGPIPE] { sigaddset(&signals, number) }
         posix_spawnattr_setsigdefault(&attributes, &signals)
         let group = attachment == .daemon ? Self.newSession : attachment == .ownGroup ? POSIX_SPAWN_SETPGROUP : 0
-        let reset = inheritsSignals ? 0 : POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF
+        let reset = POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF
         posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_RESETIDS | reset | group))
         return attributes
     }
@@ -87,7 +85,7 @@ package struct Subprocess: Sendable {
         return try start(.daemon, output: file)
     }
 
-    package func open() throws(LocalFailure) -> PipedProcess {
+    func open() throws(LocalFailure) -> PipedProcess {
         var input: [Int32] = [-1, -1]
         var output: [Int32] = [-1, -1]
         defer { for end in input + output where end >= 0 { close(end) } }
@@ -124,7 +122,7 @@ package struct Subprocess: Sendable {
 }
 
 /// A child process with pipes to its input and from its output.
-package struct PipedProcess {
+struct PipedProcess {
     struct Result {
         let status: Int32
         let output: String
@@ -132,9 +130,9 @@ package struct PipedProcess {
         var lastLine: String { output.split(separator: "\n").last.map(String.init) ?? "exit status \(status)" }
     }
 
-    package let id: Int32
-    package let input: Int32
-    package let output: Int32
+    let id: Int32
+    let input: Int32
+    let output: Int32
 
     func send(_ text: String) { Files.write(Array(text.utf8), to: input) }
 

@@ -53,7 +53,7 @@ struct StreamBackup {
         }
     }
 
-    private static let historyUnavailableReason = "its policy no longer applies, or not all nodes are upgraded"
+    private static let historyUnavailableReason = "its policy no longer applies"
 
     /// Writes the messages that the stream has now, and then its stored offsets and publisher sequences.
     private func write(to file: inout BackupFile, as section: (Bytes) -> BackupSection) async throws -> WriteProgress {

@@ -94,9 +94,9 @@ package struct QueueMessages: Sendable {
 }
 
 extension ManagementFailure {
-    /// Whether a request for the messages of an existing queue failed because a node is too old, or is RabbitMQ.
+    /// Whether a request for the messages of an existing queue failed because the broker is RabbitMQ.
     package var lacksSingleMessages: Bool {
-        guard case .refused(let status, let reason) = self else { return false }
-        return status == 404 || status == 405 || reason == ClusterFeature.singleMessages.upgradeAdvice
+        guard case .refused(let status, _) = self else { return false }
+        return status == 404 || status == 405
     }
 }

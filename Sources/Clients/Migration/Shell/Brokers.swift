@@ -145,24 +145,14 @@ struct TargetBroker: Sendable {
         try await (client.get(["queues"], query: QueueSnapshot.query).array ?? []).map(QueueSnapshot.init)
     }
 
-    func hasStreamCopies() async throws(ManagementFailure) -> Bool {
-        try await (client.get(["feature-flags"]).array ?? []).contains {
-            $0.string("name") == ClusterFeature.streamCopies.rawValue && $0["state"] == "enabled"
-        }
-    }
-
     func shovels() async throws(ManagementFailure) -> [MigrationShovel] {
         let parameters = try await client.get(["parameters", "shovel"]).array ?? []
         return MigrationShovel.all(parameters: parameters, statuses: try await client.get(["shovels"]).array ?? [])
     }
 
     func dryRunImport(_ document: JSON) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
-        do {
-            let report = try await client.post(["warren", "definitions", "check"], document)
-            return (report.items("kept").compactMap(\.string), report.items("skipped").compactMap(\.string))
-        } catch .refused(let status, _) where status == 404 || status == 405 {
-            throw .refused(status: status, reason: "this Warren release has no shovels; upgrade all nodes first")
-        }
+        let report = try await client.post(["warren", "definitions", "check"], document)
+        return (report.items("kept").compactMap(\.string), report.items("skipped").compactMap(\.string))
     }
 
     func putShovel(for queue: QueueName, _ value: JSON) async throws(ManagementFailure) {

@@ -33,7 +33,6 @@ actor StreamCopier {
     private let target: TargetBroker
     private let options: MigrationOptions
     private var copyStates: [QueueName: CopyState] = [:]
-    private var hasCopies = false
 
     init(from source: SourceBroker, _ login: SourceLogin, to target: TargetBroker, options: MigrationOptions) {
         self.source = source
@@ -58,7 +57,6 @@ actor StreamCopier {
         _ queues: [QueueSnapshot], existing: [QueueSnapshot], _ step: Step
     ) async throws(ManagementFailure) -> [QueueName: StreamProgress] {
         let streams = selected(queues)
-        if !streams.isEmpty && !hasCopies { hasCopies = try await target.hasStreamCopies() }
         let types = Dictionary(existing.map { ($0.id, $0.type) }) { first, _ in first }
         var result: [QueueName: StreamProgress] = [:]
         for stream in streams {
@@ -85,7 +83,6 @@ actor StreamCopier {
         guard targetType == "stream" || targetType == nil && step == .check else {
             return StreamProgress(.notCopied("Warren has no stream of that name"))
         }
-        guard hasCopies else { return try await moveStart(of: stream, exists: targetType != nil, step) }
         let state = targetType == nil ? .null : try await target.client.get(stream.id.path + ["copy"])
         let copied = state["copied_offset"]?.integer.map { UInt64(clamping: $0) }
         guard copied != nil || state["first_offset"] == state["next_offset"] else { return StreamProgress(.inUse) }
@@ -171,34 +168,6 @@ actor StreamCopier {
 
     private func send(_ part: StreamBackupPart, to stream: QueueName, query: String = "") async throws {
         try await target.client.send(part, to: stream.path + ["copy"], query: "open=true" + query)
-    }
-
-    /// For a cluster that does not support copies yet: moves an empty stream's start far beyond RabbitMQ's offsets.
-    private func moveStart(of stream: QueueSnapshot, exists: Bool, _ step: Step) async throws -> StreamProgress {
-        let path = stream.id.path + ["chunks"]
-        let listedTracking = try await source.names(in: stream.id)
-        var tracking = listedTracking
-        if tracking == nil { tracking = try? await reader.query(for: options.streamClients, in: stream) }
-        let result = StreamProgress(
-            .notCopied("not all nodes of Warren are upgraded"),
-            mayHaveUnlistedOffsets: listedTracking == nil && source.hasStreamPlugin)
-        guard exists else { return result }
-        let initialOffset = UInt64(clamping: stream.arguments["x-stream-initial-offset"]?.integer ?? 0)
-        let start = initialOffset + StreamCopy.reserve
-        let state = try await target.client.get(["warren", "streams", stream.id.vhost, stream.id.name, "offsets"])
-        let hasMoved = UInt64(clamping: try state.required("next_offset")) >= start
-        guard hasMoved || state["first_offset"] == state["next_offset"] else { return StreamProgress(.inUse) }
-        guard step == .prepare || step == .copy else { return result }
-        // Any offset from RabbitMQ now maps to the first message. Do not overwrite offsets stored on Warren.
-        let storedNames = Set(state.items("offsets").map { $0.string("name") })
-        let offsets = (tracking?.offsets ?? [:]).filter { !storedNames.contains($0.key) }
-        if !hasMoved { try await target.client.send(StreamBackupPart([], orAt: start), to: path) }
-        for (name, offset) in offsets where (1...StreamCommand.nameLimit).contains(name.utf8.count) {
-            try await target.client.put(
-                ["warren", "streams", stream.id.vhost, stream.id.name, "offsets", name],
-                ["offset": .integer(Int64(clamping: offset))])
-        }
-        return result
     }
 }
 

@@ -19,4 +19,24 @@ package enum Base64 {
         // libcrypto tolerates white space, misplaced padding and bits that are set beyond the last byte.
         return encode(bytes).utf8.elementsEqual(digits) ? bytes : nil
     }
+
+    /// Encodes in the URL-safe alphabet without padding (RFC 7515, section 2).
+    package static func encodeURLSafe(_ bytes: [UInt8]) -> String {
+        String(encode(bytes).prefix { $0 != "=" }.map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 })
+    }
+
+    /// Decodes the URL-safe alphabet without padding (RFC 7515, section 2).
+    package static func decodeURLSafe(_ text: some Sequence<UInt8>) -> [UInt8]? {
+        var digits: [UInt8] = []
+        for byte in text {
+            switch Unicode.Scalar(byte) {
+            case "-": digits.append(UInt8(ascii: "+"))
+            case "_": digits.append(UInt8(ascii: "/"))
+            case "+", "/", "=": return nil
+            default: digits.append(byte)
+            }
+        }
+        while !digits.count.isMultiple(of: 4) { digits.append(UInt8(ascii: "=")) }
+        return decode(String(decoding: digits, as: UTF8.self))
+    }
 }

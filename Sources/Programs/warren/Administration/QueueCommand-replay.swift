@@ -82,7 +82,7 @@ extension QueueCommand {
             let signals = await UnixSignalsSequence(trapping: [.sigint, .sigterm])
             printRange(replay, from: start, to: end, clock)
             guard !dryRun else {
-                let count = Replay.count(replay.left)
+                let count = plural(replay.left, "message")
                 print(format.isJSON ? replay.json.description : "Would replay \(count) to '\(replay.destination)'.")
                 return true
             }
@@ -100,7 +100,7 @@ extension QueueCommand {
             let from = start.map(clock.textWithZone) ?? "offset \(fromOffset ?? 0)"
             let until = endOffset.map { "offset \($0)" } ?? clock.textWithZone(min(end ?? clock.now, clock.now))
             let offsets = replay.left == 0 ? "" : ", offsets \(replay.startOffset) to \(replay.endOffset - 1)"
-            StandardError.write("Range: from \(from) until \(until) (\(Replay.count(replay.left))\(offsets)).")
+            StandardError.write("Range: from \(from) until \(until) (\(plural(replay.left, "message"))\(offsets)).")
             guard let first = replay.firstTime else {
                 return StandardError.write("Note: the history of '\(queue.name)' is empty.")
             }
@@ -126,25 +126,24 @@ extension QueueCommand {
                     return (replay, Task.isCancelled ? nil : error)
                 }
                 if lastBlockingReason == nil && replay.left > 0 && reportsWaiting {
-                    StandardError.write("\(Replay.count(replay.published)) replayed, \(replay.left) left")
+                    StandardError.write("\(plural(replay.published, "message")) replayed, \(replay.left) left")
                 }
             }
             return (replay, nil)
         }
 
         private func printResult(_ replay: QueueReplay) {
-            let count = Replay.count(replay.published)
+            let count = plural(replay.published, "message")
             print(format.isJSON ? replay.json.description : "Replayed \(count) to '\(replay.destination)'.")
             if replay.skipped > 0 {
-                printError("skipped \(Replay.count(replay.skipped)) in compressed sub-batches or in an invalid format")
+                printError(
+                    "skipped \(plural(replay.skipped, "message")) in compressed sub-batches or in an invalid format")
             }
-            if replay.removed > 0 { printError("retention had already removed \(Replay.count(replay.removed))") }
+            if replay.removed > 0 { printError("retention had already removed \(plural(replay.removed, "message"))") }
             guard replay.left > 0 else { return }
             printError(
-                "the replay stopped with up to \(Replay.count(replay.left)) left. To resume it, replace the range "
+                "the replay stopped with up to \(plural(replay.left, "message")) left. To resume it, replace the range "
                     + "with: --from-offset \(replay.nextOffset) --end-offset \(replay.endOffset) --id \(replay.id)")
         }
-
-        private static func count(_ messages: Int64) -> String { "\(messages) message\(messages == 1 ? "" : "s")" }
     }
 }

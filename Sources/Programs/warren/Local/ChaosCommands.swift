@@ -2,6 +2,7 @@ import ArgumentParser
 import Glibc
 import LocalCluster
 import ManagementClient
+import ManagementFormat
 import Primitives
 
 struct ChaosCommands: AsyncParsableCommand {

@@ -3,6 +3,7 @@ import Bench
 import ChaosRun
 import Gateway
 import LocalCluster
+import ManagementFormat
 
 struct ConnectionSelection: ParsableArguments {
     static let requirementHelp = """

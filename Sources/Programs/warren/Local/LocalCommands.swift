@@ -236,9 +236,7 @@ struct LocalCommands: AsyncParsableCommand {
         @Flag var clients = false
 
         func run(on cluster: Cluster) async throws {
-            guard !clients else { return try ClientRelay(cluster).run() }
-            var relay = Relay(cluster)
-            try relay.run()
+            if clients { try await ClientRelay(cluster).run() } else { try await Relay(cluster).run() }
         }
     }
 

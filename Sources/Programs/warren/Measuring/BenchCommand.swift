@@ -3,6 +3,7 @@ import ArgumentParser
 import Bench
 import Foundation
 import LocalCluster
+import ManagementFormat
 
 struct BenchCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(

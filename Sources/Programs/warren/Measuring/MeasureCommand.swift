@@ -5,6 +5,7 @@ import FaultProbes
 import Foundation
 import LocalCluster
 import ManagementClient
+import ManagementFormat
 import Primitives
 
 struct MeasureCommand: AsyncParsableCommand {

@@ -218,7 +218,7 @@ struct LossReport {
         self.lost = lost
     }
 
-    var order: ForcedRecovery { .lost(lost, startsEpoch: topology.isEnabled(.epochs)) }
+    var order: ForcedRecovery { .lost(lost) }
     var recoverableCount: Int { groups.count { $0.quorumState == .needsRecovery } }
     var isEmpty: Bool { groups.isEmpty }
     var needsRecovery: Bool { groups.contains { $0.quorumState != .keepsQuorum } }

@@ -1,11 +1,8 @@
+import ManagementFormat
+
 /// Formats numbers for sentences.
 enum Words {
-    /// Formats a number like `4,500`.
-    static func number(_ value: some BinaryInteger) -> String {
-        let digits = Array(String(value.magnitude))
-        let groups = stride(from: digits.count, to: 0, by: -3).map { String(digits[max($0 - 3, 0)..<$0]) }
-        return (value < 0 ? "-" : "") + groups.reversed().joined(separator: ",")
-    }
+    static func number(_ value: some BinaryInteger) -> String { value.withCommas }
 
     /// Formats a rate like `15 messages/s` or `0.4 messages/s`.
     static func rate(_ value: Double) -> String {
@@ -16,7 +13,7 @@ enum Words {
 
     /// Chooses singular or plural: `1 consumer holds`, `2 consumers hold`.
     static func count(_ value: some BinaryInteger, _ one: String, _ many: String) -> String {
-        "\(number(value)) \(value == 1 ? one : many)"
+        value.counted(one, plural: many)
     }
 
     /// Formats a duration like `40 s`, `12 min` or `3 h`.

@@ -27,12 +27,8 @@ struct LinkReport: Codable, Sendable {
 
     /// When the state last changed, in UTC and in RabbitMQ's format, whose hour has no leading zero.
     private var timestamp: String {
-        var seconds = time_t(clamping: status.since / 1_000)
-        var time = tm()
-        gmtime_r(&seconds, &time)
-        func padded(_ number: Int32) -> String { number < 10 ? "0\(number)" : "\(number)" }
-        return "\(time.tm_year + 1_900)-\(padded(time.tm_mon + 1))-\(padded(time.tm_mday)) "
-            + "\(time.tm_hour):\(padded(time.tm_min)):\(padded(time.tm_sec))"
+        let text = Date(timeIntervalSince1970: Double(status.since / 1_000)).formatted(.iso8601).dropLast()
+        return String(text.replacing("T0", with: "T").replacing("T", with: " "))
     }
 }
 
